@@ -43,7 +43,7 @@ class Traffic:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.tally = Tally()
         self._clock = clock
-        self._began = clock()
+        self._started_at = clock()
         self._steps: dict[int, Step] = {}
         self._latencies_s: list[float] = []
         """The sampled latencies of the newest bucket, sorted."""
@@ -73,7 +73,7 @@ class Traffic:
         return [self._steps.get(each) or Step() for each in range(max(0, number - STEPS), number)]
 
     def _number(self) -> int:
-        return int((self._clock() - self._began) // STEP_S)
+        return int((self._clock() - self._started_at) // STEP_S)
 
 
 def _quantile_ms(ordered_s: Sequence[float], share: float) -> float:

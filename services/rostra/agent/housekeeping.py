@@ -58,14 +58,14 @@ async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
     garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness().keys()
     busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S
     while True:
-        used_s, own_s, began = time.process_time(), time.thread_time(), loop.time()
-        due = beat_after(began, LAG_PERIOD_S if saturated or busy >= IDLE else ROUND_S)
-        await asyncio.sleep(due - began)
+        used_s, own_s, started_at = time.process_time(), time.thread_time(), loop.time()
+        due = beat_after(started_at, LAG_PERIOD_S if saturated or busy >= IDLE else ROUND_S)
+        await asyncio.sleep(due - started_at)
         now = max(due, loop.time())
         _LAG.observe(now - due)
         for role in saturated:
-            RUNTIME.add(SATURATIONS[role], min(1.0, (time.thread_time() - own_s) / (now - began)))
-        busy = (time.process_time() - used_s) / (now - began)
+            RUNTIME.add(SATURATIONS[role], min(1.0, (time.thread_time() - own_s) / (now - started_at)))
+        busy = (time.process_time() - used_s) / (now - started_at)
         garbage.collect_due(now, busy)
         if now - shown_at >= GAUGES_S:
             shown_at = now

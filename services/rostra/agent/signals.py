@@ -57,7 +57,7 @@ class SignalHandlers:
 
         loop = self._loop = asyncio.get_running_loop()
         for number, name in ((signal.SIGINT, "interrupt"), (signal.SIGTERM, "terminated"), (signal.SIGUSR2, "restart")):
-            loop.add_signal_handler(number, self._begin_stop, number, name)
+            loop.add_signal_handler(number, self._on_stop_signal, number, name)
         loop.add_signal_handler(signal.SIGHUP, self._reload)
         loop.add_signal_handler(signal.SIGUSR1, log_metrics)
         if _early_hangups:
@@ -67,7 +67,7 @@ class SignalHandlers:
     def _reload(self) -> None:
         self._tasks.add(self._loop.create_task(self._process.reloader.reload_after(self._built.control.node.own.started)))
 
-    def _begin_stop(self, number: int, name: str) -> None:
+    def _on_stop_signal(self, number: int, name: str) -> None:
         import logging
 
         from rostra.common.telemetry.log_queue import QUEUE

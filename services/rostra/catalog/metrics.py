@@ -70,7 +70,7 @@ READ_ROUNDS: Final = Counter(
     "rostra_catalog_read_rounds", "Rounds requested from consensus; a leader in this process needs none", ["consistency"]
 )
 LOGINS: Final = Counter("rostra_catalog_logins", "Auth method logins that this server processed", ["method", "outcome"])
-OIDC_BEGUN: Final = Counter("rostra_catalog_oidc_logins_begun", "Logins for which this server sent a browser to the provider", ["method"])
+OIDC_STARTED: Final = Counter("rostra_catalog_oidc_logins_begun", "Logins for which this server sent a browser to the provider", ["method"])
 AUDITED: Final = Counter("rostra_audit_written_lines", "Lines written to the audit log")
 AUDIT_LOST: Final = Counter(
     "rostra_audit_lost_lines", "Lines that the audit log lost, because its file could not be written for an extended time"

@@ -35,10 +35,10 @@ log = logging.getLogger("rostra.client")
 
 
 class Copies(Generic[Name, Value]):
-    """An LRU cache of watched values. ``begin`` creates the entry for a name when it is first requested."""
+    """An LRU cache of watched values. ``create_entry`` creates the entry for a name when it is first requested."""
 
-    def __init__(self, begin: Callable[[Name], Copy[Value]]) -> None:
-        self._begin = begin
+    def __init__(self, create_entry: Callable[[Name], Copy[Value]]) -> None:
+        self._create_entry = create_entry
         self._copies: dict[Name, Copy[Value]] = {}
 
     def at_once(self, name: Name) -> Value | None:
@@ -57,7 +57,7 @@ class Copies(Generic[Name, Value]):
             last_known = found.value if found else None
             if found is not None:
                 found.stop()
-            found = self._copies[name] = self._begin(name)
+            found = self._copies[name] = self._create_entry(name)
             found.value = last_known
         found.used_at = time.monotonic()
         found.callers += 1

@@ -245,14 +245,14 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
         self._call = call
         self._request = request
         self._instance = instance
-        self._is_begun = False
+        self._is_body_started = False
 
     def __iter__(self) -> Iterator[bytes]:
-        self._is_begun = True
+        self._is_body_started = True
         yield from cast(httpx.SyncByteStream, self._request.stream)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        self._is_begun = True
+        self._is_body_started = True
         async for part in cast(httpx.AsyncByteStream, self._request.stream):
             yield part
 
@@ -269,7 +269,8 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
     def pause_after(self, error: httpx.TransportError) -> float:
         """Returns the seconds to pause before the next attempt. If there is no retry, raises the error again, naming the service and the
         instance."""
-        is_unreached = isinstance(error, UNREACHED) and not self._is_begun  # the iterator that produces the body can raise these errors too
+        # the iterator that produces the body can raise these errors too
+        is_unreached = isinstance(error, UNREACHED) and not self._is_body_started
         failure = Failure.UNREACHED if is_unreached else Failure.BROKEN if isinstance(error, BROKEN) else Failure.UNABLE
         if (pause := self._call.pause_after(self._instance, failure)) is None:
             where = f"{self._call.service} at {self._instance.address} port {self._instance.port}"

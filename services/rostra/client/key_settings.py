@@ -42,11 +42,11 @@ SettingsCopies: TypeAlias = Copies[str, SettingValues]
 def settings_copies(http: Http) -> SettingsCopies:
     """Returns the cache that ``Keys.settings`` reads. The caller must close it."""
 
-    def begin(prefix: str) -> Copy[SettingValues]:
+    def create_entry(prefix: str) -> Copy[SettingValues]:
         watcher = Watcher(http, path_of_key(prefix), {"recurse": ""}, warns=False)
         return Copy(f"settings below {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
 
-    return Copies(begin)
+    return Copies(create_entry)
 
 
 def _parse(prefix: str, response: RawResponse) -> SettingValues:

@@ -53,13 +53,13 @@ class Watcher:
         clock = asyncio.get_running_loop().time
         pause = PAUSE_MIN_S
         while True:
-            began = clock()
+            started_at = clock()
             if (response := await self._query_once(wait)) is not None:
                 seen = response.status, hash(response.body), response.is_filtered
                 if seen != self._last:
                     self._last = seen
                     return response
-            if clock() - began < QUICK_S or response is None:
+            if clock() - started_at < QUICK_S or response is None:
                 await asyncio.sleep(random.uniform(pause / 2, pause))
                 pause = min(2 * pause, PAUSE_MAX_S)
             else:

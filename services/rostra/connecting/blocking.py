@@ -40,7 +40,7 @@ def _race(attempts: selectors.BaseSelector, addresses: list[str], port: int, dea
             raise TimeoutError("timed out")
         if waiting:
             try:
-                attempt = _begin(waiting.pop(), port)
+                attempt = _start_connect(waiting.pop(), port)
             except OSError as error:
                 failures.append(error)
                 continue
@@ -54,7 +54,7 @@ def _race(attempts: selectors.BaseSelector, addresses: list[str], port: int, dea
     raise reported(failures)
 
 
-def _begin(address: str, port: int) -> socket.socket:
+def _start_connect(address: str, port: int) -> socket.socket:
     host, _, zone = address.partition("%")
     attempt = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     try:

@@ -290,7 +290,7 @@ class Core:
                 if not self._merges.has_room(size(message)):
                     raise WireError(Reason.QUEUE_FULL, "push-pulls")
                 state = self._state(join=message.join)  # before the merge: the state without the peer's data
-                self._begin(self._merge(message, ignore_old_events=False), size(message), now)
+                self._start_merge(self._merge(message, ignore_old_events=False), size(message), now)
                 return state
             case User(payload=payload):
                 self.serf.on_message(payload, now)
@@ -305,7 +305,7 @@ class Core:
         match response:
             case PushPull() if known.kind is not ExchangeKind.PING:
                 if self._merges.has_room(size(response)):
-                    self._begin(self._merge_response(exchange, response), size(response), now)
+                    self._start_merge(self._merge_response(exchange, response), size(response), now)
                     return
                 self.refused[Reason.QUEUE_FULL] += 1
                 error = "too many push-pulls at once"
@@ -324,7 +324,7 @@ class Core:
 
     # Push-pulls
 
-    def _begin(self, steps: CooperativeTask[object], size: int, now: float) -> None:
+    def _start_merge(self, steps: CooperativeTask[object], size: int, now: float) -> None:
         """Queues a merge and runs its first slice, so that a short merge is complete when this call returns. ``tick`` runs the remaining
         slices."""
         self._merges.add(steps, size, now)
@@ -468,7 +468,7 @@ class Core:
         alone = not any(node.name != own and not node.state.is_gone for node in self.membership.nodes.values())
 
         self._departure = Departure(self.config.timing, self._serf_queues.intents, self._node_queue, self.membership.leave, alone)
-        self._output.events.append(self._departure.begin(self.serf.announce_leave(own, now), now))
+        self._output.events.append(self._departure.start(self.serf.announce_leave(own, now), now))
         self._forward_events(now)
 
     def force_leave(self, name: str, now: float, *, prune: bool, known_elsewhere: bool = False) -> None:

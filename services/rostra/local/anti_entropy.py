@@ -217,7 +217,7 @@ class AntiEntropy:
                 continue
             del path[key]
             if self._is_unsent(key):
-                yield self._begin(replace(self._step(key), after=frozenset(self._under_way.intersection(before))))
+                yield self._mark_in_flight(replace(self._step(key), after=frozenset(self._under_way.intersection(before))))
 
     def _is_unsent(self, key: str) -> bool:
         return key in self._differing and key not in self._under_way
@@ -235,9 +235,9 @@ class AntiEntropy:
         for service_id in [check.service_id] if check.service_id else self._state.services():
             service = catalog_key(node_service_key(service_id))
             if self._hidden.may_show(service_id) and service not in self._under_way:
-                yield self._begin(self._removal_of_service(service, service_id))
+                yield self._mark_in_flight(self._removal_of_service(service, service_id))
 
-    def _begin(self, step: Step) -> Step:
+    def _mark_in_flight(self, step: Step) -> Step:
         self._under_way.update(step.leaves)
         self._state.note_sent(*step.leaves.values())
         self._there.update(dict.fromkeys(step.leaves))

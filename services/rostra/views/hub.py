@@ -397,18 +397,18 @@ class Hub:
         return self._in_process_topics is not None and self._watch_driver.is_in_process
 
     def _start_one_shot_read(
-        self, name: Topic, on_done: ReadCallback, consistency: Consistency, barrier: Barrier | None, began: float, timeout_s: float
+        self, name: Topic, on_done: ReadCallback, consistency: Consistency, barrier: Barrier | None, started_at: float, timeout_s: float
     ) -> None:
         since = self._subscriptions.position()
         subscription = self._subscriptions.request_once(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
-        self._one_shot_reads.add(OneShotRead(subscription, consistency, barrier, on_done, since, began, timeout_s))
+        self._one_shot_reads.add(OneShotRead(subscription, consistency, barrier, on_done, since, started_at, timeout_s))
 
-    def _read_after_barrier(self, name: Topic, on_done: ReadCallback, began: float, reached: asyncio.Future[Barrier]) -> None:
+    def _read_after_barrier(self, name: Topic, on_done: ReadCallback, started_at: float, reached: asyncio.Future[Barrier]) -> None:
         """Continues a one-shot read when its barrier is done, and passes the result or the error to ``on_done``."""
         try:
             barrier = reached.result()
             if (reading := self.peek((name,), barrier)) is None:
-                self._start_one_shot_read(name, on_done, barrier.consistency, barrier, began, self.hold_s)
+                self._start_one_shot_read(name, on_done, barrier.consistency, barrier, started_at, self.hold_s)
                 return
         except RostraError as error:
             on_done(error)
@@ -432,7 +432,7 @@ class Hub:
             return reading
         if consistency is Consistency.STALE:
             return await self._first(topics, None, one_shot)
-        deadline = one_shot.began + one_shot.timeout_s
+        deadline = one_shot.started_at + one_shot.timeout_s
         if barrier is not None:
             return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, one_shot)
         reached = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
@@ -652,8 +652,8 @@ class Hub:
     async def _read_once_or_cached(self, name: Topic, timeout_s: float | None, one_shot: OneShotRead | None) -> Reading | None:
         """Serves a stale read of one service or node. If no server responds, returns the cached response, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
-        began = loop.time() if one_shot is None else one_shot.began
-        end = began + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
+        started_at = loop.time() if one_shot is None else one_shot.started_at
+        end = started_at + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
 
         def is_exhausted() -> bool:
             """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
@@ -667,7 +667,7 @@ class Hub:
                 return end - loop.time()
             longest_s = RECALL_S[not is_served] if self._recall(name) else FIRST_SNAPSHOT_S
             # A newly chosen server also gets the full wait, even if it knows no leader.
-            return min(end, max(min(began, driver.lost_at or began), driver.failover.moved_at) + longest_s) - loop.time()
+            return min(end, max(min(started_at, driver.lost_at or started_at), driver.failover.moved_at) + longest_s) - loop.time()
 
         def steps_s() -> Iterator[float]:
             while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:

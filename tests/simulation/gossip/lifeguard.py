@@ -70,8 +70,8 @@ class Outcome:
 class _NoBuddy(Prober):
     """A suspect is probed without being told that it is one."""
 
-    def _begin(self, target: Node, now: float) -> Send:
-        send = super()._begin(target, now)
+    def _start_probe(self, target: Node, now: float) -> Send:
+        send = super()._start_probe(target, now)
         return send._replace(messages=send.messages[:1])
 
 

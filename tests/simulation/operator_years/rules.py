@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.model.access import MANAGEMENT_POLICY, digest
-from rostra.common.model.admission import BEGUN_ANEW
+from rostra.common.model.admission import CLUSTER_RECREATED
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.members import MemberStatus
 
@@ -136,5 +136,5 @@ def not_above(held, earlier, fields):
 
 def wrong_refusal(client, *, is_new_cluster):
     """Rule 7, for a client: a refusal tells a new cluster from a removal."""
-    is_wrong = "is no member" in client.last_response and (BEGUN_ANEW in client.last_response) != is_new_cluster
+    is_wrong = "is no member" in client.last_response and (CLUSTER_RECREATED in client.last_response) != is_new_cluster
     return f"{client.name} is told {client.last_response}" if is_wrong else ""

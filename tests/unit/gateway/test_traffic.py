@@ -48,7 +48,7 @@ async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monk
     assert (len(listener.tally.latencies_s), listener.tally.errors) == (3, 1)
 
     type(listener)._count(listener)
-    listener.traffic._began -= STEP_S
+    listener.traffic._started_at -= STEP_S
     steps = (await world.get("/v1/console/traffic")).json["steps"]
     assert [(step["requests"], step["errors"], step["p95_ms"] > 0) for step in steps if step["requests"]] == [(4, 1, True)]
     assert (await world.get("/v1/console/traffic?dc=dc2")).status == 400

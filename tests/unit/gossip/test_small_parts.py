@@ -171,7 +171,7 @@ class TestDeparture:
     def depart(self, *, alone: bool = False) -> tuple[Departure, BroadcastQueue, BroadcastQueue]:
         intents, nodes = BroadcastQueue(4), BroadcastQueue(4)
         departure = Departure(LAN, intents, nodes, lambda now: nodes.add(b"dead"), alone)
-        assert departure.begin(intents.add(b"leave"), 100.0).step is LeaveStep.INTENT
+        assert departure.start(intents.add(b"leave"), 100.0).step is LeaveStep.INTENT
         return departure, intents, nodes
 
     def spend(self, queue: BroadcastQueue) -> None:

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.rpc.fields import is_repeated
 
 Fields: TypeAlias = dict[str, Any]
@@ -26,7 +26,7 @@ async def response_fields(response: Message) -> Fields:
     for name, convert in _converters(response.DESCRIPTOR):
         value = getattr(response, name)
         if name == "rows":
-            fields[name] = [fields_of(row) async for row in in_slices(value, await begin_request())]
+            fields[name] = [fields_of(row) async for row in in_slices(value, await start_request())]
         else:
             fields[name] = value if convert is None else convert(value)
     fields = {**fields.pop("summary", {}), **fields}

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.coordinates import Coordinate
@@ -55,10 +55,10 @@ class NodeMap(Subject):
         datacenter, caller = self._other(request), request.permissions.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
         nodes = (await reader.read(request.permissions.see((NODES,)), Consistency.STALE)).views[0].values()
-        zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await begin_request()) if isinstance(node, Node)}
+        zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await start_request()) if isinstance(node, Node)}
         rows = [
             _row(name, coordinate, states.get(name, ""), zones.get(name, ""))
-            async for name, coordinate in in_slices(sorted(coordinates.items(), key=lambda each: each[0]), await begin_request())
+            async for name, coordinate in in_slices(sorted(coordinates.items(), key=lambda each: each[0]), await start_request())
             if caller.allows(Resource.NODE, Level.READ, name)
         ]
         hidden = hidden_from(request, node="")

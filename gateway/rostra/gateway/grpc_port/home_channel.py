@@ -56,9 +56,9 @@ class HomeChannel:
 
 
 class _Stream:
-    def __init__(self, connection: Connection, begin: Callable[[aio.Channel], Any], ends_at: Reason | None) -> None:
+    def __init__(self, connection: Connection, start_call: Callable[[aio.Channel], Any], ends_at: Reason | None) -> None:
         self._connection = connection
-        self._call = begin(connection.upstream.channel)
+        self._call = start_call(connection.upstream.channel)
         self._ends_at = ends_at
 
     async def write(self, request: bytes) -> None:

@@ -80,12 +80,12 @@ class _Election:
         self._admit = admit
         self._complete = complete
         self._call: Any = None
-        self._has_begun = asyncio.Event()
+        self._started = asyncio.Event()
         self._first: ElectRequest | None = None
         self._watching: asyncio.Task[None] | None = None
 
     async def write(self, request: bytes) -> None:
-        await self._has_begun.wait()
+        await self._started.wait()
         if self._first is None:
             request = self._complete(request)
             with suppress(DecodeError):  # the catalog reports it
@@ -93,7 +93,7 @@ class _Election:
         await self._call.write(request)
 
     async def done_writing(self) -> None:
-        await self._has_begun.wait()
+        await self._started.wait()
         await self._call.done_writing()
 
     def cancel(self) -> None:
@@ -104,7 +104,7 @@ class _Election:
         async with self._admit():
             upstream = self._home.in_use.upstream
             self._call = upstream.channel.stream_stream(ELECT)()
-            self._has_begun.set()
+            self._started.set()
             response = await follow(self._home.in_use, self._call.read(), Reason.SILENT)
             if response is aio.EOF or self._first is None:
                 return

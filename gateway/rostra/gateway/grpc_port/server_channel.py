@@ -116,18 +116,18 @@ class _CallSlots:
 class _Stream:
     """A streaming call that starts when its responses are first read. Writes wait until then."""
 
-    def __init__(self, channel: ServerChannel, begin: Any) -> None:
+    def __init__(self, channel: ServerChannel, start_call: Any) -> None:
         self._channel = channel
-        self._begin = begin
+        self._start_call = start_call
         self._call: Any = None
-        self._has_begun = asyncio.Event()
+        self._started = asyncio.Event()
 
     async def write(self, request: bytes) -> None:
-        await self._has_begun.wait()
+        await self._started.wait()
         await self._call.write(request)
 
     async def done_writing(self) -> None:
-        await self._has_begun.wait()
+        await self._started.wait()
         await self._call.done_writing()
 
     def cancel(self) -> None:
@@ -136,8 +136,8 @@ class _Stream:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         async with self._channel.admit_stream() as connection:
-            self._call = self._begin(connection.upstream.channel)
-            self._has_begun.set()
+            self._call = self._start_call(connection.upstream.channel)
+            self._started.set()
             while (response := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:
                 yield response
 

@@ -12,7 +12,7 @@ from contextlib import aclosing
 from itertools import islice
 from typing import Final
 
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.selections import ListedTopic
 from rostra.common.model.topics import Topic
@@ -128,7 +128,7 @@ async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[byt
     """Yields the encoded rows in batches. With ``distance``, they are sorted by it, so nothing is yielded until all have arrived."""
     by_distance: dict[float, list[bytes]] = {}
     async with aclosing(parts):
-        time_slice = await begin_request()
+        time_slice = await start_request()
         async for rows in parts:
             if distance is None:
                 yield [row.encoded for row in rows]

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.common.loop.time_slices import begin_request, in_slices, may_begin_request
+from rostra.common.loop.time_slices import in_slices, start_request, try_start_request
 from rostra.gateway.reads.lookup import Row
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import versions_of
@@ -34,7 +34,7 @@ def is_quick(read: Read, views: Sequence[View]) -> bool:
 
 def has_turn(read: Read, views: Sequence[View]) -> bool:
     """Whether a response that ``is_quick`` may be rendered in this iteration of the event loop."""
-    return read.results.is_current(views) or sum(map(len, views)) <= SMALL or may_begin_request()
+    return read.results.is_current(views) or sum(map(len, views)) <= SMALL or try_start_request()
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
@@ -54,7 +54,7 @@ class Slices:
         """Returns once the response is at least as new as the views are at the time of the call."""
         results = read.results
         if is_quick(read, views) and not has_turn(read, views):
-            await begin_request()
+            await start_request()
         if is_quick(read, views):
             results.refresh(views)
             return
@@ -67,7 +67,7 @@ class Slices:
 
     async def rows(self, read: Read, views: Sequence[View]) -> list[Row]:
         """Returns the rows that the read selects from these frozen views."""
-        return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
+        return [row async for row in in_slices(read.lookup.steps(views, read.match), await start_request()) if row is not None]
 
     async def index_of(self, read: Read, views: Sequence[View]) -> int:
         """Returns the index that identifies the response of these frozen views. The shared result set may be older or newer than they

@@ -66,7 +66,7 @@ class Cycle(Reply):
     def take(self, part: bytes, *, is_last: bool = False) -> None:
         """Buffers a part of the body. Drops it if the response has already started, or if the request is a GET, which may block for
         minutes."""
-        if part and not self.has_begun and self.head.method != "GET":
+        if part and not self.response_started and self.head.method != "GET":
             self._body += part
         self._is_whole = is_last
         if self._arrived is not None:
@@ -116,7 +116,7 @@ class Cycle(Reply):
                 self.send(ready)
             elif route is not None and route.version is not None and (version := route.version()) is not None:
                 self._serve_versioned(route, version)
-            elif route is None or route.read is None or not self._begin_without_task(route):
+            elif route is None or route.read is None or not self._start_without_task(route):
                 self.serve_in_task()
         except Exception as error:
             self.fail(error)
@@ -142,7 +142,7 @@ class Cycle(Reply):
             self.listener.last_responses.keep(key, version, response)
         return response
 
-    def _begin_without_task(self, route: Route) -> bool:
+    def _start_without_task(self, route: Route) -> bool:
         listener = self.listener
         if (known := listener.router.form(self.head)) is not None and self._read_in_form(known):
             return True
@@ -194,7 +194,7 @@ class Cycle(Reply):
 
     def _read_plainly(self, form: Form, secret: str, permissions: TokenPermissions) -> bool:
         self.way = "catalog"
-        if self.listener.plain_reads.begin(self, form, secret, permissions):
+        if self.listener.plain_reads.start(self, form, secret, permissions):
             return True
         self.way = "route"
         return False

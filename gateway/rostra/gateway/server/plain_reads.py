@@ -19,7 +19,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import begin_request, may_begin_request
+from rostra.common.loop.time_slices import start_request, try_start_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_name, rule_prefix
@@ -102,7 +102,7 @@ class PlainReads:
         self._read_hint = read_hint
         self._reads_of: dict[object, int] = {}
 
-    def begin(self, cycle: Asker, form: Form, secret: str, permissions: TokenPermissions) -> bool:
+    def start(self, cycle: Asker, form: Form, secret: str, permissions: TokenPermissions) -> bool:
         """Serves a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
         if isinstance(form, KeyForm):
             return self._read_keys(cycle, form, secret, permissions)
@@ -124,7 +124,7 @@ class PlainReads:
             return None
         contact = in_process.fresh_now(form.consistency)
         found = contact and in_process.select(Topic(form.kind, name.lower()), secret)
-        if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL or may_begin_request()):
+        if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL or try_start_request()):
             return None
         view = first.OneShotView(topic, index=found.index, entries=found.entries)
         view.hides = found.hides
@@ -161,7 +161,7 @@ class PlainReads:
                 cycle.serve_in_task()
             elif isinstance(outcome, RostraError):
                 self._fail_name(cycle, form, outcome)
-            elif len(view := outcome.views[0]) <= SMALL or (not view.lasts and may_begin_request()):
+            elif len(view := outcome.views[0]) <= SMALL or (not view.lasts and try_start_request()):
                 cycle.send(form.render(topic, view, outcome.contact, permissions))
             else:
                 cycle.serve_in_task()
@@ -194,7 +194,7 @@ class PlainReads:
     def keys_now(self, form: KeyForm, name: bytes, secret: str) -> HttpResponse | None:
         """Returns the response if the catalog in this process can serve it synchronously, and otherwise None."""
         in_process = self._in_process
-        if in_process is None or (form.is_list and not may_begin_request()) or (contact := in_process.fresh_now(form.consistency)) is None:
+        if in_process is None or (form.is_list and not try_start_request()) or (contact := in_process.fresh_now(form.consistency)) is None:
             return None
         wanted = form.wanted(name)
         if not isinstance(found := in_process.select(wanted, secret), FoundKey):
@@ -252,8 +252,8 @@ async def _serve_batch(batch: _Batch, queries: Sequence[_KeyQuery], found: Found
     for query, result in zip(queries, found.keys, strict=False):
         for pending in batch.pop(query):
             cycle = pending.cycle
-            if pending.form.is_list and not may_begin_request():
-                await begin_request()
+            if pending.form.is_list and not try_start_request():
+                await start_request()
             if cycle.is_gone:
                 continue
             try:

@@ -44,7 +44,7 @@ HALF_OPEN_S: Final = 10.0
 """How long a client that has closed its sending side is still served. A download that is in progress may take longer."""
 CLOSE_S: Final = 30.0
 """How long a closing connection with nothing left to send waits for the client's TLS ``close_notify``."""
-BEGINNING: Final = b"HTTP/1.1 "
+RESPONSE_START: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
 STOPS: Final = text_response(500, "The agent is stopping, so no catalog answers")
@@ -157,7 +157,7 @@ class HttpProtocol(asyncio.Protocol):
         current = self._current
         if current is not None and not self.transport.is_closing():
             metrics.REFUSED.labels("stopping").inc()
-            if not current.has_begun:
+            if not current.response_started:
                 current.cancel()
                 may_have_written = current.is_started and current.head.method != "GET"
                 self._current = Cycle(self, self.listener, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
@@ -171,7 +171,7 @@ class HttpProtocol(asyncio.Protocol):
         if current is None or current.is_stream:
             return (current is None and self._in_message) or self.finish()
         current.connection = CLOSES
-        if (head := self.listener.router.without_blocking(current.head)) is not None and not current.has_begun:
+        if (head := self.listener.router.without_blocking(current.head)) is not None and not current.response_started:
             current.cancel()
             self._current = Cycle(self, self.listener, head, CLOSES)
             self._current.start()
@@ -231,18 +231,18 @@ class HttpProtocol(asyncio.Protocol):
                 cycle = self._open(head, CLOSES if self.listener.is_closing else KEEPS)
                 cycle.is_from_memo = True
                 cycle.take(body, is_last=True)
-                self._begin(cycle)
+                self._enqueue(cycle)
         except Refused as refusal:
             self._refuse(refusal.why, refusal.status, refusal.text, refusal.headers)
 
     def _parse(self, data: bytes, *, remembers: bool) -> None:
         """Feeds ``data`` to the parser. Raises ``Refused``. With ``remembers``, ``data`` starts a request, and the memo may store its
         headers."""
-        begins_message = not self._in_message
-        self._misses += begins_message
+        starts_message = not self._in_message
+        self._misses += starts_message
         self._message_bytes += len(data)
         escaped = data
-        if begins_message or self._in_line:
+        if starts_message or self._in_line:
             escaped, self._in_line = escape_line(data)
         self._feed(escaped)
         parsed, self._parsed = self._parsed, []
@@ -294,8 +294,13 @@ class HttpProtocol(asyncio.Protocol):
     def _probe(self, cycle: Cycle) -> None:
         """Detects whether the client still waits for the response to a read, by sending the bytes that every response starts with, one at a
         time. A client that is gone resets the connection after the first byte, so the next write fails, and the read is cancelled."""
-        if cycle is self._current and not cycle.has_begun and self._sent_ahead < len(BEGINNING) and not self.transport.is_closing():
-            self.transport.write(BEGINNING[self._sent_ahead : self._sent_ahead + 1])
+        if (
+            cycle is self._current
+            and not cycle.response_started
+            and self._sent_ahead < len(RESPONSE_START)
+            and not self.transport.is_closing()
+        ):
+            self.transport.write(RESPONSE_START[self._sent_ahead : self._sent_ahead + 1])
             asyncio.get_running_loop().call_later(PROBE_S * 2**self._sent_ahead, self._probe, cycle)
             self._sent_ahead += 1
 
@@ -329,14 +334,14 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
             return
         self._lingers = why in STILL_SENDING
-        self._begin(Cycle(self, self.listener, head, CLOSES, ready=text_response(status, text)))
+        self._enqueue(Cycle(self, self.listener, head, CLOSES, ready=text_response(status, text)))
 
     def _drop_unfinished(self) -> bool:
         """Drops the request that is still being received. Returns False if its response has started."""
         unfinished = self._receiving
         if unfinished is None:
             return True
-        if unfinished.has_begun:
+        if unfinished.response_started:
             return False
         self._receiving = None
         if unfinished is self._current:
@@ -385,7 +390,7 @@ class HttpProtocol(asyncio.Protocol):
             self._message_bytes = 0
         self._parsed.append(cycle.head if connection is KEEPS else None)
         self._receiving = cycle
-        self._begin(cycle)
+        self._enqueue(cycle)
 
     def on_body(self, part: bytes) -> None:
         assert self._receiving is not None
@@ -450,7 +455,7 @@ class HttpProtocol(asyncio.Protocol):
         self._excess_bytes += size
         self.listener.excess_bytes += size
 
-    def _begin(self, cycle: Cycle) -> None:
+    def _enqueue(self, cycle: Cycle) -> None:
         if cycle.head.url and self.listener.request_log.is_enabled():
             cycle.logged = started(cycle.head.method, cycle.head.url)
         if self._queue is NO_QUEUE:

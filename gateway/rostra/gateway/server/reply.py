@@ -61,7 +61,7 @@ class Reply(Struct, eq=False):
     head: Head
     connection: bytes
     is_old: bool = False
-    has_begun: bool = False
+    response_started: bool = False
     is_stream: bool = False
     """Whether the response is being sent in parts, so that it may run indefinitely."""
     is_download: bool = False
@@ -107,7 +107,7 @@ class Reply(Struct, eq=False):
             fields = {"method": self.head.method, "path": without_secrets(self.head.path), **log_fields(self.trace)}
             log.error("request failed", exc_info=error, extra=fields)
             error = RostraError("internal error")
-        if self.has_begun:
+        if self.response_started:
             self._protocol.close()
         else:
             self.send(error_response(error))
@@ -138,7 +138,7 @@ class Reply(Struct, eq=False):
         """Sends a whole response, unless the client is gone. A large body comes separately, because a copy would take long."""
         if self.is_gone:
             return
-        self.has_begun = True
+        self.response_started = True
         if self.trace:
             if len(encoded) >= LARGE_BYTES and not large_body:
                 encoded, large_body = encoded[:LINE_BYTES], memoryview(encoded)[LINE_BYTES:]
@@ -158,7 +158,7 @@ class Reply(Struct, eq=False):
             start = encode_head(200, (*response.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection)
             if self.trace:
                 start = with_request_id(start, self.trace)
-            self.has_begun = self.is_stream = True
+            self.response_started = self.is_stream = True
             self.is_download = response.has_end and self.head.method == "GET"
             self._protocol.write(start)
             if self.head.method != "HEAD":

@@ -23,11 +23,11 @@ _SECRET_IN_QUERY: Final = re.compile(r"(?i)([?&;](?=[^=&;?]*?(?:token|secret|pas
 
 
 class StartedRequest(NamedTuple):
-    """A request in progress. ``began`` is a time of ``perf_counter``."""
+    """A request in progress. ``started_at`` is a time of ``perf_counter``."""
 
     method: str
     url: bytes
-    began: float
+    started_at: float
 
 
 def started(method: str, url: bytes) -> StartedRequest:
@@ -57,9 +57,9 @@ class RequestLog:
                 without_secrets(url.decode("latin-1")),
                 host_port(*client) if client else "unix",
                 int(head[9:12]),
-                round((ended - began) * 1000, 3),
+                round((ended - started_at) * 1000, 3),
             )
-            for (method, url, began), head, client, ended, _ in pending
+            for (method, url, started_at), head, client, ended, _ in pending
         )
         FINISHED.write(lines, [log_fields(trace) if trace else {} for *_, trace in pending])
 

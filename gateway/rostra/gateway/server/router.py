@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from rostra.common.first_use import made_at_first_use
 from rostra.common.listener.write_queue import WriteQueue
-from rostra.common.loop.time_slices import begin_request, take_turn
+from rostra.common.loop.time_slices import start_request, take_turn
 from rostra.errors import Unavailable
 from rostra.gateway.api.base.route import Route, Table, allow
 from rostra.gateway.http.heads import Refused, split_target
@@ -183,7 +183,7 @@ class Router:
     async def _run(self, head: Head, request: Request, *, may_block: bool) -> HttpResponse | StreamedResponse:
         assert head.route is not None
         if request.body and head.route.is_long(request.body):
-            await begin_request()
+            await start_request()
         read = head.route.read and self.prepare(head, request)
         if read is None and head.method == "GET":
             await take_turn(head.route.path)

@@ -77,7 +77,7 @@ def _parsed(files: list[bytes], own: bytes) -> tuple[Authority, ...]:
             name=each.subject.rfc4514_string(),
             serial=each.serial_number,
             key_id=x509.SubjectKeyIdentifier.from_public_key(each.public_key()).digest,
-            begins=each.not_valid_before_utc,
+            not_before=each.not_valid_before_utc,
             ends=each.not_valid_after_utc,
             is_active=each is found[0],
         )

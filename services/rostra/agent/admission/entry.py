@@ -131,20 +131,20 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open
         keys.directory.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
         keys.directory.key.unlink()
     if not settings.admission.is_on:
-        _begin_auto_encrypt(settings, keys)
+        _init_auto_encrypt(settings, keys)
     elif not is_identity(settings.identity.node_name):
         raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
     elif settings.admission.init:
-        await _begin_alone(loaded, keys, open_log, environment)
+        await _bootstrap_alone(loaded, keys, open_log, environment)
     elif open_log is not None:
         await _enter_by_log(settings, keys, data, open_log, environment)
     elif (file := settings.admission.cluster_file) is not None:
-        await _join_or_begin(settings, keys, file, environment)
+        await _join_or_bootstrap(settings, keys, file, environment)
     else:
         await _join(settings, keys, read_invitation(settings.admission.invite), environment)
 
 
-def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
+def _init_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
     """Creates the first files for ``auto_encrypt``: a CA for clients on a server, and an untrusted placeholder certificate on a client.
 
     A client cannot request its real certificate yet. It finds the servers by gossip, and may receive its token only while it runs.
@@ -167,7 +167,7 @@ async def _refuse_second_cluster(settings: Settings, environment: Environment) -
         )
 
 
-async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, environment: Environment) -> None:
+async def _join_or_bootstrap(settings: Settings, keys: NodeKeys, file: ClusterFile, environment: Environment) -> None:
     """Joins a running cluster if one responds, and otherwise starts with the secrets in ``cluster.json``.
 
     Joining comes first because the file's secrets may be outdated. No cluster is bootstrapped if a server is found that does not know the
@@ -182,7 +182,7 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, 
     elif await joining_node.finds_cluster():
         await _join(settings, keys, invite, environment)
         return
-    _begin_from_file(settings, keys, file, _first_secrets(file))
+    _start_from_file(settings, keys, file, _first_secrets(file))
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
@@ -203,7 +203,7 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
     if file is None:
         await _join(settings, keys, invite, environment)
     else:
-        _begin_from_file(settings, keys, file, assignment.secrets, assignment.cluster_id)
+        _start_from_file(settings, keys, file, assignment.secrets, assignment.cluster_id)
         log.info("took the secrets from the log in etcd", extra={"epoch": assignment.secrets.epoch})
 
 
@@ -216,7 +216,7 @@ def _first_secrets(file: ClusterFile) -> ClusterSecrets:
     return replace(file.heritage, ancestors=())
 
 
-def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
+def _start_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
     """Writes a server's files from ``cluster.json``. No admission is needed: the server has the CA key, and stores its own record."""
     _inherit(keys, secrets, file.datacenter)
     credentials = NodeCredentials(
@@ -236,7 +236,7 @@ def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
     keys.directory.token.unlink()
 
 
-async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None, environment: Environment) -> None:
+async def _bootstrap_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None, environment: Environment) -> None:
     """Bootstraps a cluster with this server alone, for ``-init`` or ``-init-from BACKUP``.
 
     A process with ``-node-key-file`` may merely have lost its directory since the bootstrap. If the cluster recognises its key, it rejoins
@@ -244,7 +244,7 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
     """
     settings = loaded.settings
     if settings.admission.node_key:
-        cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
+        cluster_secrets, datacenter, backup = _bootstrap_secrets(loaded)
         invite = Invite((), cluster_secrets.fingerprints[0], "", True, 0, datacenter, cluster_secrets.domain)
         if response := await JoiningNode(settings, invite, environment).recognised(cluster_secrets.epoch):
             _keep_admission(settings, keys, invite, response)
@@ -252,11 +252,11 @@ async def _begin_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None,
         await _refuse_second_cluster(settings, environment)
     else:
         await _refuse_second_cluster(settings, environment)
-        cluster_secrets, datacenter, backup = _secrets_to_begin_with(loaded)
-    await _begin_cluster(settings, keys, cluster_secrets, datacenter, open_log, backup)
+        cluster_secrets, datacenter, backup = _bootstrap_secrets(loaded)
+    await _bootstrap_cluster(settings, keys, cluster_secrets, datacenter, open_log, backup)
 
 
-def _secrets_to_begin_with(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
+def _bootstrap_secrets(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     """Returns the secrets (new, or from the backup), the datacenter, and the index and time of the backup."""
     settings = loaded.settings
     if not settings.admission.init_from:
@@ -271,12 +271,12 @@ def _secrets_to_begin_with(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
         raise RostraError(f"{error} ({mistake})") from None
 
 
-async def _begin_cluster(
+async def _bootstrap_cluster(
     settings: Settings, keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str, open_log: OpenLog | None, backup: Saved
 ) -> None:
     if open_log is not None:
         async with open_log(datacenter, backup=backup) as reader:
-            await reader.begin_with(cluster_secrets)
+            await reader.initialize_with(cluster_secrets)
     _inherit(keys, cluster_secrets, datacenter)
     if has_catalogs_directory(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())

@@ -99,13 +99,13 @@ class LogReader:
             )
         return await self._following(find)
 
-    async def begin_with(self, saved: ClusterSecrets) -> None:
+    async def initialize_with(self, saved: ClusterSecrets) -> None:
         """Initializes an empty log with the secrets of a backup."""
 
-        async def begin() -> None:
+        async def initialize() -> None:
             require_unused((await self._read(saved)).state.store, saved)
 
-        await self._following(begin)
+        await self._following(initialize)
 
     async def check(self, credentials: NodeCredentials) -> None:
         """Raises ``RostraError`` if the settings of an admitted server now point to the log of another cluster.

@@ -121,7 +121,7 @@ class JoiningNode:
         """
         others: list[OtherAuthority] = []
 
-        async def has_begun(address: str) -> bool:
+        async def is_bootstrapped(address: str) -> bool:
             try:
                 await first_response([address], self._authority_at)
             except NoAnswer as failure:
@@ -129,7 +129,7 @@ class JoiningNode:
                 return False
             return True
 
-        is_found = any(await asyncio.gather(*map(has_begun, await self._addresses())))
+        is_found = any(await asyncio.gather(*map(is_bootstrapped, await self._addresses())))
         if others and not is_found:
             raise OtherAuthority(f"{self._flag}: {others[0]}")
         return is_found

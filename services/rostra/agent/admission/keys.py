@@ -39,14 +39,14 @@ from rostra.errors import ConfigError, RostraError
 from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
-AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
+AUTHORITY_VALID_FROM: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """A CA is valid from 1970, so that it also works if the clock was ahead when it was created."""
 FILE_POLL_INTERVAL_S: Final = 0.5
 """How often each process of a node polls for new files."""
 
 
 def new_authority() -> KeyPair:
-    return make_authority(utc_now(), AUTHORITY_DAYS, since=AUTHORITY_BEGINS)
+    return make_authority(utc_now(), AUTHORITY_DAYS, since=AUTHORITY_VALID_FROM)
 
 
 def with_new_authority(secrets: ClusterSecrets) -> ClusterSecrets:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
-from rostra.catalog.acl.first_token import has_begun
+from rostra.catalog.acl.first_token import is_bootstrapped
 from rostra.catalog.cluster.admitted import is_admitted_server
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import digest
@@ -42,7 +42,7 @@ def require_unused(store: Store, saved: ClusterSecrets) -> None:
     Raises ``Conflict`` unless the log contains only the backup's secrets, as it does after an interrupted start.
     """
     secrets = store.access.cluster_secrets
-    if secrets is None or secrets.authority != saved.authority or has_begun(store):
+    if secrets is None or secrets.authority != saved.authority or is_bootstrapped(store):
         raise Conflict(
             "it has a cluster already, and a backup bootstraps a new one. To join that cluster, start with its cluster.json. To replace "
             "it, stop its servers and choose another etcd.prefix"

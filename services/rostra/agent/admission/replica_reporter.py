@@ -14,7 +14,7 @@ from typing import Final
 from rostra.agent.admission.exchange import CONNECTED, DISCONNECTED, STOPPED, AdmissionResponse
 from rostra.agent.admission.outcomes import PATIENCE_S
 from rostra.agent.admission.reporter import Reporter
-from rostra.common.model.admission import BEGUN_ANEW, EDGE_REPORT_S, HEARTBEAT_S
+from rostra.common.model.admission import CLUSTER_RECREATED, EDGE_REPORT_S, HEARTBEAT_S
 from rostra.errors import PermissionDenied, RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -82,6 +82,6 @@ class ReplicaReporter(Reporter):
         self._next_heartbeat_at = now + HEARTBEAT_S
 
     async def _failed(self, error: Exception) -> None:
-        if isinstance(error, PermissionDenied) and BEGUN_ANEW not in str(error):
+        if isinstance(error, PermissionDenied) and CLUSTER_RECREATED not in str(error):
             raise RostraError(f"{error}. {ADVICE}") from None
         await super()._failed(error)

@@ -35,7 +35,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import BEGUN_ANEW, ClusterSecrets, epoch_of, issuer_of
+from rostra.common.model.admission import CLUSTER_RECREATED, ClusterSecrets, epoch_of, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, EXPECT_TAG, FIRST_START_S
@@ -271,7 +271,7 @@ class Reporter:
 
     async def _failed(self, error: Exception) -> None:
         now = _now()
-        is_removed = isinstance(error, PermissionDenied) and BEGUN_ANEW not in str(error)
+        is_removed = isinstance(error, PermissionDenied) and CLUSTER_RECREATED not in str(error)
         self._is_searching = self._gives_way() and not self._sees_others() and not is_removed
         if self._is_searching:
             self._times.found_no_cluster(now)
@@ -300,7 +300,7 @@ class Reporter:
         return any(EXPECT_TAG in tags for tags in servers) and not any(tags.get(CLUSTER_TAG) for tags in servers)
 
     def _report_refusal(self, refusal: PermissionDenied) -> None:
-        if BEGUN_ANEW in str(refusal):
+        if CLUSTER_RECREATED in str(refusal):
             troubles.clear(REFUSED)
             troubles.report(NEW_CLUSTER, "")
         else:

@@ -66,7 +66,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
     role = ServerOnEtcd(identity, role_settings, members, gossip, process.wiring.connector, process.rng)
     files.on_reconnect = role.consensus.watch_anew
     if process.path is not None:
-        role.former = FormerLog(process.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)
+        role.former = FormerLog(process.path, members, role_settings.prefix, may_create_log=etcd.first_index > 0)
     return role, files
 
 
@@ -126,12 +126,12 @@ class ServerOnEtcd(EtcdRole):
 class FormerLog:
     """The Raft log of a node that now keeps its log on etcd."""
 
-    def __init__(self, directory: Path, members: Members, prefix: str, *, may_begin: bool) -> None:
-        """``may_begin`` is true if the operator has asked for a new log in etcd."""
+    def __init__(self, directory: Path, members: Members, prefix: str, *, may_create_log: bool) -> None:
+        """``may_create_log`` is true if the operator has asked for a new log in etcd."""
         self._directory = directory
         self._members = members
         self._prefix = prefix
-        self._may_begin = may_begin
+        self._may_create_log = may_create_log
 
     async def put_aside(self) -> None:
         """Renames the Raft log's directory, if there is one.
@@ -145,7 +145,7 @@ class FormerLog:
                 raise ConfigError([f"{file}: is for the built-in Raft. How to recover an etcd cluster: {GUIDE}"])
         if not (former / LOG_FILE).exists():
             return
-        if not self._may_begin and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
+        if not self._may_create_log and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
             problem = f"{former} has a Raft log, and etcd has no log at {self._prefix}: check the endpoints and the prefix"
             raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
         kept = self._directory / FORMER

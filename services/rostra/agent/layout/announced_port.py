@@ -78,12 +78,12 @@ class AnnouncedPort(Part):
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
-        began = clock()
+        started_at = clock()
         while True:
             await self._refuse_older_servers()
             await self._follow_gossip()
             fault = await self._fault()
-            if fault and clock() - began >= FORWARDING_S:
+            if fault and clock() - started_at >= FORWARDING_S:
                 self._refuse_address_of_gossip(fault)
             self._has_read |= not fault
             if fault and self._is_catalog_expected():

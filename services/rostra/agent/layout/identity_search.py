@@ -107,7 +107,7 @@ class IdentitySearch:
         Raises ``RostraError`` if the settings or the data directory belong to another node than the gossip process.
         """
         clock = asyncio.get_running_loop().time
-        began, warned_at = clock(), -math.inf
+        started_at, warned_at = clock(), -math.inf
         self._last = None if self._file is None else await on_disk(stored_facts, self._file, self._settings)
         catch_up = None
         if self._settings.admission.is_apart:
@@ -127,15 +127,15 @@ class IdentitySearch:
                 self._free.reset()
                 has_responded = isinstance(error, StaleName)
                 about = {"at": ", ".join(self._settings.roles.gossip), "reason": unquote(str(error))}
-            may_start = rules.may_start_without_gossip(clock() - began, self.wrong.elapsed_s, was_refused=self._was_refused)
+            may_start = rules.may_start_without_gossip(clock() - started_at, self.wrong.elapsed_s, was_refused=self._was_refused)
             if may_start and (found := await self._without_gossip(configured)) is not None:
                 log.warning("gossip does not answer: this process starts without it", extra={**about, "node": found.identity.name})
                 return found
-            if catch_up is not None and clock() - began >= rules.WAIT_S:
+            if catch_up is not None and clock() - started_at >= rules.WAIT_S:
                 await catch_up.after_failure()
             if clock() - warned_at >= WARN_S:
                 warned_at = clock()
-                level = logging.INFO if warned_at - began < WARN_S else logging.WARNING  # gossip may only be slow to start
+                level = logging.INFO if warned_at - started_at < WARN_S else logging.WARNING  # gossip may only be slow to start
                 advice = CHECK_NAME if has_responded else advice_to_reach("gossip", self._loaded)
                 fields = {"advice": advice} if self._settings.roles.dev_dir else {**about, "advice": advice}
                 log.log(level, "waiting for gossip", extra=fields)

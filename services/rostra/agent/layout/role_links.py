@@ -49,12 +49,12 @@ class RoleLink(Part):
 
     async def run(self) -> None:
         while True:
-            began = asyncio.get_running_loop().time()
+            started_at = asyncio.get_running_loop().time()
             try:
                 await self._call()
             except RostraError as error:
                 is_busy = await is_only_busy(str(error), self._wiring.connector.connect, self._wiring.addresses(self._role)[0])
-                self._lag = None if is_busy else Lag((self.lag() or Lag(began, "")).since, f"{error}.")
+                self._lag = None if is_busy else Lag((self.lag() or Lag(started_at, "")).since, f"{error}.")
             else:
                 self._lag = None
             self._publish()

@@ -50,12 +50,12 @@ class ServersGossip:
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         """Forwards a server's stream. Raises ``Unavailable`` when the views switch servers, because only they detect a frozen server."""
 
-        async def begin(stub: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
+        async def open_stream(stub: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
             messages = messages_of(stub.WatchMembers, request)
             return await anext(messages, None), messages
 
         connection = await self._servers.connection()
-        message, messages = await self._first_response(connection, begin)
+        message, messages = await self._first_response(connection, open_stream)
         async with aclosing(messages):
             while message is not None:
                 yield message

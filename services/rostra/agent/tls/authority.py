@@ -185,7 +185,7 @@ def _days(days: int) -> timedelta:
 
 
 def _builder(
-    begins: datetime,
+    not_before: datetime,
     ends: datetime,
     subject: x509.Name,
     issuer: x509.Name,
@@ -206,7 +206,7 @@ def _builder(
         decipher_only=False,
     )
     return (
-        x509.CertificateBuilder(issuer, subject, key, serial, begins, ends)
+        x509.CertificateBuilder(issuer, subject, key, serial, not_before, ends)
         .add_extension(usage, critical=True)
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)

@@ -49,7 +49,7 @@ class RenewableChannel(Channel):
 
     def unary_unary(self, method: str, *serde: Any, **options: Any) -> Any:
         async def call(request: Any, **of_call: Any) -> Any:
-            connection = self._begin()
+            connection = self._start_call()
             try:
                 return await connection.channel.unary_unary(method, *serde, **options)(request, **of_call)
             finally:
@@ -65,7 +65,7 @@ class RenewableChannel(Channel):
 
     def _streaming(self, method_of: Callable[[aio.Channel], Any]) -> Any:
         def call(*arguments: Any, **options: Any) -> Any:
-            connection = self._begin()
+            connection = self._start_call()
             made = method_of(connection.channel)(*arguments, **options)
             made.add_done_callback(lambda _: self._end(connection))
             return made
@@ -79,7 +79,7 @@ class RenewableChannel(Channel):
             self._newest = _Connection(self._open_channel())
         return self._newest
 
-    def _begin(self) -> _Connection:
+    def _start_call(self) -> _Connection:
         connection = self._connection()
         connection.calls += 1
         return connection

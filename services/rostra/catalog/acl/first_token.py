@@ -25,7 +25,7 @@ FIRST_RESET_INDEX: Final = 1
 """The reset index of a secure cluster until its first management token is created."""
 
 
-def has_begun(store: Store) -> bool:
+def is_bootstrapped(store: Store) -> bool:
     """Whether a management token was ever created. The record of that outlives the token."""
     return store.access.bootstraps.get(ONLY) is not None
 
@@ -35,7 +35,7 @@ def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns:
 
     The management token comes last, so that nobody can delete an invitation before the log records that all were created.
     """
-    if has_begun(store) or not first.management:
+    if is_bootstrapped(store) or not first.management:
         return None
     for secret, kind in ((first.server_invitation, "servers"), (first.client_invitation, "clients")):
         if secret and store.access.tokens.find(digest(secret)) is None:
@@ -46,7 +46,7 @@ def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns:
 
 def check_closed(store: Store, reset_index: int) -> None:
     """Raises ``PermissionDenied`` for a first bootstrap without the reset file. A secure cluster requires that file even then."""
-    if not has_begun(store) and reset_index != FIRST_RESET_INDEX:
+    if not is_bootstrapped(store) and reset_index != FIRST_RESET_INDEX:
         raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {FIRST_RESET_INDEX})")
 
 

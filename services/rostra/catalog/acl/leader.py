@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from rostra.catalog.acl.expired_tokens import RemovalDate
-from rostra.catalog.acl.first_token import check_closed, check_first_token, has_begun, next_first_token
+from rostra.catalog.acl.first_token import check_closed, check_first_token, is_bootstrapped, next_first_token
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.files.disk_threads import on_disk
@@ -51,7 +51,7 @@ class AccessLeader:
     def awaits_invitations(self) -> bool:
         """Whether the invitations in ``cluster.json`` may not have been stored yet."""
         first = self._settings.first_tokens
-        return first is not None and bool(first.server_invitation) and not has_begun(self._driver.state.store)
+        return first is not None and bool(first.server_invitation) and not is_bootstrapped(self._driver.state.store)
 
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
         """Creates the first management token, or another one if the reset file permits it, and then removes that file.
@@ -98,7 +98,7 @@ class AccessLeader:
         term = self._leadership.current.term
         try:
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
-            while (command := self._beginning()) is not None:
+            while (command := self._next_setup_command()) is not None:
                 await self._writes.write(command, only_in_term=term)
             tokens = self._driver.state.store.access.tokens
             date_ns = self._removal_date.at(self._clock_ns(), self._driver.state.time_ns, asyncio.get_running_loop().time())
@@ -120,7 +120,7 @@ class AccessLeader:
             if isinstance(outcome, BaseException):
                 raise outcome
 
-    def _beginning(self) -> BeginAccess | SetAccess | None:
+    def _next_setup_command(self) -> BeginAccess | SetAccess | None:
         """Returns the next command that creates a missing built-in record or initial token, or None."""
         store, secret, first = self._driver.state.store, self._settings.initial_management, self._settings.first_tokens
         access = store.access

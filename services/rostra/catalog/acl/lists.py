@@ -13,7 +13,7 @@ from rostra.catalog.store.access_tables import AccessTable, AccessTables
 from rostra.common.access.identities import SERVICE
 from rostra.common.filters import compile_filter
 from rostra.common.filters.access import ACCESS
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Policy, Role, Token
 from rostra.common.model.proto_access import access_record_to_proto
 from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_behind
@@ -83,7 +83,7 @@ async def list_page(
 
     records: list[acl_pb2.AclRecord] = []
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
-    await page.fill(records, entries_behind(lambda key: _behind(table, key, built_in), after), listed, await begin_request())
+    await page.fill(records, entries_behind(lambda key: _behind(table, key, built_in), after), listed, await start_request())
     return records, page.next
 
 

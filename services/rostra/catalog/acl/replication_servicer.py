@@ -58,7 +58,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
             await changed.wait()  # from now on, no change is missed
             while True:
                 changed.clear()
-                began = clock()
+                started_at = clock()
                 caller = await self._access.caller()
                 caller.require(Resource.ACL, Level.WRITE if request.tokens else Level.READ)
                 if index != self._index:
@@ -66,7 +66,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
                     async for message in self._changes(sent, request.level):
                         yield message
                 yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
-                await asyncio.sleep(min(max(PAUSE_S, SHARE * (clock() - began)), MAX_PAUSE_S))
+                await asyncio.sleep(min(max(PAUSE_S, SHARE * (clock() - started_at)), MAX_PAUSE_S))
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(HEARTBEAT_S):
                         await changed.wait()

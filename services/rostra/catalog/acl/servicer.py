@@ -307,7 +307,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def BeginOidcLogin(self, request: acl_pb2.BeginOidcLoginRequest, context: Any) -> acl_pb2.BeginOidcLoginResponse:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         describe_login(request.meta)  # refuses a long text before the person logs in
-        url = await self._logins.begin(request.auth_method, request.redirect_uri, request.client_nonce, dict(request.meta))
+        url = await self._logins.start_login(request.auth_method, request.redirect_uri, request.client_nonce, dict(request.meta))
         return acl_pb2.BeginOidcLoginResponse(auth_url=url)
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)

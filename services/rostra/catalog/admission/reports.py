@@ -19,7 +19,7 @@ from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import fold
 from rostra.common.model.access import AccessKind, Membership, NoteMember, RemoveAccess, Token, digest
-from rostra.common.model.admission import BEGUN_ANEW, HEARTBEAT_S, ClusterSecrets
+from rostra.common.model.admission import CLUSTER_RECREATED, HEARTBEAT_S, ClusterSecrets
 from rostra.common.model.cluster_ids import is_renamed
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.servers import cluster_tag
@@ -62,9 +62,9 @@ class Reports:
         if token is not None and token.is_link:
             return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
         if token is None and not secret and self._is_new_to(member_of):  # only links send no secret, and a refusal empties their caches
-            raise Unavailable(BEGUN_ANEW)
+            raise Unavailable(CLUSTER_RECREATED)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
-            reason = BEGUN_ANEW if self._is_new_to(member_of) else "it was removed, or its credential has ended"
+            reason = CLUSTER_RECREATED if self._is_new_to(member_of) else "it was removed, or its credential has ended"
             raise PermissionDenied(f"{node} is no member of the cluster: {reason}")
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):

@@ -55,7 +55,7 @@ class AuditFile:
         self._queued_bytes = 0
         self._written_bytes = 0
         self._batch = b""
-        self._is_begun = False
+        self._is_partly_written = False
         """Whether a part of the batch is written, so that the rest must go to the same file."""
         self._failed = False
 
@@ -108,11 +108,11 @@ class AuditFile:
         try:
             while self._batch or self._lines:
                 if not self._batch:
-                    self._batch, self._is_begun = self._next_batch(), False
-                if not self._is_begun:
+                    self._batch, self._is_partly_written = self._next_batch(), False
+                if not self._is_partly_written:
                     self._file.rotate_if_due(len(self._batch))
                 written = self._file.write(self._batch)
-                self._is_begun = True
+                self._is_partly_written = True
                 self._batch = self._batch[written:]
                 self._written_bytes += written
         except OSError as error:

@@ -62,13 +62,13 @@ class AuditLog:
             with self.record(write, request_id):
                 raise
 
-    def end(self, write: Command | Change, request_id: bytes, writer: Writer, began_ns: int, outcome: CommandOutcome) -> None:
+    def end(self, write: Command | Change, request_id: bytes, writer: Writer, started_ns: int, outcome: CommandOutcome) -> None:
         """Adds the line of a write, unless it only reads."""
         error = outcome.error
         was_tried = not isinstance(error, Unavailable | Busy) or isinstance(error, UnknownOutcome)
         touched = [write] if isinstance(write, Change) else list(changes(write))
         if self._append is not None and touched and was_tried:
-            line = encode_line(writer, touched, request_id, began_ns, self.clock_ns(), outcome)
+            line = encode_line(writer, touched, request_id, started_ns, self.clock_ns(), outcome)
             self._append(without_secret_ids(line, touched, self._is_secret))
 
 
@@ -91,7 +91,7 @@ class Recording:
 class TaskRecording(Recording):
     """Records a write of the current task."""
 
-    __slots__ = ("_audit", "_began_ns", "_caller", "_request_id", "_write")
+    __slots__ = ("_audit", "_caller", "_request_id", "_started_ns", "_write")
 
     def __init__(self, audit: AuditLog, write: Command | Change, request_id: bytes) -> None:
         super().__init__()
@@ -99,14 +99,14 @@ class TaskRecording(Recording):
         self._write = write
         self._request_id = request_id
         self._caller = audit.caller_now(TOKEN.get())  # the write may delete the token
-        self._began_ns = audit.clock_ns()
+        self._started_ns = audit.clock_ns()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         if error is not None:
             self.outcome = CommandOutcome(0, error) if isinstance(error, RostraError) else CLIENT_LEFT
         caller = self._caller or self._audit.caller_now(TOKEN.get())  # a new token may have become known meanwhile
         address, agent = client_addresses()
-        self._audit.end(self._write, self._request_id, _writer(caller, address, agent), self._began_ns, self.outcome)
+        self._audit.end(self._write, self._request_id, _writer(caller, address, agent), self._started_ns, self.outcome)
 
 
 class StreamRecording:
@@ -116,7 +116,7 @@ class StreamRecording:
     address reported by the agent that forwards the write, or empty if the stream's peer is the client itself.
     """
 
-    __slots__ = ("_audit", "_began_ns", "_command", "_on_done", "_request_id", "_writer")
+    __slots__ = ("_audit", "_command", "_on_done", "_request_id", "_started_ns", "_writer")
 
     def __init__(
         self, audit: AuditLog, command: Command, request_id: bytes, caller: Caller | None, client: str, on_done: OutcomeCallback
@@ -127,7 +127,7 @@ class StreamRecording:
         self._request_id = request_id
         self._writer = _writer(caller, client, address) if client else _writer(caller, address, agent)
         self._on_done = on_done
-        self._began_ns = audit.clock_ns()
+        self._started_ns = audit.clock_ns()
 
     def __call__(self, outcome: CommandOutcome) -> None:
         self._end(outcome)
@@ -138,7 +138,7 @@ class StreamRecording:
         self._end(CLIENT_LEFT)
 
     def _end(self, outcome: CommandOutcome) -> None:
-        self._audit.end(self._command, self._request_id, self._writer, self._began_ns, outcome)
+        self._audit.end(self._command, self._request_id, self._writer, self._started_ns, outcome)
 
 
 def _writer(caller: Caller | None, address: str, agent: str) -> Writer:

@@ -127,9 +127,9 @@ def changes(command: Command) -> Iterator[Change]:
 
 
 def encode_line(
-    writer: Writer, touched: Sequence[Change], request_id: bytes, began_ns: int, ended_ns: int, outcome: CommandOutcome
+    writer: Writer, touched: Sequence[Change], request_id: bytes, started_ns: int, ended_ns: int, outcome: CommandOutcome
 ) -> bytes:
-    """Returns the line for one write, including its newline. ``began_ns`` and ``ended_ns`` are nanoseconds since 1970."""
+    """Returns the line for one write, including its newline. ``started_ns`` and ``ended_ns`` are nanoseconds since 1970."""
     response: dict[str, Any] = {"outcome": _word(outcome)}
     if outcome.index:
         response["index"] = outcome.index
@@ -145,7 +145,7 @@ def encode_line(
         "id": shown_id(request_id),
         "version": "1",
         "type": "WriteEvent",
-        "timestamp": _time(began_ns),
+        "timestamp": _time(started_ns),
         "auth": {"accessor_id": writer.accessor_id, **({"name": writer.name} if writer.name else {})},
         "request": request,
         "response": response,

@@ -135,7 +135,7 @@ async def restore(
             jump_warnings = await jump_over(reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time())
         first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
-        is_guarded = terms is not None and await _begin_guarded(propose, first, terms, state)
+        is_guarded = terms is not None and await _start_with_terms(propose, first, terms, state)
         number, done = int(is_guarded), 0
         async for frames in spool.parts():
             if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
@@ -196,7 +196,7 @@ def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_ba
     return propose_part
 
 
-async def _begin_guarded(
+async def _start_with_terms(
     propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, terms: RestoreTerms, state: Callable[[], CatalogState]
 ) -> bool:
     """Proposes an empty first part that requires the level of ``terms``, to test whether all servers support them.
@@ -379,11 +379,11 @@ class _Spool:
         """Adds a part. A write error is raised by a later call, or by ``flush``."""
         self._unwritten.append(frames)
         if sum(map(len, self._unwritten)) >= SPOOL_STEP_BYTES:
-            await self._begin_write()
+            await self._start_write()
 
     async def flush(self) -> None:
         """Waits until all parts are written."""
-        await self._begin_write()
+        await self._start_write()
         await self._end_write()
 
     async def parts(self) -> AsyncIterator[bytes]:
@@ -393,7 +393,7 @@ class _Spool:
                 offset += LENGTH.size + len(part)
                 yield part
 
-    async def _begin_write(self) -> None:
+    async def _start_write(self) -> None:
         await self._end_write()
         self._writing = on_disk(self._write_all, self._unwritten)
         self._unwritten = []

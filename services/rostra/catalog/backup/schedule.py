@@ -373,7 +373,7 @@ class BackupSchedule:
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a stale state must not supersede newer backups
         if self._prefix != self._own_prefix():
             raise NotReady("this server has just got the log of another cluster")
-        began_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
+        started_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
         self._note_change()
         recipient, cluster_secrets = sealing(parts, may_seal=True)
@@ -395,7 +395,7 @@ class BackupSchedule:
             await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
         self._newest = Stored(name, size, time_s)
-        self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - began_at))
+        self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - started_at))
         if not self._is_recent(self._regular_s):
             self._regular_s = now_s
         self._show(self.report._replace(last_s=now_s))

@@ -104,14 +104,14 @@ class ServiceHistory:
         newest = self._steps[0]
         end_ms = max(self._now_ms, newest.time_ms)
         width_ms = (end_ms - self._from_ms) / (MAX_STEPS // 2 - 1) or 1
-        begin_ms, kept, worst = float(end_ms), list[Step](), newest
+        bucket_start_ms, kept, worst = float(end_ms), list[Step](), newest
         for step in self._steps:
-            if step.time_ms <= begin_ms:
+            if step.time_ms <= bucket_start_ms:
                 if kept and worst is not kept[-1]:
                     kept.append(worst)
                 kept.append(step)
                 worst = step
-                begin_ms = end_ms - ((end_ms - step.time_ms) // width_ms + 1) * width_ms
+                bucket_start_ms = end_ms - ((end_ms - step.time_ms) // width_ms + 1) * width_ms
             elif step.is_worse(worst):
                 worst = step
             yield

@@ -66,7 +66,7 @@ class HealthRows:
     async def services(self) -> list[ServiceRow]:
         """Returns the services, in no particular order. Names that differ only in case are one service, as for DNS."""
         async with self._lock:
-            state, time_slice, present = self._begin(), TimeSlice(), {}
+            state, time_slice, present = self._start_pass(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
             if self._sees_all and not self._services:
                 self._sums = await Sums.of(state, time_slice)
@@ -88,7 +88,7 @@ class HealthRows:
     async def nodes(self) -> list[NodeRow]:
         """Returns the nodes, in no particular order."""
         async with self._lock:
-            state, time_slice, present = self._begin(), TimeSlice(), {}
+            state, time_slice, present = self._start_pass(), TimeSlice(), {}
             as_of, index_of, members = state.applied_index, state.topics.of, self._members()
             for number, key in enumerate(state.store.nodes.keys()):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
@@ -115,7 +115,7 @@ class HealthRows:
         checks = store.checks_on(node)
         return checks if self._sees_all else [each for each in checks if sees_check(self._caller, each, store)]
 
-    def _begin(self) -> CatalogState:
+    def _start_pass(self) -> CatalogState:
         """Starts a computation and returns the current state. Clears the cache if the store has been replaced, as by a restore."""
         state = self._state()
         if state.store is not self._store:

@@ -18,7 +18,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.plain import endpoint_of
@@ -33,7 +33,7 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
         keys = [key for key in store.instance_keys(service) if not node or key[0] == node]
     else:
         keys = [(node, fold(each.id)) for each in store.services_on(node)]
-    async for key in in_slices(keys, await begin_request()):
+    async for key in in_slices(keys, await start_request()):
         if service_id and key[1] != service_id:
             continue
         instance = store.instance(key)
@@ -43,12 +43,12 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:
     """Returns the best hits among everything that the caller may see."""
-    async for service in in_slices(await rows.services(), await begin_request()):
+    async for service in in_slices(await rows.services(), await start_request()):
         finder.add_service(service)
-    async for node in in_slices(await rows.nodes(), await begin_request()):
+    async for node in in_slices(await rows.nodes(), await start_request()):
         finder.add_node(node)
     await _search_instances(finder, store, caller)
-    async for key in in_slices(_keys(store, finder.as_written), await begin_request()):
+    async for key in in_slices(_keys(store, finder.as_written), await start_request()):
         name = key.decode(errors="replace")
         if finder.query in name.lower() and sees_key(key):
             finder.add(Hit(HitKind.KEY, name), (name.lower(),))
@@ -59,7 +59,7 @@ async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows,
 async def _search_instances(finder: Finder, store: Store, caller: Caller) -> None:
     """Searches the IDs, addresses and metadata of the instances."""
     query = finder.query
-    async for key in in_slices(store.services.keys(), await begin_request()):
+    async for key in in_slices(store.services.keys(), await start_request()):
         service, node = store.services.get(key), store.nodes.get(key[0])
         if service is None or node is None:
             continue
@@ -73,7 +73,7 @@ async def _search_instances(finder: Finder, store: Store, caller: Caller) -> Non
 
 async def _search_queries(finder: Finder, store: Store, caller: Caller) -> None:
     """Searches the names and services of the prepared queries. Skips unnamed queries, because their ID is a secret."""
-    async for query in in_slices(store.queries.values(), await begin_request()):
+    async for query in in_slices(store.queries.values(), await start_request()):
         name, service = query.name.lower(), query.service.service
         is_match = name and (finder.query in name or finder.query in service.lower())
         if is_match and caller.allows(Resource.QUERY, Level.READ, query.name):
@@ -89,8 +89,8 @@ def _keys(store: Store, query: str) -> Iterator[bytes]:
     """Yields the keys to search: first those that start with the text, as written or in lowercase, then the others."""
     prefixes = tuple({query.encode(), query.lower().encode()})
     for first in prefixes:
-        beginning = (record.key for part in store.keys.below(first).parts(first, end_of_prefix(first)) for record in part)
-        yield from islice(beginning, MAX_KEYS)
+        prefixed = (record.key for part in store.keys.below(first).parts(first, end_of_prefix(first)) for record in part)
+        yield from islice(prefixed, MAX_KEYS)
     others = (record.key for part in store.keys.below(b"").parts() for record in part)
     yield from (key for key in islice(others, MAX_KEYS) if not key.startswith(prefixes))
 

@@ -50,7 +50,7 @@ from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import lists_key, sees_node, sees_session
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.members import Member
 from rostra.common.model.runners import RUNNER_SERVICE, RUNNERS
 from rostra.common.model.topics import (
@@ -104,9 +104,9 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         meta, caller = await self._read(request.header, await self._wait_for_health(request), CHANGES)
         rows, problems = self._kept.of(caller, time.monotonic()), Problems()
         services = await rows.services()
-        async for service in in_slices(services, await begin_request()):
+        async for service in in_slices(services, await start_request()):
             problems.add_service(service)
-        async for node in in_slices(await rows.nodes(), await begin_request()):
+        async for node in in_slices(await rows.nodes(), await start_request()):
             problems.add_node(node)
         state = self._state
         overview = problems.overview(lambda node: [fold(service.name) for service in rows.services_on(fold(node))])
@@ -195,7 +195,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             raise BadRequest("a service is required", field="service")
         meta, caller = await self._read(request.header, request.read, (Topic(TopicKind.SERVICE, fold(request.service)),))
         history = ServiceHistory(self._state, request, caller, now_ms())
-        async for _ in in_slices(history.scan(), await begin_request()):
+        async for _ in in_slices(history.scan(), await start_request()):
             pass
         response = history.response()
         response.meta.CopyFrom(meta)
@@ -226,7 +226,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         locks = LockList(request.query, request.after, request.limit)
         meta, caller = await self._read(request.header, request.read, (SESSIONS_TOPIC, keys_topic(b"")))
         store = self._state.store
-        async for key in in_slices(store.keys.locks.between(b"", None), await begin_request()):
+        async for key in in_slices(store.keys.locks.between(b"", None), await start_request()):
             if lists_key(caller, key):
                 locks.add(store, key, lambda session: sees_session(caller, session, store))
         locked_since = self._state.changes.locked_since()
@@ -255,7 +255,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         changes = ChangeList(
             self._state.changes, request, caller, now_ms(), lambda accessor_id: tokens.get(fold(accessor_id)), keys_once=keys_once
         )
-        async for _ in in_slices(changes.scan(), await begin_request()):
+        async for _ in in_slices(changes.scan(), await start_request()):
             pass
         return changes.response()
 
@@ -307,7 +307,7 @@ def _hides_keys(caller: Caller) -> bool:
 
 
 async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
-    async for row in in_slices(rows, await begin_request()):
+    async for row in in_slices(rows, await start_request()):
         selection.add(row)
     return selection.result()
 
@@ -316,7 +316,7 @@ async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple
     """Converts as many of the selected rows as fit into a response. Returns the messages, and the selection cut to match."""
     messages: list[Any] = []
     size = 0
-    async for row in in_slices(selected.rows, await begin_request()):
+    async for row in in_slices(selected.rows, await start_request()):
         messages.append(convert(row))
         size += messages[-1].ByteSize()
         if size >= MAX_RESPONSE_BYTES:

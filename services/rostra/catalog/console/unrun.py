@@ -21,7 +21,7 @@ from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.beats import next_beat
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.runners import NOT_ALLOWED, RUNNER_SERVICE, is_runner
 from rostra.common.model.virtual_nodes import LOOPBACK, is_virtual
 from rostra.v1.catalog_stream_pb2 import TrackReplicasResponse
@@ -83,7 +83,7 @@ class UnrunChecks:
 
     async def _scan(self, store: Store, caller: Caller) -> CountUnrunChecksResponse:
         response, assignments = CountUnrunChecksResponse(), Assignments(store, caller)
-        async for check in in_slices(list(store.runner_checks.values()), await begin_request()):
+        async for check in in_slices(list(store.runner_checks.values()), await start_request()):
             if not sees_check(caller, check, store):
                 continue
             node = store.nodes.get(fold(check.node))

@@ -124,7 +124,7 @@ def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
             access.tokens.set(access_key(token), None)
 
 
-def begin_access(store: Store, moment: Moment, command: BeginAccess) -> None:
+def bootstrap_access(store: Store, moment: Moment, command: BeginAccess) -> None:
     """Bootstraps ACLs: creates the built-in records, and the command's management token if that is permitted."""
     access, token = store.access, command.token
     bootstrap = access.bootstraps.get(ONLY)

@@ -127,7 +127,7 @@ class Staging:
                     store.sessions.lose(binding)
         end_lost_sessions(store, moment)
         if store.history.names:
-            store.history.begin_anew(moment)
+            store.history.rebase_after_restore(moment)
             store.history.note(store.keys.commit(moment.index), store.keys, Stamp(moment.index, moment.date_ns))
         store.commit()
         if store.keys or present.keys.index_below(b""):  # skipped without keys, so that a server that predates them can read the snapshot

@@ -28,7 +28,15 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.core.access_commands import admit_node, begin_access, expire_tokens, note_member, remove_access, set_access, set_secrets
+from rostra.catalog.core.access_commands import (
+    admit_node,
+    bootstrap_access,
+    expire_tokens,
+    note_member,
+    remove_access,
+    set_access,
+    set_secrets,
+)
 from rostra.catalog.core.key_commands import write_key
 from rostra.catalog.core.link_commands import remove_link, set_link
 from rostra.catalog.core.query_commands import remove_query, set_query
@@ -290,7 +298,7 @@ class CatalogState:
             case RemoveAccess(kind, record_id):
                 remove_access(self.store, kind, record_id)
             case BeginAccess():
-                begin_access(self.store, moment, command)
+                bootstrap_access(self.store, moment, command)
             case ExpireTokens():
                 expire_tokens(self.store, moment)
             case AdmitNode():

@@ -22,7 +22,7 @@ from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate
-from rostra.common.loop.time_slices import begin_request, in_slices, sorted_in_slices
+from rostra.common.loop.time_slices import in_slices, sorted_in_slices, start_request
 from rostra.common.model.catalog import Check, Service, ServiceSummary
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
 from rostra.common.model.coordinates import Coordinate
@@ -64,7 +64,7 @@ class CatalogLists:
             return summary_to_proto(summary) if sieve.summaries([summary]) else None
 
         response = catalog_pb2.ListServicesResponse(meta=meta)
-        await page.fill(response.services, found, shown, await begin_request())
+        await page.fill(response.services, found, shown, await start_request())
         response.next = page.next
         return response
 
@@ -89,7 +89,7 @@ class CatalogLists:
 
         response = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
         page.count(response.node)
-        time_slice = await begin_request()
+        time_slice = await start_request()
         await page.fill(response.services, (((SERVICE, key[1]), each) for key, each in services), shown_service, time_slice)
         await page.fill(response.checks, (((CHECK, key[1]), each) for key, each in checks), shown_check, time_slice)
         response.next = page.next
@@ -112,7 +112,7 @@ class CatalogLists:
                 yield name, inventory
 
         response = catalog_pb2.ListInventoryResponse(meta=meta)
-        await page.fill(response.services, inventories(), Inventory.to_proto, await begin_request())
+        await page.fill(response.services, inventories(), Inventory.to_proto, await start_request())
         response.next = page.next
         response.hides = not request.after and await self._hides_instances(caller)
         return response
@@ -125,7 +125,7 @@ class CatalogLists:
         if visible_set(caller, CATALOG):
             store = self._store()
             nodes = store.nodes.frozen()
-            async for (node, _), service in in_slices(store.services.capture(), await begin_request()):
+            async for (node, _), service in in_slices(store.services.capture(), await start_request()):
                 if not sees_service(caller, nodes[node].name, service.name):
                     return True
         return False
@@ -145,7 +145,7 @@ class CatalogLists:
             for key, node in nodes
         )
         gossiped = (((fold(name), name), (name, each)) for name, each in of_members.items())
-        time_slice = await begin_request()
+        time_slice = await start_request()
         found: Iterable[tuple[Key, tuple[str, Coordinate] | None]]
         if page.is_whole:
             found = await sorted_in_slices(chain(stored, gossiped), lambda entry: entry[0][1], time_slice)

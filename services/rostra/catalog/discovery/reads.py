@@ -124,8 +124,8 @@ class Entries:
     def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
         """Yields the checks of the service's instances, without those of their nodes."""
         key = (self._after[0], self._after[1])
-        begun = self._store().instance(key)  # the previous page may have ended within its checks
-        first = [(key, begun)] if begun is not None and fold(begun.service.name) == service else []
+        partly_listed = self._store().instance(key)  # the previous page may have ended within its checks
+        first = [(key, partly_listed)] if partly_listed is not None and fold(partly_listed.service.name) == service else []
         return _own_checks(chain(first, self.instances(service)), self._after)
 
 

@@ -31,7 +31,7 @@ from rostra.catalog.topics.publications import Publications
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.levels import Resource
 from rostra.common.filters import Predicate
-from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices, sorted_in_slices
+from rostra.common.loop.time_slices import TimeSlice, in_slices, sorted_in_slices, start_request
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.distance import distances_from
@@ -152,7 +152,7 @@ class RecordLists:
         fragments: list[bytes] = []
         nodes: list[str] = []
         try:
-            time_slice = await begin_request()
+            time_slice = await start_request()
             for part in parts:
                 fragments += page.take(part.fragments, part.size, part.records, read.form.key)
                 if page.next:

@@ -93,12 +93,12 @@ class _Program:
         application must then reconnect.
         """
         registration, session = self._records
-        begin = CommandGroup((registration, CreateSession(session)))
-        with self._audit.record_denial(begin):
-            await self._writes.check(begin, _HEADER)
+        create = CommandGroup((registration, CreateSession(session)))
+        with self._audit.record_denial(create):
+            await self._writes.check(create, _HEADER)
         if fold(session.id) not in self._driver.state.store.sessions:
             try:
-                self._index = await self._writes.write(begin, _HEADER)
+                self._index = await self._writes.write(create, _HEADER)
                 return self._index
             except Conflict:  # another node has the name, or this catalog was behind and has only now seen the session
                 if fold(session.id) not in self._driver.state.store.sessions:

@@ -16,7 +16,7 @@ from rostra.catalog.store.topic_types import instance_entry
 from rostra.catalog.store.topic_walks import capture_instances
 from rostra.catalog.store.visibility import CATALOG, visible_set
 from rostra.common.access.hiding import may_hide_instances
-from rostra.common.loop.time_slices import begin_request, in_slices, take_turn
+from rostra.common.loop.time_slices import in_slices, start_request, take_turn
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.topics import Entry, Topic
 from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
@@ -48,7 +48,7 @@ class ServiceView:
 
     async def _copy(self) -> None:
         """Copies the service from the store into the view. Unchanged entries are kept, along with their cached encodings."""
-        time_slice = await begin_request()
+        time_slice = await start_request()
         state, view = self._driver.state, self.view
         index = last_change(state, (view.topic,))
         self.index = 0

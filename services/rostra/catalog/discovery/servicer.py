@@ -34,7 +34,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
 from rostra.common.filters.events import check_event
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.events import VERSION, encode_event
@@ -301,7 +301,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         usage = catalog_pb2.GetUsageResponse(
             nodes=len(store.nodes), services=len(store.name_uses), mesh_instances=dict.fromkeys(MESH_KINDS, 0), meta=meta
         )
-        async for service in in_slices(store.services.values(), await begin_request()):
+        async for service in in_slices(store.services.values(), await start_request()):
             count_usage(usage, service)
         return usage
 

@@ -27,7 +27,7 @@ class Discarded:
 
     def add(self, records: Iterable[SortedRecords[Any]]) -> None:
         """Frees the records in the next iterations of the event loop. The caller must not use them afterwards."""
-        self._begin([each.drain() for each in records])
+        self._start([each.drain() for each in records])
 
     def release(self, *holders: object) -> None:
         """Frees each object in steps, together with everything that only it refers to, once nothing else uses it.
@@ -36,15 +36,15 @@ class Discarded:
         """
         for holder in holders:
             if holder is not None:
-                asyncio.get_running_loop().call_soon(self._begin_if_unused, [holder])
+                asyncio.get_running_loop().call_soon(self._start_if_unused, [holder])
 
-    def _begin_if_unused(self, held: list[object]) -> None:
+    def _start_if_unused(self, held: list[object]) -> None:
         if sys.getrefcount(held[0]) == _UNSHARED:
-            self._begin([_dismantle(held)])
+            self._start([_dismantle(held)])
         else:
-            asyncio.get_running_loop().call_later(POLL_INTERVAL_S, self._begin_if_unused, held)
+            asyncio.get_running_loop().call_later(POLL_INTERVAL_S, self._start_if_unused, held)
 
-    def _begin(self, work: list[Iterator[Any]]) -> None:
+    def _start(self, work: list[Iterator[Any]]) -> None:
         is_idle = not self._left
         self._left += work
         if is_idle and self._left:

@@ -29,7 +29,7 @@ from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.hiding import may_hide_keys, may_hide_results
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import TimeSlice, begin_request
+from rostra.common.loop.time_slices import TimeSlice, start_request
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import LogPosition, Relation
@@ -185,7 +185,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         if not is_read_only(transaction):
             raise BadRequest("a transaction that writes needs Transact", field="transaction")
         await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
-        time_slice = await begin_request()
+        time_slice = await start_request()
         caller = await self._access.caller()
         if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
             yield keys_pb2.StreamTransactionResponse(result=refusal)
@@ -205,7 +205,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     async def ListKeyVersions(self, request: keys_pb2.ListKeyVersionsRequest, context: Any) -> keys_pb2.ListKeyVersionsResponse:
         consistency = consistency_from_proto(request.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
-        time_slice = await begin_request()
+        time_slice = await start_request()
         caller = await self._access.caller()
         if request.with_prefix:
             self._check_list(caller, request.key)

@@ -19,7 +19,7 @@ from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover, RemoveQuery, SetQuery
@@ -84,7 +84,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         response.meta.may_hide = caller.hides_any(Resource.QUERY) and not _manages(caller)
         page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
         found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
-        await page.fill(response.queries, found, listed, await begin_request())
+        await page.fill(response.queries, found, listed, await start_request())
         response.next = page.next
         return response
 

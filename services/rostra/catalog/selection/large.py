@@ -21,7 +21,7 @@ from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.hiding import may_hide_keys
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import schemas_of
-from rostra.common.loop.time_slices import TimeSlice, begin_request, in_slices
+from rostra.common.loop.time_slices import TimeSlice, in_slices, start_request
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import KeyPrefix, ListedKeys
 from rostra.common.model.keys import KeyValue, rule_name, rule_prefix
@@ -71,7 +71,7 @@ class LargeReads:
         async with self._capture:
             if self._unsent > MAX_UNSENT:
                 raise Busy("too many large lists are being sent", retry_after_s=1.0)
-            time_slice, caller = await begin_request(), await self._access.caller()
+            time_slice, caller = await start_request(), await self._access.caller()
             state, contact, sieve = self._driver.state, self._contact(consistency), selector.sieve(caller)
             is_empty = not selector.count_records(state.store)
             indexes, steps = selector.indexes(state, caller), selector.pages(state.store, sieve)
@@ -89,7 +89,7 @@ class LargeReads:
         self, wanted: KeyPrefix, consistency: Consistency, timeout_s: float | None, *, after: bytes = b"", limit: int = 0
     ) -> ListedKeys:
         await self._reads.wait(consistency, timeout_s)
-        time_slice, caller = await begin_request(), await self._access.caller()
+        time_slice, caller = await start_request(), await self._access.caller()
         if self._access.key_list_policy:
             caller.require(Resource.KEY, Level.LIST, rule_name(wanted.prefix))
         sees_all = caller.permissions[Resource.KEY].allows_all(rule_prefix(wanted.prefix), Level.READ)
@@ -131,7 +131,7 @@ class LargeReads:
         clock = asyncio.get_running_loop().time
         not_before = clock() + min(wait_s or DEFAULT_WAIT_S, PAUSE_S * selector.count_records(self._driver.state.store))
         async with self._capture:
-            time_slice, caller = await begin_request(), await self._access.caller()
+            time_slice, caller = await start_request(), await self._access.caller()
             seen = last_change()
             if await _highest(selector.indexes(self._driver.state, caller), time_slice) > index:
                 seen = index

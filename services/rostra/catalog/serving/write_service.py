@@ -15,14 +15,14 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads, timeout_s
 from rostra.catalog.serving.transaction_reads import without_clues
 from rostra.common.access.caller import Caller
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.authors import Author, client_author
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.caller import IS_SYNC, TOKEN
-from rostra.common.tracing.steps import STEP, Step, begin, kind_of
+from rostra.common.tracing.steps import STEP, Step, kind_of, start_step
 from rostra.errors import PermissionDenied, RostraError
 from rostra.v1 import common_pb2
 
@@ -70,11 +70,11 @@ class ClientWrites:
     ) -> None:
         """Performs a write from a stream that ``admit`` could not decide, once the state is fresh. Calls ``on_done`` exactly once, even if
         cancelled."""
-        outcome, step = CLIENT_LEFT, begin("catalog", "check rights", trace) if trace else Step("")
+        outcome, step = CLIENT_LEFT, start_step("catalog", "check rights", trace) if trace else Step("")
         STEP.set(step)
         try:
             await self._reads.wait(Consistency.DEFAULT, timeout_s)
-            await begin_request()  # thousands of transactions may have waited for the same barrier
+            await start_request()  # thousands of transactions may have waited for the same barrier
             outcome = CommandOutcome(await self._write(command, caller, author, request_id, timeout_s))
         except RostraError as error:
             outcome = CommandOutcome(0, error)
@@ -135,5 +135,5 @@ class InProcessWriter:
             return await self._writes.write(command, common_pb2.RequestHeader(request_id=request_id, timeout_ms=timeout_ms))
         except PermissionDenied as error:
             if trace := STEP.get().trace:
-                begin("catalog", "write", trace).end(kind_of(error))
+                start_step("catalog", "write", trace).end(kind_of(error))
             raise

@@ -29,7 +29,7 @@ from rostra.catalog.store.visibility import sees_session
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
 from rostra.common.loop.stream_tasks import StreamTasks
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.authors import Author, client_author
 from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.changes import Command
@@ -128,7 +128,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             return session_to_proto(session) if is_listed else None
 
         response = sessions_pb2.ListSessionsResponse(meta=meta)
-        await page.fill(response.sessions, found, shown, await begin_request())
+        await page.fill(response.sessions, found, shown, await start_request())
         response.meta.may_hide = not (key and response.sessions) and may_hide(caller, Resource.SESSION, request.node)
         response.next = page.next
         return response

@@ -159,7 +159,7 @@ class KeyHistory:
             self._drop_oldest()
         self._sweep(SWEPT_CHUNKS)
 
-    def begin_anew(self, moment: Moment) -> None:
+    def rebase_after_restore(self, moment: Moment) -> None:
         """Marks the history as complete only from this restore on. Earlier changes stay, but they do not show what a key was at an index of
         this log."""
         base = self._sizes.newest()

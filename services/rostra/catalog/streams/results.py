@@ -82,7 +82,7 @@ class StreamResults:
         self._has_room.clear()
         await self._has_room.wait()
 
-    def begin(self, sequence: int) -> StreamWrite:
+    def add(self, sequence: int) -> StreamWrite:
         """Adds a pending write."""
         write = StreamWrite(self, sequence)
         self._under_way[write] = None

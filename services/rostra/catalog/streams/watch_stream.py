@@ -224,7 +224,8 @@ class WatchState:
         if not self._resume(number, subscription, resume_index):
             subscription.resume_index = resume_index if feed.origin.is_loading else None
             if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
-                self._responses.append(_beginning(number, feed))  # lets a read that times out report that the snapshot was still loading
+                # lets a read that times out report that the snapshot was still loading
+                self._responses.append(_empty_first_part(number, feed))
             line.waiting[number] = subscription
             self._wake()
         return True
@@ -250,7 +251,7 @@ class WatchState:
     def _start_over(self, number: int, subscription: _WatchedTopic) -> None:
         subscription.revision = subscription.feed.revision
         if subscription.snapshot is not None:  # the watcher must drop its parts, even if the permissions change back before the next turn
-            self._responses.append(_beginning(number, subscription.feed))
+            self._responses.append(_empty_first_part(number, subscription.feed))
         self._recover(number, subscription)
 
     def end(self, number: int, error: RostraError) -> None:
@@ -318,7 +319,7 @@ class WatchState:
         if self._dirty:
             self._take_deltas(sends)
         if self._recovering and self._prompt_barriers and (reached or progress):
-            sends += [_beginning(number, self._subscriptions[number].feed) for number in self._recovering]
+            sends += [_empty_first_part(number, self._subscriptions[number].feed) for number in self._recovering]
             self._recovering.clear()
         if self._recovering:
             self._reached, self._progress = reached + self._reached, progress
@@ -439,6 +440,6 @@ class WatchState:
         subscription.example_of = None
 
 
-def _beginning(number: int, feed: Feed) -> SendPart:
+def _empty_first_part(number: int, feed: Feed) -> SendPart:
     """Returns an empty first part, which notifies the watcher that a snapshot has started."""
     return SendPart(number, EncodedPart(feed.origin.index, b"", more=True), feed.topic.visible_set)

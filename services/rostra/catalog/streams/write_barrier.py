@@ -17,7 +17,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.loop.deadlines import Deadlines
 from rostra.common.loop.gathering import FULL_BATCH
 from rostra.common.loop.stream_tasks import StreamTasks
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.rpc.request_lists import is_long_write
 from rostra.errors import RostraError
@@ -82,7 +82,7 @@ class WriteBarrier:
         time_slice = self._driver.slice_for_batch()
         for pending in batch:
             if pending in self._held and is_long_write(self._held[pending][0]):
-                await begin_request()
+                await start_request()
             if pending in self._held:  # otherwise it has timed out
                 self._remove(pending, refusal)
             if time_slice.is_over():

@@ -324,7 +324,7 @@ class Audience(_Watched):
         self._leave()
         self.origin, self._leave = origin, origin.listen(self._notify)
 
-    def begin_again(self, origin: Publisher) -> None:
+    def restart_with(self, origin: Publisher) -> None:
         """Switches to a publisher whose earlier deltas do not apply to this audience."""
         self.move(origin)
         self.since = origin.index

@@ -195,7 +195,7 @@ class TopicParts:
             self._note_hidden(part)
             part.publisher.take(index, entries)
         part.members[feed] = caller
-        feed.begin_again(part.publisher)
+        feed.restart_with(part.publisher)
 
     def _stop_steps(self) -> None:
         self._steps, self._meanwhile = None, {}
@@ -312,7 +312,7 @@ class TopicParts:
         for part in parts:
             for audience, caller in part.members.items():
                 self._unloaded[audience] = caller
-                audience.begin_again(self._empty_publisher())
+                audience.restart_with(self._empty_publisher())
 
     def _divided(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
         """Yields each part, and which of the entries it shows. First splits any part whose audiences differ in what they may see."""

@@ -165,12 +165,12 @@ def _author(row: Row) -> str:
 
 def _maintenance(row: Row) -> str:
     """Describes the start or end of maintenance, which the catalog stores as a check. Returns an empty string for any other change."""
-    begins = "maintenance ends" if row["removed"] else "maintenance begins"
+    event = "maintenance ends" if row["removed"] else "maintenance begins"
     match row["kind"], row["id"].partition(":"):
         case "check", (node, "", "") if node == NODE_CHECK:
-            return f"node {row['node']}: {begins}"
+            return f"node {row['node']}: {event}"
         case "check", (service, ":", name) if f"{service}:" == SERVICE_CHECK:
-            return f"instance {name} of {row['service']} on {row['node']}: {begins}"
+            return f"instance {name} of {row['service']} on {row['node']}: {event}"
         case _:
             return ""
 

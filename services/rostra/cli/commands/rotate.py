@@ -169,9 +169,9 @@ def wait_for_backup(api: Api) -> bool:
 
     If that is not going to happen, advises the user to save one manually and returns False.
     """
-    said, began_at = "", time.monotonic()
+    said, started_at = "", time.monotonic()
     status = _status(api)
-    while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - began_at < BACKUP_WAIT_S:
+    while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - started_at < BACKUP_WAIT_S:
         if not said:
             print_line(said := found[1])
         status = _next_status(api, status)

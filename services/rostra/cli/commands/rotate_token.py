@@ -159,9 +159,9 @@ class TokenFile:
         if any(line.strip() for line in self._lines) and not self.value(TOKEN):
             raise BadRequest(f"-file {path}: it has no line {TOKEN}SECRET", field="file")
 
-    def value(self, beginning: str) -> str:
+    def value(self, prefix: str) -> str:
         """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
-        found = (re.fullmatch(rf"""{re.escape(beginning)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
+        found = (re.fullmatch(rf"""{re.escape(prefix)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
         return next((each[2] for each in found if each), "")
 
     def write(self, secret: str, comment: str) -> None:

@@ -55,7 +55,7 @@ class _Registered:
             await (self._live if is_server else self._app)(scope, receive, send)
             return
         if is_new:
-            self._begin_without_lifespan()
+            self._start_without_lifespan()
         if self._presence is not None and self._presence.is_leaving and scope["type"] == "http" and scope["http_version"] < "2":
             send = _closing(send)
         await self._app(scope, receive, send)
@@ -74,28 +74,28 @@ class _Registered:
             has_responded = True
             await send(message)
             if message["type"] == "lifespan.startup.complete":
-                self._begin()
+                self._register()
 
         try:
             await self._app(scope, receive_first, send_first)
         except Exception:
             if not has_responded:  # the application does not support lifespan events (Django), but is served anyway
-                self._begin()
+                self._register()
             raise
         if not has_responded:
-            self._begin()
+            self._register()
 
-    def _begin_without_lifespan(self) -> None:
+    def _start_without_lifespan(self) -> None:
         name, server = self._registration.service.name, uvicorn_server()
         if server is not None and server.config.lifespan == "off":
             log.warning("%s is registered only now, at its first request: leave out --lifespan off to have it found from the start", name)
-            self._begin()
+            self._register()
         elif server is not None:
             log.warning("%s is not registered: it got no lifespan events; call registered() on the outermost application", name)
         elif "daphne.server" in sys.modules:
             log.warning("%s is not registered: daphne sends no lifespan events; use another server, such as uvicorn", name)
 
-    def _begin(self) -> None:
+    def _register(self) -> None:
         registration, server, loop = self._registration, uvicorn_server(), asyncio._get_running_loop()  # none under trio
         if server is None:
             self._presence = Presence(registration, by_process, loop)

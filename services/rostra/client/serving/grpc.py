@@ -53,20 +53,20 @@ class Registered:
         self._grace = grace
 
     def __enter__(self) -> None:
-        self._begin(None)
+        self._start(None)
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self._hold.release()
         self._presence.end()
 
     async def __aenter__(self) -> None:
-        self._begin(asyncio.get_running_loop())
+        self._start(asyncio.get_running_loop())
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self._hold.release()
         await self._presence.ended()
 
-    def _begin(self, loop: asyncio.AbstractEventLoop | None) -> None:
+    def _start(self, loop: asyncio.AbstractEventLoop | None) -> None:
         server: Any = self._server
 
         def stop() -> None:

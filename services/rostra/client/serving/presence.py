@@ -86,14 +86,14 @@ class Presence:
         another process will serve the same port after this one has exited."""
         if os.getpid() == self._process:  # a forked child has neither the thread nor the instance
             with suppress(TimeoutError):  # not Thread.join, which never waits again once a signal has interrupted it
-                self.over.result(self._begin_end(is_replaced))
+                self.over.result(self._request_stop(is_replaced))
 
     async def ended(self, *, is_replaced: bool = False) -> None:
         """Does the same as ``end``, without blocking the event loop."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(asyncio.wrap_future(self.over), self._begin_end(is_replaced))
+            await asyncio.wait_for(asyncio.wrap_future(self.over), self._request_stop(is_replaced))
 
-    def _begin_end(self, is_replaced: bool) -> float:
+    def _request_stop(self, is_replaced: bool) -> float:
         """Starts to deregister, and returns the seconds that are left to wait. Several hooks of a server may stop the same instance."""
         if self._end_by is None:
             self._end_by, self._is_replaced = time.monotonic() + LEAVE_MAX_S, is_replaced

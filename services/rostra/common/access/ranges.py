@@ -19,7 +19,7 @@ def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, 
     starts, values = [""], [default]
     outer = [("", default)]  # the prefixes of the current name, the longest last
 
-    def begin(start: str, value: T) -> None:
+    def start_range(start: str, value: T) -> None:
         if starts[-1] == start:
             values[-1] = value
         else:
@@ -29,16 +29,16 @@ def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, 
     def leave() -> None:
         end = end_of(outer.pop()[0])
         if end is not None:
-            begin(end, outer[-1][1])
+            start_range(end, outer[-1][1])
 
     for name, is_prefix in sorted(rules, key=lambda rule: (rule[0], not rule[1])):
         while not name.startswith(outer[-1][0]):
             leave()
-        begin(name, rules[name, is_prefix])
+        start_range(name, rules[name, is_prefix])
         if is_prefix:
             outer.append((name, rules[name, is_prefix]))
         else:
-            begin(name + "\0", outer[-1][1])
+            start_range(name + "\0", outer[-1][1])
     while len(outer) > 1:
         leave()
     return tuple(starts), tuple(values)

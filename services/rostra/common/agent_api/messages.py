@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from rostra.common.access.levels import Level, Resource
 from rostra.common.agent_api.guard import Guard, NodeState
 from rostra.common.filters import CHECK, SERVICE, compile_filter
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.proto import check_to_proto, definition_from_proto, service_to_proto, status_from_proto
 from rostra.common.rpc.pages import RAISED_BYTES, Page
@@ -52,7 +52,7 @@ def read_service(state: NodeState, guard: Guard, service_id: str) -> catalog_pb2
 
 
 async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListLocalServicesRequest) -> agent_pb2.ListLocalServicesResponse:
-    time_slice = await begin_request()
+    time_slice = await start_request()
     wanted = compile_filter(request.filter, SERVICE) if request.filter else None
     name = request.service_name
     if request.service_id:
@@ -77,7 +77,7 @@ async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListL
 async def list_checks(state: NodeState, guard: Guard, request: agent_pb2.ListLocalChecksRequest) -> agent_pb2.ListLocalChecksResponse:
     """Lists the visible checks, or those that concern some services. As in Consul, a reader of these services also sees the node's checks,
     because their health depends on them."""
-    time_slice = await begin_request()
+    time_slice = await start_request()
     wanted = compile_filter(request.filter, CHECK) if request.filter else None
     for service_id in request.concerning:
         guard.use_service(state, service_id, Level.READ)

@@ -179,12 +179,12 @@ def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
     if SEALED_MAGIC.startswith(first[:1]):
         yield from chain([first], pieces)
         return
-    held, has_begun = b"", False
+    held, is_in_armor = b"", False
     for piece in chain([first], pieces):
         held += without_spacing(piece)
-        if not has_begun and held.startswith(ARMOR_BEGIN):
-            held, has_begun = held.removeprefix(ARMOR_BEGIN), True
-        if has_begun:
+        if not is_in_armor and held.startswith(ARMOR_BEGIN):
+            held, is_in_armor = held.removeprefix(ARMOR_BEGIN), True
+        if is_in_armor:
             size = len(held.partition(b"-")[0]) // 4 * 4
             try:
                 data, held = base64.b64decode(held[:size], validate=True), held[size:]
@@ -193,7 +193,7 @@ def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
             yield data
         if len(held) > len(ARMOR_BEGIN):
             break
-    if not has_begun or held != _ARMOR_END:
+    if not is_in_armor or held != _ARMOR_END:
         raise BadSnapshot("the sealed snapshot is damaged or cut off: its ASCII armor cannot be read")
 
 

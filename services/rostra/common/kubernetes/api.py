@@ -133,17 +133,17 @@ class _Lines(Tail):
         super().__init__(0)
         self.error: Exception | None = None
         self._take = take
-        self._begun = bytearray()
+        self._partial_line = bytearray()
 
     def write(self, data: bytes) -> None:
         self.total += len(data)
         *ends, rest = data.split(b"\n")
         try:
             for end in ends:
-                self._take(bytes(self._begun) + end)
-                self._begun.clear()
-            self._begun += rest
-            if len(self._begun) > MAX_BYTES:
+                self._take(bytes(self._partial_line) + end)
+                self._partial_line.clear()
+            self._partial_line += rest
+            if len(self._partial_line) > MAX_BYTES:
                 raise Unavailable(f"an event of Kubernetes has more than {MAX_BYTES} bytes")
         except Exception as error:
             self.error = error

@@ -14,7 +14,7 @@ from typing import Any, Final
 import grpc
 
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
-from rostra.common.tracing.steps import SPANS, STEP, Step, begin
+from rostra.common.tracing.steps import SPANS, STEP, Step, start_step
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept, parts
 
 _OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS")
@@ -38,7 +38,7 @@ def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is
 
     @contextmanager
     def step_of(context: Any) -> Iterator[Any]:
-        step = begin("gateway", name, trace) if is_public else Step(trace)
+        step = start_step("gateway", name, trace) if is_public else Step(trace)
         traced_context = _TracedContext(context, parts(step.trace)[0])
         STEP.set(step)
         try:

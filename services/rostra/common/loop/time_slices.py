@@ -5,7 +5,7 @@ Everything else, such as Raft messages, gossip, renewals and short requests, run
 wait in four queues ("lanes"). Each lane gets one slice per turn, so none can delay another:
 
 - The process's own work, such as applying the log, is scheduled round-robin (``TimeSlice()``).
-- The first slice of each potentially long request runs in order of arrival (``begin_request``). Most requests need no second one.
+- The first slice of each potentially long request runs in order of arrival (``start_request``). Most requests need no second one.
 - Of the requests that need more slices, the oldest goes first, so few are in progress at a time. A request whose client reads slowly does
   not block the lane.
 - After ``LARGE_SLICES``, a request moves to another oldest-first lane, so that a smaller request does not wait for a large list to finish.
@@ -60,7 +60,7 @@ class TimeSlice:
     __slots__ = ("_end", "_request", "_used")
 
     def __init__(self, request: int = 0) -> None:
-        """``request`` is the number that ``begin_request`` gave to the request, or 0 for the process's own work."""
+        """``request`` is the number that ``start_request`` gave to the request, or 0 for the process's own work."""
         self._request = request
         self._used = 0
         self._end = perf_counter() + SLICE_S
@@ -97,16 +97,16 @@ class BatchSlice(TimeSlice):
         self._cpu_end = thread_time() + BATCH_SLICE_S
 
 
-def may_begin_request() -> bool:
+def try_start_request() -> bool:
     """Takes the first slice for a potentially long request if it is available immediately, and returns whether it was. If not, the caller
-    awaits ``begin_request``."""
+    awaits ``start_request``."""
     return _lanes(asyncio.get_running_loop()).first.take_if_free()
 
 
-async def begin_request() -> TimeSlice:
+async def start_request() -> TimeSlice:
     """Returns the first slice of a potentially long request. Waits only if the current turn has no time left for it."""
     number = next(_numbers)
-    if not may_begin_request():
+    if not try_start_request():
         await _lanes(asyncio.get_running_loop()).first.wait(number)
     return TimeSlice(number)
 

@@ -37,7 +37,7 @@ LINK_DATACENTER: Final = "@link"
 MAX_FORMER: Final = 6
 """The maximum number of former CAs that are kept, with their bridge certificates. All secrets must fit into one line of the admission
 protocol."""
-BEGUN_ANEW: Final = "the servers have begun a new cluster, and rostra snapshot restore brings the lost one back"
+CLUSTER_RECREATED: Final = "the servers have begun a new cluster, and rostra snapshot restore brings the lost one back"
 """The end of the error for a node that belongs to an earlier cluster with the same CA."""
 MAX_CLAIMS: Final = 256
 """The maximum number of members that one call of ``CheckMembers`` may check."""

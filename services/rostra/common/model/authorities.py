@@ -16,7 +16,7 @@ class Authority(Struct, frozen=True):
     name: str
     serial: int
     key_id: bytes
-    begins: datetime
+    not_before: datetime
     ends: datetime
     is_active: bool
 

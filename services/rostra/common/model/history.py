@@ -84,7 +84,7 @@ class History:
         self._count = 0
         self._former_index = 0
 
-    def begin(self, position: LogPosition) -> None:
+    def switch_log(self, position: LogPosition) -> None:
         """Switches to a different log. The new name makes each view accept its next snapshot, whatever its index."""
         self._count += 1
         self._former_index = max(self._former_index, self.position.index)

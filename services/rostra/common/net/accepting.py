@@ -24,7 +24,7 @@ AT_ONCE: Final = 16
 """The most connections that one listener accepts in one iteration of the event loop."""
 PAUSE_S: Final = 0.1
 """How long a listener waits after the system could not accept a connection."""
-BEGIN_S: Final = 0.5
+HANDSHAKE_GRACE_S: Final = 0.5
 """How long a closing listener waits for TLS handshakes that are still in progress."""
 TLS_SHUTDOWN_S: Final = 365 * 86400.0
 """Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
@@ -70,7 +70,7 @@ class Acceptor:
         self._handshake_timeout_s = handshake_timeout_s if tls is not None else None
         self._on_wait = on_wait
         self._refused = _REFUSED.labels(port_name)
-        self._beginning: dict[asyncio.Task[None], socket.socket | None] = {}
+        self._starting: dict[asyncio.Task[None], socket.socket | None] = {}
         """The tasks that set up accepted connections, each with its socket. The socket is None once the event loop owns it."""
         self._loop = asyncio.get_running_loop()
         keep_alive(listener)
@@ -78,17 +78,17 @@ class Acceptor:
         self._listen()
 
     async def finish(self) -> None:
-        """Stops accepting, and waits at most ``BEGIN_S`` until every accepted connection has been handed to its protocol."""
+        """Stops accepting, and waits at most ``HANDSHAKE_GRACE_S`` until every accepted connection has been handed to its protocol."""
         if self._listener.fileno() >= 0:
             self._accept()  # closing would reset the backlog
         self._close_socket()
-        if self._beginning:
-            await asyncio.wait(self._beginning, timeout=BEGIN_S)
+        if self._starting:
+            await asyncio.wait(self._starting, timeout=HANDSHAKE_GRACE_S)
 
     def close(self) -> None:
         """Stops accepting, and closes the connections that are still being set up. Established connections stay open."""
         self._close_socket()
-        for task, connection in self._beginning.items():
+        for task, connection in self._starting.items():
             task.cancel()
             if connection is not None:
                 connection.close()
@@ -117,12 +117,12 @@ class Acceptor:
             if (admitted := self._budget.admit(connection)) is None:
                 self._refuse(connection)
             else:
-                self._beginning[self._loop.create_task(self._begin(admitted), name="new connection")] = admitted
+                self._starting[self._loop.create_task(self._start_connection(admitted), name="new connection")] = admitted
 
-    async def _begin(self, connection: socket.socket) -> None:
+    async def _start_connection(self, connection: socket.socket) -> None:
         task = asyncio.current_task()
         assert task is not None
-        self._beginning[task] = None
+        self._starting[task] = None
         try:
             await self._loop.connect_accepted_socket(
                 self._connect,
@@ -134,7 +134,7 @@ class Acceptor:
         except OSError:
             pass  # the client is gone, or its handshake failed; the event loop has closed the socket
         finally:
-            del self._beginning[task]
+            del self._starting[task]
 
     def _refuse(self, connection: socket.socket) -> None:
         with connection, contextlib.suppress(OSError):

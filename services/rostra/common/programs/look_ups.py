@@ -38,7 +38,7 @@ _INSTEAD: Final = {
     "digitalocean": "exec=doctl compute droplet list --tag-name TAG --format PrivateIPv4 --no-header",
 }
 _PAIR: Final = re.compile(r'\s*([\w.-]+)\s*=\s*("(?:[^"\\]|\\.)*"|[^\s"]*)(?=\s|\Z)')
-_BEGINNING: Final = re.compile(r"\s*[\w.-]+\s*=")
+_LEADING_KEY: Final = re.compile(r"\s*[\w.-]+\s*=")
 
 
 class LookUp(str):
@@ -84,7 +84,7 @@ class LookUp(str):
 
 def is_look_up(text: str) -> bool:
     """Whether an entry starts with ``key=``. No address does."""
-    return _BEGINNING.match(text) is not None
+    return _LEADING_KEY.match(text) is not None
 
 
 def read_look_up(text: str) -> LookUp:

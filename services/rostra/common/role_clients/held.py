@@ -13,7 +13,7 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.status import DETAIL_KEY, rpc_from_error, was_not_begun
+from rostra.common.rpc.status import DETAIL_KEY, rpc_from_error, was_not_started
 from rostra.errors import UnknownOutcome
 
 RETRY_S: Final = 0.05
@@ -63,10 +63,10 @@ class HeldChannel:
         choose = self._chooser(lambda channel: channel.unary_stream(path, **options), is_forwarded=not options)
         hold = partial(self._hold, is_read=not path.endswith("Transaction"))
 
-        async def begin(request: Any, **options: Any) -> Any:
+        async def start(request: Any, **options: Any) -> Any:
             return (await choose())(request, **options)
 
-        return lambda request, **options: _Stream(partial(begin, request, **options), hold)
+        return lambda request, **options: _Stream(partial(start, request, **options), hold)
 
     def stream_stream(self, path: str, **options: Any) -> Any:
         return self._channel.stream_stream(path, **options)
@@ -89,7 +89,7 @@ class HeldChannel:
             try:
                 response = await attempt()
             except aio.AioRpcError as error:
-                if not was_not_begun(error):
+                if not was_not_started(error):
                     if not _is_lost(error):
                         self._missed_at = -math.inf
                         raise
@@ -124,8 +124,8 @@ def _is_lost(error: aio.AioRpcError) -> bool:
 class _Stream:
     """A streaming call that starts when its responses are first read."""
 
-    def __init__(self, begin: Callable[[], Awaitable[Any]], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
-        self._begin = begin
+    def __init__(self, start: Callable[[], Awaitable[Any]], hold: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]]) -> None:
+        self._start = start
         self._hold = hold
         self._call: Any = None
 
@@ -140,5 +140,5 @@ class _Stream:
             response = await self._call.read()
 
     async def _first(self) -> Any:
-        self._call = await self._begin()
+        self._call = await self._start()
         return await self._call.read()

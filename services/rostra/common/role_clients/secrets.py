@@ -121,7 +121,7 @@ class SecretsClient(ServerClient):
     async def status(self) -> SecretsStatus:
         return _status((await self._call("GetSecrets", secrets_pb2.GetSecretsRequest())).status)
 
-    async def begin(self, kind: SecretKind) -> SecretsStatus:
+    async def start_rotation(self, kind: SecretKind) -> SecretsStatus:
         """Starts a rotation, and returns once its first step is committed."""
         request = secrets_pb2.BeginSecretChangeRequest(kind=secrets_pb2.SecretKind.ValueType(kind.value))
         return _status((await self._call("BeginSecretChange", request)).status)

@@ -69,7 +69,7 @@ class SnapshotClient(ServerClient):
         first = snapshot_pb2.RestoreSnapshotRequest(
             wants_progress=True, revives_tokens=revives_tokens, revived=snapshot_pb2.RevivedRecords(**asdict(revived)) if revived else None
         )
-        call = await self._servers.call_with_retries(partial(self._begin_restore, first), Repeat.NEVER)
+        call = await self._servers.call_with_retries(partial(self._start_restore, first), Repeat.NEVER)
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()
@@ -97,7 +97,7 @@ class SnapshotClient(ServerClient):
         finally:
             call.cancel()
 
-    async def _begin_restore(self, first: snapshot_pb2.RestoreSnapshotRequest, channel: aio.Channel, hold_s: float) -> Any:
+    async def _start_restore(self, first: snapshot_pb2.RestoreSnapshotRequest, channel: aio.Channel, hold_s: float) -> Any:
         """Opens the call, and returns it once the server is ready for the file. Only this part can be retried, because the file can be read
         only once."""
         try:

@@ -18,13 +18,13 @@ from grpc import aio
 from msgspec import Struct
 from prometheus_client import Counter, Gauge, Histogram
 
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.long_calls import LONG_CALLS, USUAL_BYTES, can_block, is_blocking
 from rostra.common.rpc.request_fields import request_field
 from rostra.common.rpc.request_lists import count_lists, has_counted_lists
 from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, drop_tracebacks, end_call, grpc_status
-from rostra.common.tracing.steps import STEP, begin, kind_of
+from rostra.common.tracing.steps import STEP, kind_of, start_step
 from rostra.errors import BadRequest, PermissionDenied, RostraError, Unsupported
 
 log = logging.getLogger("rostra.rpc")
@@ -147,7 +147,7 @@ class _Unread(Struct):
 
     async def read(self) -> Any:
         if len(self.data) > SHORT_BYTES:
-            await begin_request()
+            await start_request()
         data, self.data = self.data, b""  # the callers' frames keep this object alive; see ``abort``
         return self.deserialize(data)
 
@@ -196,7 +196,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
         started = time.perf_counter()
         take_token(context)
         outer, failure = STEP.get(), ""
-        if step := outer.trace and begin(role, name, outer.trace):
+        if step := outer.trace and start_step(role, name, outer.trace):
             STEP.set(step)
         try:
             if type(request) is _Unread:
@@ -227,7 +227,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
         open_streams.inc()
         take_token(context)
         trace, failure = STEP.get().trace, ""
-        step = trace and begin(role, name, trace)  # not stored in STEP, because this may run in the task of the stream's reader
+        step = trace and start_step(role, name, trace)  # not stored in STEP, because this may run in the task of the stream's reader
         try:
             size = 0
             if type(request) is _Unread:

@@ -205,7 +205,7 @@ def drop_tracebacks(error: BaseException | None) -> None:
         error = error.__cause__ or error.__context__
 
 
-def was_not_begun(error: aio.AioRpcError) -> bool:
+def was_not_started(error: aio.AioRpcError) -> bool:
     """Whether the call never reached a method: there was no connection, or it arrived while the listener was closing.
 
     gRPC cancels calls that arrive during the close. Calls that had started, and that the closing listener aborts, get ``UNAVAILABLE``.

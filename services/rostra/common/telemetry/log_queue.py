@@ -220,10 +220,10 @@ class QueuedText(io.TextIOBase):
 
     def __init__(self, backlog: Backlog) -> None:
         self._backlog = backlog
-        self._begun = ""
+        self._partial_line = ""
 
     def write(self, text: str) -> int:
-        lines, end, self._begun = (self._begun + text).rpartition("\n")
+        lines, end, self._partial_line = (self._partial_line + text).rpartition("\n")
         if end:
             self._backlog.put(logging.ERROR, encoded(lines))
         return len(text)

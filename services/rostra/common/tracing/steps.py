@@ -56,7 +56,7 @@ class Step(Struct, eq=False):
     span: Span | None = None
     service: str = ""
     name: str = ""
-    began: float = 0.0
+    started_at: float = 0.0
 
     def end(self, error: str = "", **attributes: str | int) -> None:
         """Ends the step, and logs and exports it. Further calls do nothing. ``error`` is the kind of the error, if there was one."""
@@ -66,7 +66,7 @@ class Step(Struct, eq=False):
         if self.span is not None:
             self.span.end(error, attributes)
         if self.service and _log.isEnabledFor(logging.DEBUG):
-            took_ms = round((time.perf_counter() - self.began) * 1000, 3)
+            took_ms = round((time.perf_counter() - self.started_at) * 1000, 3)
             fields = {"step": self.name, **attributes, **({"error": error} if error else {}), "latency_ms": took_ms, **log_fields(trace)}
             _log.getChild(self.service).debug("request handled", extra=fields)
 
@@ -83,7 +83,7 @@ def is_recording() -> bool:
     return SPANS.start is not None or _log.isEnabledFor(logging.DEBUG)
 
 
-def begin(service: str, name: str, trace: str) -> Step:
+def start_step(service: str, name: str, trace: str) -> Step:
     """Starts a step of the request with this trace. The caller must end it. If spans are exported, an empty trace starts a new one."""
     if not is_recording() or (trace and not parts(trace)[0]):
         return Step(trace)
@@ -95,7 +95,7 @@ async def for_each(service: str, name: str, traces: Sequence[str], work: Awaitab
     """Awaits work that serves many requests together, and records it as a step of each."""
     if not is_recording():
         return await work
-    steps, error = [begin(service, name, trace) for trace in traces if trace], ""
+    steps, error = [start_step(service, name, trace) for trace in traces if trace], ""
     try:
         return await work
     except BaseException as failure:

@@ -21,15 +21,15 @@ class Pacing:
     def __init__(self, longest_s: float) -> None:
         self.longest_s = longest_s
         self.delay_s = 0.0
-        self._began_at = -math.inf
+        self._started_at = -math.inf
         self._active_at = -math.inf
 
     def proposed(self, now: float) -> None:
         """Records that entries were proposed, and updates the delay."""
         if now >= self._active_at + self.longest_s:
-            self._began_at = now
+            self._started_at = now
         self._active_at = now
-        self.delay_s = min(self.longest_s, (now - self._began_at) * SERIES_PART)
+        self.delay_s = min(self.longest_s, (now - self._started_at) * SERIES_PART)
 
     def committed(self, now: float) -> None:
         """Records a commit. It continues the series however long the disks took, because its client can write again only now."""

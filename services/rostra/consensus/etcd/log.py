@@ -24,7 +24,7 @@ from rostra.common.model.consensus import encode_date
 from rostra.consensus.core.log import ENTRY_OVERHEAD, size_of
 from rostra.consensus.core.model import Entry, EntryKind
 from rostra.consensus.etcd.keys import Batch, Keys, encode_batch
-from rostra.consensus.etcd.methods import begins_with, get, is_missing, put, transaction
+from rostra.consensus.etcd.methods import get, is_missing, put, transaction, value_starts_with
 from rostra.etcd import wire_pb2
 
 PAGE: Final = 32
@@ -120,7 +120,7 @@ class Log:
         """Starts to track the batch with this nonce. When that batch is added, from any source, its index and term are recorded."""
         self._sought, self.found, self.has_skipped = nonce, None, False
 
-    def begin_at(self, first: int, base_term: int | None) -> None:
+    def reset_to(self, first: int, base_term: int | None) -> None:
         """Drops all entries. The next batch starts at ``first``. ``base_term`` is the term of the entry before it, if known."""
         self._entries, self._firsts, self._bytes_before, self.last = [], [], [], None
         self.base_index = self.last_index = first - 1
@@ -205,4 +205,4 @@ def read_request(keys: Keys, log: Log) -> wire_pb2.TxnRequest:
 def has_last(keys: Keys, log: Log) -> list[wire_pb2.Compare]:
     """Returns the conditions that etcd still has this server's last known batch, and not a different one under the same key."""
     assert log.last is not None, "the log begins with the cluster"
-    return begins_with(keys.log(log.last.first), log.last.head)
+    return value_starts_with(keys.log(log.last.first), log.last.head)

@@ -44,7 +44,7 @@ class Login:
             raise Failure("it wants a user name, and the configuration has none", Finding.REFUSED)
         if self.token != refused:
             return
-        if failure := await asyncio.shield(self._begin(member)):
+        if failure := await asyncio.shield(self._start_login(member)):
             raise Failure(str(failure), failure.finding)
 
     def renew_if_suspect(self, member: Member) -> None:
@@ -54,9 +54,9 @@ class Login:
         it never does. A recent token is not suspected: etcd is then only slow.
         """
         if self.token and asyncio.get_running_loop().time() - self._logged_in_at > LONGEST_LOGIN_S:
-            self._begin(member)
+            self._start_login(member)
 
-    def _begin(self, member: Member) -> asyncio.Task[Failure | None]:
+    def _start_login(self, member: Member) -> asyncio.Task[Failure | None]:
         if self._running is None or self._running.done():
             self._running = asyncio.create_task(self._log_in(member), name="etcd: login")
         return self._running

@@ -86,7 +86,7 @@ class StateMachines(Attachments):
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
         """As ``Attachments.save_snapshot``. If etcd is full, drains the remaining chunks and raises ``StorageFull``; another snapshot is
         requested later."""
-        began, self._is_saving = time.perf_counter(), True
+        started, self._is_saving = time.perf_counter(), True
         try:
             snapshot = await self._snapshots.save(index, chunks)
         except StorageFull as error:
@@ -96,6 +96,6 @@ class StateMachines(Attachments):
             raise
         finally:
             self._is_saving, self._retry_at = False, asyncio.get_running_loop().time() + SNAPSHOT_RETRY_S
-        RAFT.observe("raft.snapshot.persist", time.perf_counter() - began)
+        RAFT.observe("raft.snapshot.persist", time.perf_counter() - started)
         log.info("snapshot saved", extra={"index": index, "term": snapshot.term, "size_bytes": snapshot.size})
         return self._state.describe(snapshot)

@@ -60,7 +60,7 @@ def is_unchanged(key: bytes, mod_revision: int) -> wire_pb2.Compare:
     return wire_pb2.Compare(key=key, target=wire_pb2.COMPARE_TARGET_MOD, mod_revision=mod_revision)
 
 
-def begins_with(key: bytes, head: bytes) -> list[wire_pb2.Compare]:
+def value_starts_with(key: bytes, head: bytes) -> list[wire_pb2.Compare]:
     """The conditions that the key exists, and that its value is longer than ``head`` and starts with it. etcd compares values in lexical
     order."""
     stem = head.rstrip(b"\xff")

@@ -172,7 +172,7 @@ class Office:
     async def _keep(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
-            began = clock()
+            started = clock()
             try:
                 left_s = await self._access.lease_keep_alive(self._lease, within_s=LEASE_S)
             except RostraError:
@@ -185,7 +185,7 @@ class Office:
             if reason := self._why_useless():
                 log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
                 return
-            self._held_until = began + left_s
+            self._held_until = started + left_s
             self._back_off.reset()
             self._follower.on_change()
             await self._check_for_removal()

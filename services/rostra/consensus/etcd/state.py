@@ -137,11 +137,11 @@ class State:
         if self.log.last != self._last_at_page_request:  # the page may be older than the log, so it proves nothing
             self.is_current = False  # freeze the log until the next page arrives
             return Found.MORE
-        batches, beginning, head, tail = (each.response_range for each in response.responses)
+        batches, oldest, head, tail = (each.response_range for each in response.responses)
         small = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
         record = small.get(self.keys.cluster)
         cluster = None if record is None else decode_record(record, Cluster)
-        if cluster is None and not beginning.kvs:
+        if cluster is None and not oldest.kvs:
             if self.cluster is None:
                 return Found.EMPTY
             self._stop_restored(is_empty=True)
@@ -152,8 +152,8 @@ class State:
             return Found.NAMELESS
         if not batches.kvs:
             self._stop_restored()
-        if not self._is_continued(batches.kvs[0], beginning.kvs[0]):
-            self._begin_anew(self.keys.first_index(batches.kvs[0].key), small.get(self.keys.snapshot))
+        if not self._is_continued(batches.kvs[0], oldest.kvs[0]):
+            self._reset_log(self.keys.first_index(batches.kvs[0].key), small.get(self.keys.snapshot))
         self.leader, self.cluster_revision, self.newest_revision = None, 0, 0
         self.servers.clear()
         for kv in small.values():
@@ -168,7 +168,7 @@ class State:
 
     def _forget_cluster(self) -> None:
         """Resets the state, so that the next page is read as on a new server."""
-        self.log.begin_at(1, 0)
+        self.log.reset_to(1, 0)
         self.cluster, self.cluster_revision, self.newest, self.previous, self.is_current = None, 0, None, None, False
         self.is_restored = False
 
@@ -190,16 +190,16 @@ class State:
             self._stop_restored()
         return False
 
-    def _begin_anew(self, first: int, record: wire_pb2.KeyValue | None) -> None:
+    def _reset_log(self, first: int, record: wire_pb2.KeyValue | None) -> None:
         """Drops the local log, and continues at index ``first``. The state machines then load the snapshot in ``record``, as after a server
         start."""
         newest = None if record is None else decode_record(record, Snapshot)
         if first - 1 > (0 if newest is None else newest.index):
             raise Conflict(f"the log in etcd begins at entry {first}, and the snapshot of what is before is missing")
         if self.log.last is None:
-            self.log.begin_at(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
+            self.log.reset_to(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
         else:
-            self.log.begin_at(first, None)  # no state machine may resume here without the snapshot, whatever its term
+            self.log.reset_to(first, None)  # no state machine may resume here without the snapshot, whatever its term
             self.gaps += 1
 
     def _stop_restored(self, *, is_empty: bool = False) -> NoReturn:

@@ -158,7 +158,7 @@ class Writer:
 
     async def _outcomes(self, commands: Sequence[bytes], only_in_term: int, is_wanted: Callable[[], bool]) -> list[Outcome]:
         """Appends the commands in order, and returns their outcomes. Uses one batch, and splits it if etcd rejects it as too large."""
-        nonce, began = secrets.token_bytes(NONCE_BYTES), time.perf_counter()
+        nonce, started = secrets.token_bytes(NONCE_BYTES), time.perf_counter()
 
         def make() -> Batch:
             if only_in_term and only_in_term != self._log.last_term:
@@ -177,7 +177,7 @@ class Writer:
             return [error for _ in commands]
         if position is None:
             return [UnknownOutcome("nobody waits for the outcome") for _ in commands]
-        RAFT.observe("raft.commitTime", time.perf_counter() - began)
+        RAFT.observe("raft.commitTime", time.perf_counter() - started)
         RAFT.count("raft.apply", len(commands))
         first, term = position
         return [Committed(index, term) for index in range(first, first + len(commands))]

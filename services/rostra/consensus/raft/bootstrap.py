@@ -220,11 +220,11 @@ class Bootstrapper:
             if not self._servers.is_current:  # the search counts only while gossip responds
                 until = clock() + CLUSTER_SEARCH_S
             if clock() >= until and others == self._servers.others() and not self._consensus.core.cluster_id:
-                await self.begin_alone()
+                await self.start_alone_now()
                 return
             await asyncio.sleep(RETRY_S)
 
-    async def begin_alone(self) -> None:
+    async def start_alone_now(self) -> None:
         """Starts a single-server cluster immediately. Raises ``StorageFull``."""
         own = Member(self._consensus.core.id, Suffrage.VOTER, self._peers.identity.name, self._own_address)
         configuration = Configuration(str(uuid.uuid4()), (own,))
@@ -326,10 +326,10 @@ class Bootstrapper:
                 "restart all servers without the file consensus/bootstrap-promise"
             )
         common_level = min(levels[peer] for peer in configuration.by_id)
-        can_begin_later = common_level >= FIRST_INDEX_LEVEL
+        supports_first_index = common_level >= FIRST_INDEX_LEVEL
         wanted_index = self._first_index if common_level >= JUMP_LEVEL else self._first_index_without_jumps
-        first_index = first_index or (wanted_index if can_begin_later else 1)
-        if first_index > 1 and not can_begin_later:
+        first_index = first_index or (wanted_index if supports_first_index else 1)
+        if first_index > 1 and not supports_first_index:
             raise Conflict(f"the log is to begin at index {first_index}, and a server is too old for that: upgrade it")
         own = self._consensus.core.id
         for peer in sorted(configuration.by_id):
@@ -344,7 +344,7 @@ class Bootstrapper:
             self._promises.commit(configuration, common_level)
         about = {"cluster": configuration.cluster_id, "servers": len(configuration.members), "first_index": first_index}
         log.info("cluster bootstrapped", extra=about)
-        if wanted_index > 1 and not can_begin_later:
+        if wanted_index > 1 and not supports_first_index:
             log.warning("the log begins at index 1, because a server is of an older version: fencing tokens of an earlier cluster fall")
         for peer in configuration.by_id:
             if peer != own:

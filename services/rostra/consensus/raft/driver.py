@@ -103,7 +103,7 @@ class Consensus:
         self._stopped = False
 
         self._inbox: list[Message] = []
-        self.writes_begun = 0
+        self.last_submitted_write = 0
         self._completed = 0
         self._full: StorageFull | None = None
         self._proposer = Proposer(self.core, self._limits)
@@ -231,15 +231,15 @@ class Consensus:
         self._clock_check.compare(core.wall.lead_s, now)
         if self._inbox:
             inbox, self._inbox = self._inbox, []
-            began = time.perf_counter()
+            started = time.perf_counter()
             for message in inbox:
                 try:
                     core.step(message, now)
                 except Contradiction as error:
                     self._report_contradiction(message, str(error))
                 ended = time.perf_counter()
-                observe_step(message, ended - began)
-                began = ended
+                observe_step(message, ended - started)
+                started = ended
         if self._completed:
             number, self._completed = self._completed, 0
             core.persisted(number, now)
@@ -296,7 +296,7 @@ class Consensus:
         self.state_machines.wake()
 
     def _write(self, write: Write, now: float) -> None:
-        self.writes_begun = write.number
+        self.last_submitted_write = write.number
         if self._thread is not None:
             self._thread.submit(write)
         else:

@@ -169,7 +169,7 @@ class ConsensusRole:
     async def start(self) -> None:
         """Starts a new cluster if the store is empty and this server is to start one alone."""
         if self._settings.expect == 1 and not self._settings.searches_first and not self.consensus.core.cluster_id:
-            await self._bootstrapper.begin_alone()
+            await self._bootstrapper.start_alone_now()
 
     async def run(self) -> None:
         hide = expose_stats(self.name, self.stats)

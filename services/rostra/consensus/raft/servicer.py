@@ -86,8 +86,8 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         if peer_from_proto(offer.receiver) != self._consensus.core.id:
             raise _not_us(peer_from_proto(offer.receiver), self._consensus.core.id, peer)
         meta = snapshot_meta_from_proto(offer.header)
-        began = time.monotonic()
-        writer = await self._consensus.state_machines.begin_snapshot(meta, offer.size_bytes)
+        started = time.monotonic()
+        writer = await self._consensus.state_machines.start_receiving_snapshot(meta, offer.size_bytes)
         finished = False
         try:
             yield raft_pb2.InstallSnapshotResponse(received_bytes=writer.offset)
@@ -103,7 +103,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
                     await self._consensus.state_machines.install_snapshot(
                         writer, meta, offer.term, sender, size=offer.size_bytes, checksum=offer.data_crc32
                     )
-                    RAFT.observe("raft.rpc.installSnapshot", time.monotonic() - began)
+                    RAFT.observe("raft.rpc.installSnapshot", time.monotonic() - started)
                     log.info("snapshot received", extra={"index": meta.index, "size_bytes": writer.offset, "from": peer})
                     yield raft_pb2.InstallSnapshotResponse(installed_index=meta.index)
                     return

@@ -40,7 +40,7 @@ class Driver(Protocol):
     """The part of the driver that is needed here."""
 
     core: Core
-    writes_begun: int
+    last_submitted_write: int
     """The number of the last write that was given to the store."""
 
     def wake(self) -> None:
@@ -111,7 +111,7 @@ class StateMachines(Attachments):
         found: dict[stalls.Part, object] = {}
         if self.core.cannot_write:
             found[stalls.FULL_DISK] = None
-        elif self._driver.writes_begun > self.core.writes_completed:
+        elif self._driver.last_submitted_write > self.core.writes_completed:
             found[stalls.LOG_WRITE] = self.core.writes_completed
         if (operation := self._snapshots.running) is not None:
             found[stalls.SNAPSHOT_FILE] = operation
@@ -202,7 +202,7 @@ class StateMachines(Attachments):
         """Stores a snapshot of the state after ``index``. The log before it may then be removed. If the disk is full, drains the remaining
         chunks and raises ``StorageFull``; another snapshot is requested later."""
         meta = self.core.describe_snapshot(index, uuid.uuid4().hex)
-        began = self._clock()
+        started = self._clock()
         wanted_at, self._is_saving = self._snapshot_wanted_at, True
         try:
             size = await self._snapshots.save(meta, chunks)
@@ -210,12 +210,12 @@ class StateMachines(Attachments):
             log.warning("snapshot not saved: trying again later", extra={"error": str(error)})
             async for _ in chunks:  # the stream continues after them
                 pass
-            self._paused_until = self._clock() + max(RETRY_S, (self._clock() - began) * RETRY_FACTOR)
+            self._paused_until = self._clock() + max(RETRY_S, (self._clock() - started) * RETRY_FACTOR)
             raise
         finally:
             self._snapshot_wanted_at, self._is_saving = None, False
             self._driver.wake()
-        RAFT.observe("raft.snapshot.persist", self._clock() - began)
+        RAFT.observe("raft.snapshot.persist", self._clock() - started)
         if wanted_at is not None:
             RAFT.observe("raft.snapshot.takeSnapshot", self._clock() - wanted_at)
         self._snapshot_bytes = size
@@ -223,9 +223,9 @@ class StateMachines(Attachments):
         log.info("snapshot saved", extra={"index": meta.index, "term": meta.term, "size_bytes": size})
         return meta
 
-    async def begin_snapshot(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+    async def start_receiving_snapshot(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
         """Opens a snapshot of ``size`` bytes that the leader sends. An interrupted one is resumed at the ``offset`` of the writer."""
-        return await self._snapshots.begin(meta, size)
+        return await self._snapshots.open_for_receiving(meta, size)
 
     async def pause_snapshot(self, writer: SnapshotWriter) -> None:
         """Closes a snapshot that was only partly received, so that it can be resumed."""
@@ -253,7 +253,7 @@ class StateMachines(Attachments):
         self._driver.spawn(self._send_snapshot(peer, meta, self.core.term), "consensus-send-snapshot")
 
     async def _send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int) -> None:
-        delivered, began = False, self._clock()
+        delivered, started = False, self._clock()
         try:
             delivered = await self._transport.send_snapshot(peer, meta, term, self._snapshots.store)
         except RostraError as error:
@@ -261,7 +261,7 @@ class StateMachines(Attachments):
             if isinstance(error, StorageDamaged) and meta == self.core.snapshot:
                 self._replace_snapshot(meta)
         if delivered:
-            RAFT.observe("raft.replication.installSnapshot", self._clock() - began, peer_id=peer.node_id)
+            RAFT.observe("raft.replication.installSnapshot", self._clock() - started, peer_id=peer.node_id)
         self.core.snapshot_sent(peer, delivered=delivered)
         self._driver.wake()
 

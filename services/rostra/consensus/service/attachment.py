@@ -133,9 +133,9 @@ class Attachment:
         room = self._window_bytes - self._unapplied_bytes
         if self._sent_index >= high or room <= 0:
             return None
-        began = time.perf_counter()
+        started = time.perf_counter()
         entries = log.slice(self._sent_index + 1, high + 1, max_bytes=min(room, SLICE_BYTES), max_count=SLICE_ENTRIES)
-        RAFT.observe("raft.fsm.enqueue", time.perf_counter() - began)
+        RAFT.observe("raft.fsm.enqueue", time.perf_counter() - started)
         size = size_of(entries)
         self._sent_index = entries[-1].index
         self._unapplied.append((self._sent_index, size))

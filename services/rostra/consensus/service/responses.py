@@ -14,7 +14,7 @@ T = TypeVar("T")
 class Responses(Generic[T]):
     """The responses of one stream, with at most ``limit`` requests in progress.
 
-    Each call of ``begin`` must be matched by one response, either from ``end`` or from a job that is passed to ``start``.
+    Each call of ``reserve`` must be matched by one response, either from ``end`` or from a job that is passed to ``start``.
     """
 
     def __init__(self, limit: int) -> None:
@@ -23,7 +23,7 @@ class Responses(Generic[T]):
         self._done: asyncio.Queue[T | None] = asyncio.Queue()
         self._tasks = StreamTasks()
 
-    async def begin(self) -> None:
+    async def reserve(self) -> None:
         """Reserves a slot for a request. Waits while ``limit`` requests are in progress."""
         await self._slots.acquire()
 

@@ -135,7 +135,7 @@ class DiskStore:
         mark = JournalMark(random.getrandbits(64), self._journal_bytes, self._journal.sealed_generation)
         with self._noting_failure():
             self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
-        self._journal.begin(mark.generation)
+        self._journal.start_generation(mark.generation)
         self._pending, self._pending_room, self._recent = [], 0, (0, [])
 
     @contextlib.contextmanager

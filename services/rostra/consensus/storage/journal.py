@@ -37,7 +37,7 @@ _SEAL: Final = struct.Struct(">QII")
 
 
 class Journal:
-    """Appends records to the journal. ``begin`` must be called first. Raises ``OSError`` if the disk fails."""
+    """Appends records to the journal. ``start_generation`` must be called first. Raises ``OSError`` if the disk fails."""
 
     def __init__(self, path: Path, size: int) -> None:
         """Opens the file, and recreates it unless it has this size. Its existing records must already be in the log store."""
@@ -54,7 +54,7 @@ class Journal:
         if is_new:
             sync_directory(path.parent)
 
-    def begin(self, generation: int) -> None:
+    def start_generation(self, generation: int) -> None:
         """Starts a new generation, which invalidates all records."""
         self._generation, self._position = generation, 0
 

@@ -43,11 +43,11 @@ class SnapshotFiles:
             raise
         return writer.offset
 
-    async def begin(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+    async def open_for_receiving(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
         """Opens a snapshot. Resumes an interrupted one with the same description, unless its partial file is longer than ``size``."""
-        return await self._open(self._begin, meta, size)
+        return await self._open(self._resume_or_create, meta, size)
 
-    def _begin(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+    def _resume_or_create(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
         writer = self.store.create(meta, resume=True)
         if writer.offset <= size:
             return writer

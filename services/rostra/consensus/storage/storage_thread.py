@@ -79,9 +79,9 @@ class StorageThread:
         full = False
         while True:
             try:
-                began = time.perf_counter()
+                started = time.perf_counter()
                 self._store.perform(writes)
-                took_s = time.perf_counter() - began
+                took_s = time.perf_counter() - started
                 self.sync_s += (took_s - self.sync_s) / 8
             except StorageFull as error:
                 if not full:

@@ -45,7 +45,7 @@ class Departure(Struct):
     deadline: float = math.inf
     _broadcast: int = 0
 
-    def begin(self, intent: int, now: float) -> LeaveProgress:
+    def start(self, intent: int, now: float) -> LeaveProgress:
         """Starts the first step. ``intent`` is the number of the leave intent in the queue ``intents``."""
         self._broadcast = intent
         self.deadline = now if self.alone else now + self.timing.broadcast_timeout_s

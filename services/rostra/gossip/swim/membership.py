@@ -368,7 +368,7 @@ class Membership:
         self._events.append(NodeGone(self.local, self._name))
         return self._broadcasts.add(encode_message(message), self._name)
 
-    def begin_round(self, now: float) -> None:
+    def start_round(self, now: float) -> None:
         """Starts a new probe round after all members were probed: removes members that are long gone, and shuffles (SWIM section 4.3)."""
         horizon = now - self._timing.gossip_to_the_dead_s
         gone = [node for node in self._nodes.values() if node.state.is_gone and node.changed_at < horizon and node.name != self._name]

@@ -112,7 +112,7 @@ class Prober(Struct):
         if self._round is None and self.next_probe_at <= now:
             self.next_probe_at = now + self.timing.probe_interval_s
             if (target := self._next_target(now)) is not None:
-                outputs.append(self._begin(target, now))
+                outputs.append(self._start_probe(target, now))
             elif sum(not node.state.is_gone for node in self.membership.nodes.values()) == 1:
                 self.udp.on_udp_response()  # no member is left whose responses could be missed
         return outputs
@@ -163,7 +163,7 @@ class Prober(Struct):
         self._relays[ping.sequence] = _Relay(requester, message.sequence, message.nack, now + self.timing.probe_timeout_s)
         return Send(target, (ping,))
 
-    def _begin(self, target: Node, now: float) -> Send:
+    def _start_probe(self, target: Node, now: float) -> Send:
         ping = self._ping(target.name)
         deadline = now + self.awareness.scale(self.timing.probe_interval_s)
         self._round = _Round(target, ping.sequence, now, deadline, min(now + self.timing.probe_timeout_s, deadline))
@@ -215,7 +215,7 @@ class Prober(Struct):
     def _next_target(self, now: float) -> Node | None:
         for _ in range(len(self.membership.ring) + 1):
             if self._ring_position >= len(self.membership.ring):
-                self.membership.begin_round(now)
+                self.membership.start_round(now)
                 self._ring_position = 0
                 continue
             node = self.membership.nodes[self.membership.ring[self._ring_position]]

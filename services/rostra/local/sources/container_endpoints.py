@@ -140,8 +140,8 @@ def _holder(container: Container, around: Surroundings) -> Container:
         return container
     if around.holder is None:
         raise BadRequest("the container whose network it uses has ended: start that container, then recreate this one")
-    began, other = container.state.started_at, around.holder.state.started_at
-    if began and other and other.timestamp() > began.timestamp() and around.holder.host_config.network_mode != "host":
+    started, other = container.state.started_at, around.holder.state.started_at
+    if started and other and other.timestamp() > started.timestamp() and around.holder.host_config.network_mode != "host":
         raise BadRequest(f"it has lost its network in a restart of {around.holder.name.removeprefix('/')}: restart it too")
     return around.holder
 

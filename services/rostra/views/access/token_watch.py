@@ -170,7 +170,7 @@ class TokenWatch:
         """
         token = self._tokens.get(secret)
         if token is None or is_fresh or not token.is_known:
-            token = self._begin(secret)
+            token = self._start_lookup(secret)
             try:
                 async with timeout_in_steps(self._timeout_steps(patience_s, self._hold_s if holds else patience_s)):
                     await self._resolve(token, is_fresh)
@@ -279,7 +279,7 @@ class TokenWatch:
                 self._bytes -= old.size
             self.on_change(token.secret)
 
-    def _begin(self, secret: str) -> _Token:
+    def _start_lookup(self, secret: str) -> _Token:
         token = self._tokens.get(secret)
         if token is None:
             if len(self._lookups) >= MAX_LOOKUPS:

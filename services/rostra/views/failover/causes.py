@@ -18,7 +18,7 @@ class Causes:
         self._errors.pop(address, None)
         self._errors[address] = error
 
-    def begin(self, address: str) -> None:
+    def record_attempt(self, address: str) -> None:
         """Records a connection attempt, so that one that never completes also appears in the error."""
         self._errors.setdefault(address, Unavailable("no answer yet"))
 

@@ -75,7 +75,7 @@ class Demand(Struct, frozen=True, kw_only=True):
 class Attempt(Struct):
     """A stream to another server, which is not used yet."""
 
-    began_at: float
+    started_at: float
     is_fresh: bool = False
     """Its first report showed a known leader, recent contact with that leader, and nothing that prevents serving."""
     applied_index: int | None = None
@@ -304,7 +304,7 @@ class Failover:
         """Returns when the next attempt may start. It is delayed after a failure, after a round in which no server was fresh, and while
         another attempt has no response yet."""
         timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
-        beside = (self.attempts[address].began_at + self._beside_s(demand) for address in self._pending())
+        beside = (self.attempts[address].started_at + self._beside_s(demand) for address in self._pending())
         return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
 
     def _pending(self) -> list[str]:

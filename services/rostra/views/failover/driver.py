@@ -154,7 +154,7 @@ class FailoverDriver:
             task.add_done_callback(lambda _: self.wake())
             self._tasks.add(task)
             self._streams[address] = (task, chosen)
-            self.causes.begin(address)
+            self.causes.record_attempt(address)
         if failover.server:
             self._streams[failover.server][1].set()
         if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):

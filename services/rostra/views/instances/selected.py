@@ -22,7 +22,7 @@ from msgspec import Struct
 from rostra.common.access.caller import Caller, ReportingCaller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import Predicate, Schema, compile_filter
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.conditions import Conditions
 from rostra.common.model.proto import instance_to_proto
@@ -115,7 +115,7 @@ class InstanceList:
 
     async def _take_steps(self) -> None:
         if self._steps is not None:
-            time_slice = await begin_request()
+            time_slice = await start_request()
             for _ in self._steps:
                 if time_slice.is_over():
                     await time_slice.next()
@@ -195,7 +195,7 @@ async def _report(caller: ReportingCaller, entries: Sequence[Entry], reported: s
     token = (caller.accessor_id, caller.permissions.visible_set(Resource.NODE, Resource.SERVICE))
     if token in reported:
         return
-    async for entry in in_slices(entries, await begin_request()):
+    async for entry in in_slices(entries, await start_request()):
         _may_read(caller, cast("ServiceInstance", entry.value))
     if len(reported) >= MAX_REPORTED_TOKENS:
         reported.clear()

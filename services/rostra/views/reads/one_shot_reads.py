@@ -35,7 +35,7 @@ class OneShotRead(Struct, eq=False):
     on_done: ReadCallback
     since: int
     """The sequence number of the hub's events before the request. Only a response to a later request counts."""
-    began: float
+    started_at: float
     timeout_s: float
     """The time limit, unless the read is stale."""
 
@@ -91,7 +91,7 @@ class OneShotReads:
     def _hand_over_late(self) -> None:
         loop = asyncio.get_running_loop()
         latest = loop.time() - LATE_S
-        for coming in [each for each, read in self._waiting.items() if read.began <= latest and not each.done()]:
+        for coming in [each for each, read in self._waiting.items() if read.started_at <= latest and not each.done()]:
             read = self._waiting.pop(coming)
             self._driver.forget_coming(read.subscription, coming)
             self._hand_over(read)

@@ -57,13 +57,13 @@ class WriteDriver:
 
     async def write(self, prepared: EncodedCommand, timeout_s: float) -> int:
         """Sends a write, and returns its index when it was applied."""
-        pending = self._begin(prepared, timeout_s)
+        pending = self._enqueue(prepared, timeout_s)
         try:
             return await pending.future
         finally:
             self._end(pending)
 
-    def _begin(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
+    def _enqueue(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
         if self._stopped:
             raise NotReady("the views have stopped")
         if self._watch_driver.barriers.leaderless:

@@ -64,7 +64,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     payload: P
     size: int
     future: T
-    began_at: float
+    started_at: float
     deadline: float
     token: str = ""
     client: str = ""
@@ -186,7 +186,7 @@ class Writes(Generic[P, T]):
     @property
     def oldest_at(self) -> float:
         """Since when the oldest write waits; infinite if none does."""
-        return min((write.began_at for write in (*islice(self._in_flight.values(), 1), *islice(self._queue, 1))), default=math.inf)
+        return min((write.started_at for write in (*islice(self._in_flight.values(), 1), *islice(self._queue, 1))), default=math.inf)
 
     def forget(self, write: PendingWrite[P, T]) -> None:
         """Removes a write, because its caller has its result or has given up."""

@@ -42,7 +42,7 @@ class Confirmations:
         self._due: OrderedDict[int, None] = OrderedDict()
         self._in_flight: set[int] = set()
 
-    def begin_round(self, kept: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
+    def start_round(self, kept: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
         """Invalidates all confirmations, and requests new ones. The last responses in ``kept`` are confirmed first."""
         self._due.clear()
         had_change_notices, last_round = self.has_change_notices, self._round

@@ -235,7 +235,7 @@ class Subscriptions:
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
             self.forget()
         elif relation is Relation.UNKNOWN:
-            self.history.begin(self.history.position)
+            self.history.switch_log(self.history.position)
         elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
             raise Resync("the server lags behind views that have to be loaded again")
         elif relation is Relation.AHEAD:
@@ -243,7 +243,7 @@ class Subscriptions:
         if not self.finds_addresses:
             self._forget_addresses()
         self.history.opened()
-        self.confirmations.begin_round((*self._kept, *self._topics.values()), has_change_notices=has_change_notices)
+        self.confirmations.start_round((*self._kept, *self._topics.values()), has_change_notices=has_change_notices)
         self._opened_at, self.cluster_id = next(self._positions), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
@@ -272,7 +272,7 @@ class Subscriptions:
     def forget(self) -> None:
         """Makes every view unreadable until its next snapshot, because the log that it came from was replaced. The entries stay until then,
         so that a reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
-        self.history.begin(LogPosition())
+        self.history.switch_log(LogPosition())
         self.changes += 1
         for subscription in self._topics.values():
             subscription.loaded = False
@@ -455,7 +455,7 @@ class Subscriptions:
     def notice(self, notice: KeptNotice) -> None:
         """Handles a notice in which the server confirms or invalidates cached responses."""
         if notice.mark == ALL_MARKS:
-            self.confirmations.begin_round((*self._kept, *self._topics.values()), has_change_notices=True)
+            self.confirmations.start_round((*self._kept, *self._topics.values()), has_change_notices=True)
             return
         refused = self.confirmations.on_notice(notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:

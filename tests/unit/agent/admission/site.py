@@ -108,7 +108,7 @@ class Site:
 
     async def rotate(self, kind) -> None:
         """Returns when the change is complete."""
-        await SecretsClient(self.world.channel).begin(kind)
+        await SecretsClient(self.world.channel).start_rotation(kind)
         while True:
             secrets = self.secrets
             await self.server.reporter.report()

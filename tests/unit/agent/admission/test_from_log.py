@@ -194,10 +194,10 @@ async def test_a_backup_needs_an_empty_log_or_one_that_an_interrupted_start_has_
     async with Cluster() as cluster:
         saved = replace(OURS, epoch=7)
         for _ in range(2):
-            await LogReader(visitor(cluster)).begin_with(saved)
+            await LogReader(visitor(cluster)).initialize_with(saved)
         assert (await start(cluster)).secrets.epoch == 8
         with pytest.raises(RostraError, match="has a cluster already"):
-            await LogReader(visitor(cluster)).begin_with(THEIRS)
+            await LogReader(visitor(cluster)).initialize_with(THEIRS)
         await write(cluster, BeginAccess(Token(str(uuid.uuid4()), str(uuid.uuid4()))))
         with pytest.raises(RostraError, match="has a cluster already"):
-            await LogReader(visitor(cluster)).begin_with(saved)
+            await LogReader(visitor(cluster)).initialize_with(saved)

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import send_request
-from rostra.common.model.admission import BEGUN_ANEW
+from rostra.common.model.admission import CLUSTER_RECREATED
 from rostra.errors import PermissionDenied, Unavailable
 from tests.support.waiting import until
 
@@ -65,7 +65,7 @@ async def test_the_silent_addresses_of_lost_machines_delay_no_other(client):
 
 
 @pytest.mark.parametrize(
-    ("error", "is_quick"), [(Unavailable("down"), True), (PermissionDenied(BEGUN_ANEW), True), (PermissionDenied("removed"), False)]
+    ("error", "is_quick"), [(Unavailable("down"), True), (PermissionDenied(CLUSTER_RECREATED), True), (PermissionDenied("removed"), False)]
 )
 async def test_it_keeps_its_pauses_short_unless_it_was_removed(client, error, is_quick):
     for _ in range(6):

@@ -64,7 +64,7 @@ async def test_both_ways_give_the_same_bytes(tmp_path, seed):
     rng = random.Random(seed)
     async with site_with(tmp_path, seed, 12) as site, site.agent("server") as quick, site.agent("server") as slow:
         slow._gateway.listener.memo._at_once.decide = lambda *_: None
-        slow._gateway.listener.plain_reads.begin = lambda *_: False
+        slow._gateway.listener.plain_reads.start = lambda *_: False
         store = site.catalog.driver.state.store
         services, nodes = ["WEB", "none", *store.name_uses], ["none", *(node.name for node in store.nodes)]
         routes = [("kv", KEYS, OF_KEYS)] * 3 + [(each, nodes, OF_NAMES) for each in ("catalog/node", "health/node")]

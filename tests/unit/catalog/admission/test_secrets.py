@@ -33,11 +33,11 @@ def shown() -> list[float | None]:
 async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keeper, "STUCK_S", 0.0)
     secret, client = await admitted(world, "web"), SecretsClient(world.channel)
-    await client.begin(SecretKind.AUTHORITY)
-    again = await client.begin(SecretKind.AUTHORITY)
+    await client.start_rotation(SecretKind.AUTHORITY)
+    again = await client.start_rotation(SecretKind.AUTHORITY)
     assert (again.epoch, again.authority_step) == (2, 1), "it follows the change under way"
     assert read_invitation((await world.access.invite(Invitation()))[1]).fingerprint == fingerprint_of(again.authority)
-    _, new = (await client.begin(SecretKind.GOSSIP_KEY)).gossip_keys
+    _, new = (await client.start_rotation(SecretKind.GOSSIP_KEY)).gossip_keys
     for epoch, keys in ((3, (OLD, new)), (4, (new, OLD)), (5, (new,))):
         await world.until(lambda epoch=epoch: reports(world).secrets().epoch == epoch and bool(troubles.present()))
         await world.until(lambda epoch=epoch: shown() == [epoch, 2])
@@ -72,7 +72,7 @@ async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
 async def test_voters_are_waited_for_also_when_they_are_off_and_clients_are_not(world: World) -> None:
     for name in ("off", "old"):
         await admitted(world, name)
-    await SecretsClient(world.channel).begin(SecretKind.AUTHORITY)
+    await SecretsClient(world.channel).start_rotation(SecretKind.AUTHORITY)
     members = {
         "off": replace(member("off"), status=MemberStatus.FAILED),
         "old": member("old", build="0.3.0"),

@@ -60,8 +60,8 @@ def new_token(*policies):
 
 
 CHANGES = {
-    "authority": lambda server: server.secrets.begin(SecretKind.AUTHORITY),
-    "gossip key": lambda server: server.secrets.begin(SecretKind.GOSSIP_KEY),
+    "authority": lambda server: server.secrets.start_rotation(SecretKind.AUTHORITY),
+    "gossip key": lambda server: server.secrets.start_rotation(SecretKind.GOSSIP_KEY),
     "backup key": lambda server: server.secrets.change_backup_key(RECIPIENT),
     "management token": lambda server: server.parts.writes.write(new_token(MANAGEMENT_POLICY)),
     "invitation": lambda server: server.world.access.invite(Invitation()),

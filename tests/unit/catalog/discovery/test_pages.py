@@ -160,8 +160,8 @@ async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
         await is_removed.wait()
         return time_slices.TimeSlice()
 
-    monkeypatch.setattr(lists, "begin_request", begin_later)
-    monkeypatch.setattr(record_lists, "begin_request", begin_later)
+    monkeypatch.setattr(lists, "start_request", begin_later)
+    monkeypatch.setattr(record_lists, "start_request", begin_later)
     responses = asyncio.gather(*(ask(world, name, **fields) for name, fields in asked))
     await all_wait.wait()
     for name in NAMES:

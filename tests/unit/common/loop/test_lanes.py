@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from rostra.common.loop import time_slices
-from rostra.common.loop.time_slices import TimeSlice, begin_request, may_begin_request
+from rostra.common.loop.time_slices import TimeSlice, start_request, try_start_request
 
 
 class Loop:
@@ -31,7 +31,7 @@ class Loop:
             self.step(name)
 
     async def request(self, name: object, steps: int) -> None:
-        await self.work(name, steps, await begin_request())
+        await self.work(name, steps, await start_request())
 
     def turns_of(self, name: object) -> list[int]:
         return [turn for turn, each in self.steps if each == name]
@@ -91,7 +91,7 @@ async def test_cancelled_requests_do_not_stop_the_others(loop: Loop) -> None:
 async def test_a_lane_rests_after_a_step_that_could_not_be_divided(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> None:
     rests = []
     monkeypatch.setattr(asyncio.get_running_loop(), "call_later", lambda *rest: rests.append(rest))
-    await begin_request()
+    await start_request()
     loop.step("large", 100)
     waiting = asyncio.create_task(loop.request("next", 1))
     await loop.work("own", 20, TimeSlice())
@@ -115,19 +115,19 @@ async def test_two_long_jobs_of_the_process_take_turns(loop: Loop) -> None:
 @pytest.mark.parametrize("lane", ["own", "first", "further"])
 async def test_work_that_was_alone_in_its_lane_does_not_pass_a_task_that_was_woken(loop: Loop, lane: str) -> None:
     # In the lane of further slices, the oldest request goes first: so the short one is the older.
-    short = TimeSlice() if lane == "own" else await begin_request()
-    long = TimeSlice() if lane == "own" else await begin_request()
+    short = TimeSlice() if lane == "own" else await start_request()
+    long = TimeSlice() if lane == "own" else await start_request()
 
     async def long_work() -> None:
         for _ in range(300):
-            await (begin_request() if lane == "first" else long.next())
+            await (start_request() if lane == "first" else long.next())
             loop.step("long")
 
     working = asyncio.create_task(long_work())
     for _ in range(10):
         await asyncio.sleep(0)
     before = len(loop.steps)
-    await (begin_request() if lane == "first" else short.next())
+    await (start_request() if lane == "first" else short.next())
     assert len(loop.steps) - before <= 2
     await working
 
@@ -142,7 +142,7 @@ async def test_a_task_that_is_cancelled_after_it_was_woken_leaves_the_lane_free(
         await asyncio.wait(tasks)
         for _ in range(3):
             await asyncio.sleep(0)
-        assert may_begin_request()
+        assert try_start_request()
 
 
 async def test_a_request_of_a_few_slices_does_not_wait_for_the_end_of_a_large_list(loop: Loop) -> None:

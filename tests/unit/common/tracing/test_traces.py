@@ -11,7 +11,7 @@ import pytest
 
 from rostra.common.telemetry.logs import TextFormatter
 from rostra.common.tracing.export import SDK_FAILED, enabling_variable, exporting
-from rostra.common.tracing.steps import SPANS, STEP, Step, begin
+from rostra.common.tracing.steps import SPANS, STEP, Step, start_step
 from rostra.common.tracing.traces import accept, bounded, log_fields, parts
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
@@ -47,7 +47,7 @@ def test_an_invalid_traceparent_is_ignored(bad: str) -> None:
 
 def test_an_invalid_trace_of_another_process_is_in_no_line(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, "rostra")
-    begin("catalog", "write", f"<b> {PARENT}").end()
+    start_step("catalog", "write", f"<b> {PARENT}").end()
     assert (caplog.records, log_fields("a\nb"), bounded("x" * 698)) == ([], {}, "")
     assert bounded(longest := accept("x" * 128, PARENT, f"a={'1' * 254},b={'2' * 253}")) == longest
     assert len(longest) == 697

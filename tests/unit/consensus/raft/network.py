@@ -107,7 +107,7 @@ class Link:
         if server is None:
             return False
         size, checksum = snapshots.measure(meta)
-        writer = await server.state_machines.begin_snapshot(meta, size)
+        writer = await server.state_machines.start_receiving_snapshot(meta, size)
         try:
             for chunk in snapshots.read(meta, writer.offset):
                 await server.state_machines.write_snapshot(writer, chunk)

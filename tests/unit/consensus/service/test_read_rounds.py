@@ -51,7 +51,7 @@ class World:
         await asyncio.get_running_loop().create_future()
 
     async def ask(self, number: int, timeout_ms: int = 5000) -> None:
-        await self.responses.begin()
+        await self.responses.reserve()
         self.rounds.start(consensus_pb2.ReadRound(round=number, consistency=common_pb2.CONSISTENCY_CONSISTENT, timeout_ms=timeout_ms))
 
     async def close(self) -> None:

@@ -82,7 +82,7 @@ def test_a_journal_whose_records_are_zeroed_is_damage(directory: Path) -> None:
 def test_a_corrupt_record_before_a_good_one_is_found_without_a_seal(tmp_path: Path) -> None:
     path = tmp_path / JOURNAL_FILE
     journal = Journal(path, 1000)
-    journal.begin(7)
+    journal.start_generation(7)
     journal.append(b"first")
     journal.append(b"second")
     journal.close()

@@ -47,10 +47,10 @@ def test_what_was_saved_is_read_from_any_offset(tmp_path: Path) -> None:
 
 async def test_an_interrupted_snapshot_goes_on_where_it_broke_off(tmp_path: Path) -> None:
     files = SnapshotFiles(FileSnapshots(tmp_path))
-    first = await files.begin(NEW, len(DATA))
+    first = await files.open_for_receiving(NEW, len(DATA))
     await files.write(first, DATA[:300_000])
     first.pause()
-    second = await files.begin(NEW, len(DATA))
+    second = await files.open_for_receiving(NEW, len(DATA))
     assert second.offset == 300_000
     await files.write(second, DATA[300_000:])
     await files.finish(second, len(DATA), zlib.crc32(DATA))
@@ -59,17 +59,17 @@ async def test_an_interrupted_snapshot_goes_on_where_it_broke_off(tmp_path: Path
 
 async def test_a_part_of_another_snapshot_is_not_gone_on_with(tmp_path: Path) -> None:
     files = SnapshotFiles(FileSnapshots(tmp_path))
-    other = await files.begin(NEW, len(DATA))
+    other = await files.open_for_receiving(NEW, len(DATA))
     await files.write(other, DATA[:1000])
     other.pause()
-    again = await files.begin(msgspec.structs.replace(NEW, time_ns=1), len(DATA))
+    again = await files.open_for_receiving(msgspec.structs.replace(NEW, time_ns=1), len(DATA))
     assert again.offset == 0
     again.pause()
 
 
 async def test_the_end_of_a_file_that_never_got_its_name_is_not_taken_for_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = SnapshotFiles(FileSnapshots(tmp_path))
-    writer = await files.begin(NEW, len(DATA))
+    writer = await files.open_for_receiving(NEW, len(DATA))
     await files.write(writer, DATA)
 
     def crash(*_: object) -> None:
@@ -79,7 +79,7 @@ async def test_the_end_of_a_file_that_never_got_its_name_is_not_taken_for_data(t
         cut.setattr(Path, "replace", crash)
         with pytest.raises(StorageFull, match="power cut"):
             await files.finish(writer, len(DATA), zlib.crc32(DATA))
-    again = await files.begin(NEW, len(DATA))
+    again = await files.open_for_receiving(NEW, len(DATA))
     assert again.offset == 0
     await files.write(again, DATA)
     await files.finish(again, len(DATA), zlib.crc32(DATA))
@@ -89,15 +89,15 @@ async def test_the_end_of_a_file_that_never_got_its_name_is_not_taken_for_data(t
 async def test_what_a_crash_left_corrupt_is_thrown_away_at_the_end_and_not_installed(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path)
     files = SnapshotFiles(snapshots)
-    first = await files.begin(NEW, len(DATA))
+    first = await files.open_for_receiving(NEW, len(DATA))
     await files.write(first, bytes(1000))  # blocks that the disk never got
     first.pause()
-    second = await files.begin(NEW, len(DATA))
+    second = await files.open_for_receiving(NEW, len(DATA))
     await files.write(second, DATA[second.offset :])
     with pytest.raises(StorageDamaged, match="sent again"):
         await files.finish(second, len(DATA), zlib.crc32(DATA))
     assert not snapshots.path(NEW).exists()
-    third = await files.begin(NEW, len(DATA))
+    third = await files.open_for_receiving(NEW, len(DATA))
     assert third.offset == 0
     third.pause()
 
@@ -146,7 +146,7 @@ async def test_a_file_that_cannot_grow_leaves_nothing_behind_although_it_cannot_
 async def test_a_snapshot_does_not_use_the_space_reserved_for_the_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "fstatvfs", lambda _: SimpleNamespace(f_bavail=LEFT_FREE_BYTES // 4096 + 1, f_frsize=4096))
     files = SnapshotFiles(FileSnapshots(tmp_path))
-    writer = await files.begin(NEW, len(DATA))
+    writer = await files.open_for_receiving(NEW, len(DATA))
     await files.write(writer, bytes(4096))
     with pytest.raises(StorageFull):
         await files.write(writer, bytes(4097))
@@ -160,7 +160,7 @@ async def test_a_file_that_cannot_be_created_counts_as_a_full_disk() -> None:
 
     files = SnapshotFiles(SimpleNamespace(create=create))
     with pytest.raises(StorageFull, match="Too many open files"):
-        await files.begin(NEW, len(DATA))
+        await files.open_for_receiving(NEW, len(DATA))
     files.close()
 
 
@@ -275,7 +275,7 @@ async def test_a_file_that_is_opened_for_nobody_is_closed() -> None:
         return SimpleNamespace(offset=0, pause=closed.set)
 
     files = SnapshotFiles(SimpleNamespace(create=create))
-    opening = asyncio.create_task(files.begin(NEW, len(DATA)))
+    opening = asyncio.create_task(files.open_for_receiving(NEW, len(DATA)))
     await asyncio.to_thread(is_opening.wait)
     opening.cancel()
     with pytest.raises(asyncio.CancelledError):

@@ -474,7 +474,7 @@ async def test_a_unix_socket_is_served_replaced_when_dead_and_removed_at_the_end
 
 @pytest.mark.ci
 async def test_a_connection_that_arrives_just_before_the_stop_gets_a_response(monkeypatch) -> None:
-    monkeypatch.setattr("rostra.common.net.accepting.BEGIN_S", 60.0)
+    monkeypatch.setattr("rostra.common.net.accepting.HANDSHAKE_GRACE_S", 60.0)
     world = World()
     world.drain_s = 60.0
     await world.start()

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from rostra.common.listener.rates import RateSettings
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.list_limits import MAX_ALL_ITEMS, MAX_ITEMS
@@ -59,7 +59,7 @@ async def test_long_bodies_and_renderings_wait_for_their_turn_and_short_requests
         patch.setattr("rostra.common.loop.time_slices.OVERRUN_S", -1.0)
         patch.setattr("rostra.common.loop.time_slices.SLICE_S", 0.0)
         patch.setattr(asyncio.get_running_loop(), "call_later", lambda _, go_on: rests.append(go_on))
-        await begin_request()
+        await start_request()
         await asyncio.sleep(0)
     body = '{"Node":"%s","Address":"10.0.0.2"}'
     long = [

@@ -218,7 +218,7 @@ def test_what_is_kept_encoded_is_what_is_known(member: Member) -> None:
         member.finish()
         member.core.membership.expire(NOW + rng.choice((0, 0, 1000)))
         if rng.random() < 0.2:
-            member.core.membership.begin_round(NOW + 100_000)
+            member.core.membership.start_round(NOW + 100_000)
         member.core.tick(NOW)  # carries on what expired
         check_kept(member.core)
 

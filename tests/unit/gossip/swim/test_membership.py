@@ -426,9 +426,9 @@ def test_the_versions_of_a_member_that_left_do_not_prevent_a_merge(bench: Bench)
 
 def test_who_is_long_dead_is_forgotten_when_a_round_begins(met: Bench) -> None:
     met.hear(dead(), now=100.0)
-    met.membership.begin_round(130.0)
+    met.membership.start_round(130.0)
     assert "peer" in met.membership.nodes
-    met.membership.begin_round(130.1)
+    met.membership.start_round(130.1)
     assert "peer" not in met.membership.nodes
     assert list(met.membership.ring) == ["me"]
 

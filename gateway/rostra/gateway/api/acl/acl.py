@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.access import AccessKind, AccessRecord
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.access import AccessClient
@@ -159,7 +159,7 @@ class AclEndpoints(AclSubject):
             secrets=True,
         )
         result = await self._wait(found, options)
-        records = in_slices(result.value, await begin_request())
+        records = in_slices(result.value, await start_request())
         body = join_list([encode_json(acl_record(record, listed=True)) async for record in records])
         return self._encoded(request, body, _read_headers(result))
 

@@ -93,7 +93,7 @@ def _record(authority: Authority, index: int) -> RootRecord:
         name=authority.name,
         serial_number=authority.serial & SERIAL_MASK,
         signing_key_id=authority.key_id.hex(":"),
-        not_before=authority.begins,
+        not_before=authority.not_before,
         not_after=authority.ends,
         root_cert=authority.pem,
         active=authority.is_active,

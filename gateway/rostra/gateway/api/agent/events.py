@@ -13,7 +13,7 @@ from msgspec import Struct, field
 from rostra.common.access.caller import Caller
 from rostra.common.access.hiding import may_hide
 from rostra.common.access.levels import Resource
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.events import Event, encode_event
 from rostra.common.text.patterns import Pattern, PatternError, compile_pattern
 from rostra.errors import BadRequest, Unavailable
@@ -111,7 +111,7 @@ async def _selected(events: Sequence[Event], patterns: Sequence[Pattern | None])
         return events
     return [
         event
-        async for event in in_slices(events, await begin_request())
+        async for event in in_slices(events, await start_request())
         if all(
             pattern is None or not text or pattern.is_found_in(text)
             for pattern, text in zip(patterns, (event.node_filter, event.service_filter, event.tag_filter), strict=True)

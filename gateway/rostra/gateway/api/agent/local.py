@@ -16,7 +16,7 @@ import msgspec
 from rostra.common.access.hiding import may_hide, may_hide_instances
 from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
-from rostra.common.loop.time_slices import CHECK_EVERY, begin_request
+from rostra.common.loop.time_slices import CHECK_EVERY, start_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
 from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
@@ -147,7 +147,7 @@ class LocalEndpoints(Subject):
     async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
         """Returns a JSON object of records keyed by ID; ``records`` must be sorted by ID. Encoding yields to the event loop regularly,
         because an agent may have thousands."""
-        time_slice, parts = await begin_request(), []
+        time_slice, parts = await start_request(), []
         while part := dict(islice(records, CHECK_EVERY)):
             parts.append(encode_json(part)[1:-1])
             if time_slice.is_over():

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Final
 
 from rostra.common.access.hiding import may_hide_keys
-from rostra.common.loop.time_slices import TimeSlice, begin_request
+from rostra.common.loop.time_slices import TimeSlice, start_request
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyValue
 from rostra.common.role_clients.keys import KeyValueClient
@@ -33,7 +33,7 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
     no such parameters."""
     parameters, prefix = request.parameters, key_of(request)
     names_only = "keys" in parameters
-    time_slice = await begin_request()  # before the catalog starts, so that it does not run ahead of the encoding
+    time_slice = await start_request()  # before the catalog starts, so that it does not run ahead of the encoding
     found = await keys.list(
         prefix,
         consistency,

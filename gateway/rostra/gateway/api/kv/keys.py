@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from rostra.common.access.levels import Resource
-from rostra.common.loop.time_slices import begin_request
+from rostra.common.loop.time_slices import start_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
@@ -94,7 +94,7 @@ class KeyEndpoints(Subject):
         result = found.keys[0]
         assert result is not None, "only a request with tokens leaves keys out"
         if result.record is not None and len(result.record.value) > SMALL_VALUE_BYTES:
-            await begin_request()  # it takes up to 50 ms to encode
+            await start_request()  # it takes up to 50 ms to encode
         return self._form(request, options).render(key, result, found.contact)
 
     def _form(self, request: Request, options: ReadOptions) -> KeyForm:

@@ -10,7 +10,7 @@ import msgspec
 
 from rostra.common.access.hiding import may_hide_results
 from rostra.common.access.levels import Resource
-from rostra.common.loop.time_slices import TimeSlice, begin_request
+from rostra.common.loop.time_slices import TimeSlice, start_request
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
@@ -66,7 +66,7 @@ class TransactionEndpoint(Subject):
         self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str, hidden: Sequence[Header]
     ) -> HttpResponse | StreamedResponse:
         """Serves a read-only transaction. A short response is sent whole, and a long one is streamed while its parts arrive."""
-        time_slice = await begin_request()
+        time_slice = await start_request()
         results: list[bytes] = []
         errors: list[OperationError] = []
         async for part in parts:

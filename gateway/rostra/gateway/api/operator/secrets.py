@@ -157,9 +157,9 @@ class SecretsEndpoints(Subject):
         write = partial(route, checks=(self._check_datacenter,))
         return [
             route("GET", path, "Shows the progress of secret rotations.", self.status, (Right(Resource.KEYRING, READ),)),
-            write("PUT", f"{path}/gossip-key", "Starts a gossip key rotation.", partial(self.begin, SecretKind.GOSSIP_KEY),
+            write("PUT", f"{path}/gossip-key", "Starts a gossip key rotation.", partial(self.start_rotation, SecretKind.GOSSIP_KEY),
                   (Right(Resource.KEYRING, WRITE),)),
-            write("PUT", f"{path}/authority", "Starts a CA rotation.", partial(self.begin, SecretKind.AUTHORITY), ACL_WRITE),
+            write("PUT", f"{path}/authority", "Starts a CA rotation.", partial(self.start_rotation, SecretKind.AUTHORITY), ACL_WRITE),
             write("PUT", f"{path}/backup-key", "Changes the backup encryption key.", self.change_backup_key, ACL_WRITE,
                   body=BackupKeyBody),
             route("GET", f"{path}/holders", "Lists everything that can obtain a new secret.", self.holders, ACL_READ),
@@ -187,8 +187,8 @@ class SecretsEndpoints(Subject):
     async def status(self, request: Request) -> HttpResponse:
         return await self._status_response(request, self._backends.secrets.status())
 
-    async def begin(self, kind: SecretKind, request: Request) -> HttpResponse:
-        return await self._status_response(request, self._backends.secrets.begin(kind))
+    async def start_rotation(self, kind: SecretKind, request: Request) -> HttpResponse:
+        return await self._status_response(request, self._backends.secrets.start_rotation(kind))
 
     async def change_backup_key(self, request: Request) -> HttpResponse:
         try:

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 from msgspec.structs import replace
 
 from rostra.common.access.levels import Resource
-from rostra.common.loop.time_slices import begin_request, in_slices
+from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
@@ -115,7 +115,7 @@ class QueryEndpoints(Subject):
         return self._response(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
 
     async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> HttpResponse:
-        body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
+        body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await start_request())])
         return self._response(request, _rendered(body, result), options, result.index)
 
     def _response(

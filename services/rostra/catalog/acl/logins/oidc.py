@@ -66,7 +66,7 @@ class OidcVerifier:
         """Refuses every token: an ID token alone does not prove that its holder has logged in."""
         raise PermissionDenied('an auth method of the type "oidc" takes no bearer token: use rostra login -type oidc')
 
-    async def begin(self, method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
+    async def start_login(self, method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
         """Returns the provider's authorization URL for the browser. ``method`` is the name of the auth method."""
         settings, derive, random = self._settings, self._key.derive, secrets.token_urlsafe(16)
         if redirect_uri not in settings.redirect_uris:

@@ -60,11 +60,11 @@ class Logins:
         async with self._attempt(name, credentials, source) as method:
             return method, await self._bind(method, await self._verifiers.of(method).verify(credentials))
 
-    async def begin(self, name: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
+    async def start_login(self, name: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
         """Returns the URL at which a person logs in with the provider of an ``oidc`` method."""
         method = self._method(name)
-        url = await self._oidc(method).begin(method.name, redirect_uri, client_nonce, meta)
-        metrics.OIDC_BEGUN.labels(method.name).inc()
+        url = await self._oidc(method).start_login(method.name, redirect_uri, client_nonce, meta)
+        metrics.OIDC_STARTED.labels(method.name).inc()
         return url
 
     async def finish(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:

@@ -117,13 +117,13 @@ def _refuse(problem: str) -> PermissionDenied:
 
 def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expiration: bool) -> None:
     """Checks the validity period. A missing ``exp`` or ``nbf`` is estimated from the other times, with a leeway."""
-    expires, begins, issued = (_time(claims, name) for name in ("exp", "nbf", "iat"))
-    if not (expires or begins or issued):
+    expires, not_before, issued = (_time(claims, name) for name in ("exp", "nbf", "iat"))
+    if not (expires or not_before or issued):
         raise PermissionDenied("no issue time, notbefore, or expiration time encoded in token")
     if needs_expiration and not expires:
         raise _refuse("the token has no expiration time (exp)")
-    ends = expires or max(begins, issued) + settings.expiration_leeway_s
-    starts = begins or issued or expires - settings.not_before_leeway_s
+    ends = expires or max(not_before, issued) + settings.expiration_leeway_s
+    starts = not_before or issued or expires - settings.not_before_leeway_s
     skew_s = settings.clock_skew_s
     if now_s + skew_s < starts:
         raise _refuse("validation failed, token not valid yet (nbf)")

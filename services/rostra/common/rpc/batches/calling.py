@@ -113,7 +113,7 @@ class BatchStream:
 
     async def call(self, path: str, request: bytes, timeout_s: float) -> bytes:
         """Returns the response of a unary method."""
-        number, is_done = self._begin(path, request, timeout_s), False
+        number, is_done = self._start_call(path, request, timeout_s), False
         try:
             result = await self._results[number]
             if result.ticket:
@@ -130,7 +130,7 @@ class BatchStream:
     async def stream_responses(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
         """Yields the responses of a streaming method that finishes on its own. The first responses arrive together. The caller must start
         reading immediately."""
-        number, is_done = self._begin(path, request, 0.0), False
+        number, is_done = self._start_call(path, request, 0.0), False
         try:
             result = await self._results[number]
             is_done = not result.ticket
@@ -205,7 +205,7 @@ class BatchStream:
             return  # the reader gets the reason
         call.cancel()
 
-    def _begin(self, path: str, request: bytes, timeout_s: float) -> int:
+    def _start_call(self, path: str, request: bytes, timeout_s: float) -> int:
         loop, number = asyncio.get_running_loop(), next(self._numbers)
         (self._urgent if path in URGENT else self._unsent)[number] = batch_pb2.CarriedCall(
             number=number,

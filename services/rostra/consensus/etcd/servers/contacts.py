@@ -66,12 +66,12 @@ class Steady:
         self.holds = False
         self._contradicted_since: float | None = None
 
-    def take(self, began: float, now: float, *, found: bool) -> None:
-        """Records the result of a round that started at ``began``."""
+    def take(self, started: float, now: float, *, found: bool) -> None:
+        """Records the result of a round that started at ``started``."""
         if found is self.holds:
             self._contradicted_since = None
         elif self._contradicted_since is None:
-            self._contradicted_since = began
+            self._contradicted_since = started
         elif now - self._contradicted_since >= PATIENCE_S:
             self.holds, self._contradicted_since = found, None
 
@@ -118,15 +118,15 @@ class Contacts:
         """Runs until cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
-            began, polled = clock(), self.others
+            started, polled = clock(), self.others
             self.responses = responses = await self._round(polled)
             self._lost = {server.process: self._lost.get(server.process) or Steady() for server in polled}
             for process, lost in self._lost.items():
-                lost.take(began, clock(), found=process not in responses)
+                lost.take(started, clock(), found=process not in responses)
             others = [server for server in self.others if server in polled]  # a server that has just registered was not polled
             self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
-            self._isolated.take(began, clock(), found=bool(self.reason))
-            await asyncio.sleep(began + ROUND_S - clock())
+            self._isolated.take(started, clock(), found=bool(self.reason))
+            await asyncio.sleep(started + ROUND_S - clock())
 
     async def confirm(self, leads: Callable[[], bool]) -> None:
         """Waits for a round that started after this call and in which this server was not isolated. Raises ``NotLeader`` as soon as
@@ -137,12 +137,12 @@ class Contacts:
             while leads():
                 if self._confirmed_from > called_at:
                     return
-                began = clock()
+                started = clock()
                 responses = await self._round(self.others, is_enough=lambda so_far: not self._isolation(self.others, so_far))
                 if self.is_cut_off or self._isolation(self.others, responses):
                     await asyncio.sleep(AGAIN_S)
                 else:
-                    self._confirmed_from, called_at = began, -math.inf
+                    self._confirmed_from, called_at = started, -math.inf
             raise NotLeader
 
     def _isolation(self, others: Sequence[Server], responses: Responses) -> str:

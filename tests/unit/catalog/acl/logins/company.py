@@ -53,7 +53,7 @@ class Company:
         return query
 
     async def begin(self, **claims: Any) -> str:
-        return self.answer(await self.server().begin("company", BACK, "mine", {"a": "b"}), **claims)["state"]
+        return self.answer(await self.server().start_login("company", BACK, "mine", {"a": "b"}), **claims)["state"]
 
     async def finish(self, state: str, **changes: Any) -> Person:
         return await self.server(**changes).finish("company", OidcCallback(state, "code", "mine"))

@@ -22,7 +22,7 @@ from .provider import ELSEWHERE, key_set, redirect
 
 
 async def test_another_server_finishes_the_login_with_the_verifier_of_its_challenge(company: Company) -> None:
-    url = await company.server(OIDCScopes=["email", "openid"], OIDCACRValues=["a", "b"]).begin("company", BACK, "mine", {"a": "b"})
+    url = await company.server(OIDCScopes=["email", "openid"], OIDCACRValues=["a", "b"]).start_login("company", BACK, "mine", {"a": "b"})
     query = company.answer(url, email="ada@example.org", email_verified=True)
     assert (query["p"], query["scope"], query["acr_values"], query["redirect_uri"]) == ("1", "openid email", "a b", BACK)
     person = await company.finish(query["state"])
@@ -44,7 +44,7 @@ async def test_the_secret_is_in_the_form_if_the_provider_takes_it_only_there(com
 @pytest.mark.parametrize("uri", ["", f"{BACK}/", f"{BACK}?a", BACK.upper(), BACK[:-1]])
 async def test_a_redirect_uri_must_equal_a_listed_one(company: Company, uri: str) -> None:
     with pytest.raises(BadRequest, match="is not in AllowedRedirectURIs"):
-        await company.server().begin("company", uri, "", {})
+        await company.server().start_login("company", uri, "", {})
 
 
 async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(company: Company) -> None:
@@ -159,11 +159,11 @@ async def test_strangers_cannot_make_a_server_flood_a_provider_that_is_down(comp
     company.pages[DISCOVERY] = (503, "")
     for _ in range(5):
         with pytest.raises(Unavailable, match=company.url):
-            await server.begin("company", BACK, "", {})
+            await server.start_login("company", BACK, "", {})
     company.describe()
     company.now_s += key_sets.PAUSE_S + 1
     for _ in range(5):
-        await server.begin("company", BACK, "", {})
+        await server.start_login("company", BACK, "", {})
     assert len(company.asked(DISCOVERY)) == 2
 
 

@@ -43,5 +43,5 @@ async def test_a_sign_on_works_right_after_the_provider_has_changed_its_key() ->
         server = company.server()
         await server.prepare()
         company.pages["/keys"] = key_set(two=STRANGER)
-        query = company.answer(await server.begin("company", BACK, "mine", {}), STRANGER)
+        query = company.answer(await server.start_login("company", BACK, "mine", {}), STRANGER)
         assert (await server.finish("company", OidcCallback(query["state"], "code", "mine"))).name == "7"
