@@ -41,7 +41,7 @@ PUSH_S: Final = 0.0015
 computing the endpoints is limited to the same share."""
 BATCH: Final = 16
 """Number of clients that are notified in one iteration of the event loop."""
-AT_ONCE: Final = 1000
+MAX_INLINE_INSTANCES: Final = 1000
 """Maximum number of instances that are sorted into localities without a thread. That takes 2 ms."""
 WAIT_S: Final = 60.0
 RETRY_S: Final = 0.5
@@ -241,7 +241,7 @@ class Assignments(Part):
         view = reading.views[0].frozen()
         rendered = view.rendered(passing_instance if self.only_passing else any_instance)
         instances = [instance async for _, instance in in_slices(rendered)]
-        if len(instances) > AT_ONCE:
+        if len(instances) > MAX_INLINE_INSTANCES:
             found = await asyncio.to_thread(assign, key.name, instances, tag, key.zone)
         else:
             found = assign(key.name, instances, tag, key.zone)

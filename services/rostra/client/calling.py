@@ -83,7 +83,7 @@ class Call:
     def next_instance(self) -> Instance | None:
         """Returns an instance, preferably one on which this request has not failed. Returns None if the chooser's list is missing or
         empty."""
-        return self.chooser.at_once(self.service, self.tag, self._tried)
+        return self.chooser.choose_cached(self.service, self.tag, self._tried)
 
     def pause_without_instance(self) -> float | None:
         """Returns the seconds to pause before checking for an instance again, or None if ``wait`` has expired."""

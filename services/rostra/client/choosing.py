@@ -45,10 +45,10 @@ class Chooser:
         self._avoided: dict[tuple[str, str], float] = {}
         """The monotonic time until which each instance is avoided, by its identity."""
 
-    def at_once(self, service: str, tag: str, tried: Collection[Endpoint] = ()) -> Instance | None:
+    def choose_cached(self, service: str, tag: str, tried: Collection[Endpoint] = ()) -> Instance | None:
         """Returns an instance from the cached list without waiting, or None if the list is missing or empty. An endpoint in ``tried`` is
         chosen only if all have been tried."""
-        found = self._lists.at_once((service, tag))
+        found = self._lists.get_nowait((service, tag))
         return self._one_of(found, tried) if found else None
 
     async def choose(self, service: str, tag: str, timeout: float | None) -> Instance:
@@ -63,8 +63,8 @@ class Chooser:
         return Known(found.instances, is_old)
 
     def instances(self, service: str, tag: str) -> Sequence[Instance]:
-        """Returns the cached instances that ``at_once`` chooses from."""
-        found = self._lists.at_once((service, tag))
+        """Returns the cached instances that ``choose_cached`` chooses from."""
+        found = self._lists.get_nowait((service, tag))
         return found.instances if found else ()
 
     def avoid(self, instance: Instance, seconds: float) -> None:

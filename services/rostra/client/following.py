@@ -41,7 +41,7 @@ class Copies(Generic[Name, Value]):
         self._create_entry = create_entry
         self._copies: dict[Name, Copy[Value]] = {}
 
-    def at_once(self, name: Name) -> Value | None:
+    def get_nowait(self, name: Name) -> Value | None:
         """Returns the cached value without waiting, or None if there is none. May be called from any thread."""
         found = self._copies.get(name)
         if found is None or not found.is_followed or not found.is_first_read_done:

@@ -145,7 +145,7 @@ class Health(Part[health.Health]):
     def choose(self, service: str, *, tag: str = "", timeout: float | None = None) -> Instance:
         """Returns one healthy instance, as in the async client. If the list is cached, the call does not involve the background thread,
         which saves most of its time."""
-        return self._inner._chooser.at_once(service, tag) or self._choose(service, tag=tag, timeout=timeout)
+        return self._inner._chooser.choose_cached(service, tag) or self._choose(service, tag=tag, timeout=timeout)
 
 
 class Keys(Part[keys.Keys]):

@@ -64,7 +64,7 @@ class FirstLookups:
 
     def must_wait(self) -> bool:
         """Whether a first lookup must wait for a barrier: the views may be missing a write, and a catalog can be expected to deliver it."""
-        if self._reader.barrier_at_once(Consistency.DEFAULT, 1) is not None:
+        if self._reader.immediate_barrier(Consistency.DEFAULT, 1) is not None:
             return False
         return self._reader.contact.known_leader and (self._overdue is None or self._overdue.done())
 

@@ -28,7 +28,7 @@ from rostra.local.spellings import catalog_key
 from rostra.local.tags.overrides import TagOverrides
 from rostra.local.write_order import WriteOrder, owner_of
 
-CHECKS_AT_ONCE: Final = 32
+MAX_CHECKS_PER_COMMAND: Final = 32
 """Maximum number of checks that one command carries together with their service."""
 _SERF_HEALTH_KEY: Final = catalog_key(node_check_key(SERF_HEALTH))
 """The leader maintains this check. An agent never removes it, even if it has had a check of its own with this ID."""
@@ -461,7 +461,7 @@ class AntiEntropy:
 
 def _as_many_as_fit(checks: Iterable[Check], room: int) -> Iterator[Check]:
     """Yields the first checks that fit into ``room`` bytes. The others go in commands of their own."""
-    for check in islice(checks, CHECKS_AT_ONCE):
+    for check in islice(checks, MAX_CHECKS_PER_COMMAND):
         room -= command_bytes(check)
         if room < 0:
             return

@@ -25,7 +25,7 @@ log = logging.getLogger("rostra.local")
 
 RETRY_S: Final = 0.1
 """Pause before the next attempt to reach gossip. It is short because events that arrive in between are lost."""
-WOKEN_AT_ONCE: Final = 16
+WAKE_BATCH_SIZE: Final = 16
 """Watchers that are woken in one turn of the loop. There may be thousands, and each costs some 100 µs."""
 
 _EVENTS = Counter(
@@ -136,5 +136,5 @@ class EventLog:
         for number, future in enumerate(futures, 1):
             if not future.done():
                 future.set_result(position)
-            if number % WOKEN_AT_ONCE == 0:
+            if number % WAKE_BATCH_SIZE == 0:
                 await asyncio.sleep(0)

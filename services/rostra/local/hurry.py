@@ -10,7 +10,7 @@ from typing import Final
 from rostra.common.agent_api.rules import INTERVAL_MIN_S
 from rostra.local.schedule import Schedule
 
-AT_ONCE: Final = 8
+MAX_CONCURRENT: Final = 8
 """Maximum number of early runs in flight. A slow target or a busy runner thus slows them down."""
 GAP_S: Final = 0.02
 """Shortest time between two early runs, for targets that respond quickly but limit the rate."""
@@ -78,7 +78,7 @@ class HurriedSchedule(Schedule):
             self._set(check_id, interval_s, now + self._rng.uniform(INTERVAL_MIN_S, interval_s))
 
     def _can_hurry(self) -> bool:
-        return bool(self._urgent or self._waiting) and len(self._early) < AT_ONCE
+        return bool(self._urgent or self._waiting) and len(self._early) < MAX_CONCURRENT
 
     def _stop_waiting(self, check_id: str) -> None:
         self._urgent.pop(check_id, None)

@@ -54,7 +54,7 @@ SYNC_WAIT_MAX_S: Final = 3.0
 WATCH_S: Final = 600.0
 SPREAD_S: Final = 0.001
 """Seconds per node of the cluster over which all agents spread their comparisons after a restore or an outage: a thousand a second."""
-AT_ONCE: Final = 32
+MAX_COMMANDS_PER_WRITE: Final = 32
 """Maximum number of commands in one write. Applying them takes about half a millisecond of the event loop of every catalog."""
 
 UNREACHABLE: Final = (Unavailable, Busy, Timeout)
@@ -399,7 +399,7 @@ class Push:
             refusals += await self._push_some(list(self._difference.steps([due.popleft()])), loop)
         while due and not self._awaits_removal():
             steps = self._difference.steps(chain(self._callers.keys(), _taken_from(due)))
-            refusals += await self._push_some(list(islice(steps, AT_ONCE)), loop)
+            refusals += await self._push_some(list(islice(steps, MAX_COMMANDS_PER_WRITE)), loop)
         return refusals
 
     async def _push_some(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:

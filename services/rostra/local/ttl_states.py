@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.files.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, write_now
 from rostra.common.model.catalog import HealthStatus
 
 log = logging.getLogger("rostra.local")
@@ -44,7 +44,7 @@ class TtlStates:
     """The files in ``directory``. If ``directory`` is None, nothing is stored. A state that was stored with another ``boot``, the ID of the
     machine's current boot, has expired."""
 
-    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = write_now) -> None:
         self._schedule = schedule
         self._directory = directory
         self._boot = boot

@@ -112,7 +112,7 @@ class Barriers(Generic[T]):
                 return BarrierRequest(lane.number, lane.consistency, timeout_s), served
         return None
 
-    def at_once(self, consistency: Consistency, get_index: Callable[[Consistency], int]) -> Barrier | None:
+    def reach_immediately(self, consistency: Consistency, get_index: Callable[[Consistency], int]) -> Barrier | None:
         """Returns a barrier for requests that have already arrived, without sending a message.
 
         ``get_index`` is called synchronously. It returns the index that the server has reached, or 0 if the server must contact other

@@ -21,7 +21,7 @@ not fail if there is no catalog: it searches for one until cancelled. Call all m
 - ``Hub.read_once`` starts a one-shot read with a callback instead of a task. The request carries its consistency, so it needs no separate
   barrier. The first response for a name is not a full view yet (``rostra.views.one_shot_view``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that serve many
-  default reads in one callback. ``barrier_at_once`` is a shortcut if the leader is on this host.
+  default reads in one callback. ``immediate_barrier`` is a shortcut if the leader is on this host.
 - ``wait`` calls ``changed`` once initially and after each change of the views. It uses no barrier. A blocking query that times out gets
   fresh data from ``read``.
 - ``write`` returns when the views of this process show the write, or a second after it was applied.
@@ -303,7 +303,7 @@ class Hub:
         """Returns a value that changes with each commit and each change of leader, or None if consensus publishes none on this host."""
         return self._watch_driver.read_hint()
 
-    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
         return self._watch_driver.barrier_at_once(consistency, requests)
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
@@ -473,7 +473,7 @@ class Hub:
         deadline = self._loop.time() + (self.hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.
-            barrier = self.barrier_at_once(consistency, 1) or await asyncio.shield(self.barrier(consistency))
+            barrier = self.immediate_barrier(consistency, 1) or await asyncio.shield(self.barrier(consistency))
             return self.peek(topics, barrier) or await self._fresh(topics, consistency, self._hold(topics, deadline), barrier)
         return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), None)
 

@@ -98,7 +98,7 @@ class BarrierReader(Reader, Protocol):
         that there is no leader, this method raises ``NoLeader`` immediately."""
         ...
 
-    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Returns a barrier for reads that have already arrived, if that needs neither another server nor a turn of the event loop.
         Otherwise returns None; call ``barrier`` then. ``requests`` is the number of these reads, for the metrics."""
         ...

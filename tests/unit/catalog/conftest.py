@@ -95,7 +95,7 @@ class World:
         settings = replace(settings, first_backup=self.first_backup, agentless=self.agentless)
         self.role = CatalogRole(identity, consensus, gossip, settings, self.connect_elsewhere, random.Random(1))
         if isinstance(channel, InProcessChannel):
-            self.role.reads._consensus.read_index_at_once = self.consensus.read_index_at_once
+            self.role.reads._consensus.read_index_in_process = self.consensus.read_index_at_once
         self.role.add_servicers(self.handlers)
         self.access = AccessClient(channel)
         self.channel = channel

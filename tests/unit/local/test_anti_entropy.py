@@ -13,7 +13,7 @@ from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, H
 from rostra.common.model.commands import command_to_proto
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.consensus.service.limits import Limits
-from rostra.local.anti_entropy import CHECKS_AT_ONCE, AntiEntropy
+from rostra.local.anti_entropy import MAX_CHECKS_PER_COMMAND, AntiEntropy
 from rostra.local.core import LocalState
 from tests.support.work import counted_lines
 
@@ -76,7 +76,7 @@ def test_long_outputs_are_told_in_commands_that_consensus_takes(service: Service
     pair.state = LocalState(NODE, output_max_size=1 << 30)
     pair.entropy = AntiEntropy(pair.state, check_update_interval_s=300.0)
     pair.compare()
-    pair.state.register_service(service, [replace(ttl(), notes="n" * 5000) for _ in range(CHECKS_AT_ONCE)], now=0.0)
+    pair.state.register_service(service, [replace(ttl(), notes="n" * 5000) for _ in range(MAX_CHECKS_PER_COMMAND)], now=0.0)
     for check_id in pair.state.checks():
         pair.state.update_ttl(check_id, HealthStatus.CRITICAL, "x" * (1 << 21), 0.0)
     pair.entropy.note(pair.state.take_changes(), 0.0)

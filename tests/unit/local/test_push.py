@@ -115,7 +115,7 @@ async def test_after_a_failure_the_whole_is_compared(bench: Bench) -> None:
 async def test_a_service_that_the_catalog_refuses_holds_up_no_other(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(push, "FIRST_RETRIES_S", (1.0,) * 1000)
     bench.cluster.refuses = {"a bad"}
-    good = [f"s{number}" for number in range(3 * push.AT_ONCE)]
+    good = [f"s{number}" for number in range(3 * push.MAX_COMMANDS_PER_WRITE)]
     for name in ("a bad", *good):
         bench.add(name)
     await bench.until(lambda: names(bench) == sorted(["consul", *good]))
@@ -134,7 +134,7 @@ async def test_a_backlog_is_told_in_few_writes(bench: Bench) -> None:
     for number in range(1000):
         bench.add(f"s{number}")
     await bench.until(lambda: len(bench.cluster.catalog.services) == 1001)
-    assert bench.cluster.writes - before == math.ceil(1000 / push.AT_ONCE)
+    assert bench.cluster.writes - before == math.ceil(1000 / push.MAX_COMMANDS_PER_WRITE)
 
 
 async def test_maintenance_and_its_end_reach_the_catalog(bench: Bench) -> None:

@@ -140,7 +140,7 @@ def test_many_changes_at_once_are_few_writes() -> None:
             before = bench.cluster.writes
             await asyncio.gather(*(bench.register(f"s{number}") for number in range(1000)))
             assert len(names(bench)) == 1001
-            assert bench.cluster.writes - before <= math.ceil(1000 / push.AT_ONCE) + 1
+            assert bench.cluster.writes - before <= math.ceil(1000 / push.MAX_COMMANDS_PER_WRITE) + 1
 
     run(main())
 

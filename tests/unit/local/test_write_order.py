@@ -8,7 +8,7 @@ import pytest
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.local import push
-from rostra.local.anti_entropy import CHECKS_AT_ONCE
+from rostra.local.anti_entropy import MAX_CHECKS_PER_COMMAND
 from rostra.local.core import Definitions
 from tests.support.virtual_time import in_virtual_time
 
@@ -45,13 +45,13 @@ def assert_synced(servers, state):
 
 @pytest.fixture
 def servers(monkeypatch):
-    monkeypatch.setattr(push, "AT_ONCE", 3)
+    monkeypatch.setattr(push, "MAX_COMMANDS_PER_WRITE", 3)
     return Servers(agent=NODE + SERVICES, a=SERVICES, b=SERVICES)
 
 
 FAILING = files(lambda name: [ttl(name)])
 ON_FAILING_NODE = files(lambda name: [], ttl("disk"))
-MANY_CHECKS = [*(ttl(f"c{number}", PASSING) for number in range(2 * CHECKS_AT_ONCE)), ttl("last")]
+MANY_CHECKS = [*(ttl(f"c{number}", PASSING) for number in range(2 * MAX_CHECKS_PER_COMMAND)), ttl("last")]
 RELOADS = {
     "added": (Definitions(), FAILING),
     "removed": (FAILING, Definitions()),

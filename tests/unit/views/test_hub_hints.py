@@ -29,13 +29,13 @@ async def test_a_barrier_does_not_cover_a_commit_after_it_was_sent(world, hub, h
     hint.count_change("")
     catalog.barrier_gate.set()
     await sent
-    assert hub.barrier_at_once(Consistency.DEFAULT, 1) is None
-    assert await hub.barrier(Consistency.DEFAULT) == hub.barrier_at_once(Consistency.DEFAULT, 1)
+    assert hub.immediate_barrier(Consistency.DEFAULT, 1) is None
+    assert await hub.barrier(Consistency.DEFAULT) == hub.immediate_barrier(Consistency.DEFAULT, 1)
 
 
 async def test_a_consistent_read_reuses_no_barrier(hub):
     await hub.barrier(Consistency.DEFAULT)
-    assert hub.barrier_at_once(Consistency.CONSISTENT, 1) is None
+    assert hub.immediate_barrier(Consistency.CONSISTENT, 1) is None
 
 
 async def test_a_barrier_ends_with_its_stream(world, hub):
@@ -45,4 +45,4 @@ async def test_a_barrier_ends_with_its_stream(world, hub):
     catalog.break_watches()
     await until(lambda: catalog.subscribes)
     await hub.barrier(Consistency.CONSISTENT)
-    assert hub.barrier_at_once(Consistency.DEFAULT, 1) is None
+    assert hub.immediate_barrier(Consistency.DEFAULT, 1) is None

@@ -20,7 +20,7 @@ from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.dns import DnsCheck
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
-from rostra.gateway.console.lists import AT_ONCE, Lists
+from rostra.gateway.console.lists import NON_BLOCKING, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.node_map import NodeMap
 from rostra.gateway.console.parameters import invalid
@@ -162,7 +162,7 @@ class ConsoleEndpoints(Subject):
         """Returns a handler that sends the result of ``source`` as JSON."""
 
         async def show(request: Request) -> HttpResponse:
-            fields = await source(request, AT_ONCE)
+            fields = await source(request, NON_BLOCKING)
             return self._json(request, fields, filter_headers(fields["hidden"]))
 
         return show

@@ -34,7 +34,7 @@ from rostra.v1 import dns_pb2
 
 Response = TypeVar("Response")
 
-AT_ONCE: Final = ReadOptions(Consistency.STALE)
+NON_BLOCKING: Final = ReadOptions(Consistency.STALE)
 EXPLAIN_S: Final = 1.0
 """How long a list of instances waits for the dns role to explain whether each one is in DNS."""
 MAX_EXPLAINED: Final = 50
@@ -58,15 +58,15 @@ class Lists:
         self._processes = processes
         self._datacenter = datacenter
 
-    async def services(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def services(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         wanted = console.ListServiceHealthRequest(window=read.window(request.parameters))
         return await self._fetch_fields(request, lambda client: client.list_service_health(wanted, options), service="", node="")
 
-    async def nodes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def nodes(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         wanted = console.ListNodeHealthRequest(window=read.window(request.parameters), node=request.parameters.get("node"))
         return await self._fetch_fields(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
 
-    async def instances(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def instances(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Lists the instances of a service or of a node, and whether each is in DNS."""
         service, node, instance = (request.parameters.get(name) for name in ("service", "node", "id"))
         if not service and not node:
@@ -78,35 +78,35 @@ class Lists:
             explained |= await self._verify(explained["dns_name"], fields["rows"])
         return {**fields, **explained, "dns_lookups": self._lookups is not None}
 
-    async def changes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def changes(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         wanted = read.changes(request.parameters)
         names = {} if wanted.kind == console.CHANGE_KIND_KEY else {"service": wanted.service, "node": wanted.node}
         if wanted.kind in (console.CHANGE_KIND_UNSPECIFIED, console.CHANGE_KIND_KEY) and not (wanted.service or wanted.node):
             names["key"] = ""
         return await self._fetch_fields(request, lambda client: client.list_changes(wanted, options), **names)
 
-    async def history(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def history(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         wanted = read.history(request.parameters)
         node = wanted.node if wanted.id else ""
         return await self._fetch_fields(
             request, lambda client: client.get_service_history(wanted, options), service=wanted.service, node=node
         )
 
-    async def impact(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def impact(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         node = read.required(request.parameters, "node")
         return await self._fetch_fields(request, lambda client: client.get_node_impact(node, options), service="", node="")
 
-    async def locks(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def locks(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Lists the locked keys. ``next`` is percent-encoded, because a key may contain any bytes."""
         wanted = read.locks(request.parameters)
         response = await self._message(request, lambda client: client.list_locks(wanted, options))
         return {**await _fields(request, response, key="", session=""), "next": quote(response.next)}
 
-    async def find(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def find(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         text, limit = read.required(request.parameters, "q"), read.limit(request.parameters, read.MAX_HITS)
         return await self._fetch_fields(request, lambda client: client.find(text, limit, options), service="", node="", key="", query="")
 
-    async def overview(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def overview(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Returns the part of ``/v1/console/now`` that comes from the catalog."""
         return await self._fetch_fields(request, lambda client: client.get_overview(options), service="", node="", key="")
 

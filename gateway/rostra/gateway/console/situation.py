@@ -21,7 +21,7 @@ from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console.certificates import certificates, expired_servers
 from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, in_short, member_counts
 from rostra.gateway.console.hidden import hidden_from
-from rostra.gateway.console.lists import AT_ONCE, Lists
+from rostra.gateway.console.lists import NON_BLOCKING, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.role_reports import RoleReports
 from rostra.gateway.console.roles import NoReport, Report, split_processes, with_roles
@@ -40,7 +40,7 @@ class Situation(Subject):
         fetch = context.backends.server_roles
         self._role_reports = None if fetch is None else RoleReports(fetch)
 
-    async def now(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def now(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Returns the current problems and a summary of the cluster. ``certificates`` is None if gossip is unavailable, as for another
         datacenter."""
         overview = await self._lists.overview(request, options)
@@ -59,7 +59,7 @@ class Situation(Subject):
             "hidden": sorted({*overview["hidden"], *cluster["hidden"]}),
         }
 
-    async def cluster(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
+    async def cluster(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Returns the servers and the number of members. The servers are listed only with ``operator:read``."""
         if options.wait_index:
             await asyncio.sleep(options.wait_s)  # there is no notification of changes, so this polls

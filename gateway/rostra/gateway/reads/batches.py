@@ -53,7 +53,7 @@ class Batch:
 
     def _close(self) -> None:
         batch, self._filling = self._filling, []
-        barrier = self._reader.barrier_at_once(self._consistency, len(batch))
+        barrier = self._reader.immediate_barrier(self._consistency, len(batch))
         if barrier is None:
             self._await_barrier(batch)
         else:

@@ -278,7 +278,7 @@ class Reads:
 
     def render(self, read: Read, reading: Reading) -> HttpResponse:
         """Renders the response for the current views. If the client accepts gzip, the body is compressed, provided that it is small or its
-        compressed form is cached. That is guaranteed after ``can_render_at_once``."""
+        compressed form is cached. That is guaranteed after ``can_render_now``."""
         return self._render(read, self._results_of(read, reading), reading)
 
     def _render(self, read: Read, results: ResultSet, reading: Reading) -> HttpResponse:
@@ -297,7 +297,7 @@ class Reads:
             results.keep_compressed(read.pretty, packed)
         return response if packed is None else HttpResponse(response.status, (GZIP, *response.headers), packed)
 
-    def can_render_at_once(self, read: Read, reading: Reading) -> bool:
+    def can_render_now(self, read: Read, reading: Reading) -> bool:
         """Whether ``render`` returns the complete response without blocking the loop for long."""
         results = read.results
         if not results.is_current(reading.views):
@@ -337,7 +337,7 @@ class Reads:
         except RostraError:
             return b""  # the read in a task hits the same error, and reports it
         is_first = not read.results.index
-        if reading is None or not self.can_render_at_once(read, reading):
+        if reading is None or not self.can_render_now(read, reading):
             return b""
         # Do not cache the first response of a one-shot view: it would be valid for at most a second, and few names repeat so soon.
         if is_first and not reading.views[0].lasts:

@@ -21,8 +21,8 @@ from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.refusal_log import RefusalLog
-from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.clients import Clients, Use
+from rostra.gateway.server.fast_path import FastPath
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.last_responses import LastResponses
 from rostra.gateway.server.memo import Memo
@@ -38,7 +38,7 @@ SWEEP_S: Final = 1.0
 QUERIES_IN_A_TURN: Final = 4
 """Maximum number of blocking queries that start in one iteration of the event loop. Each takes a fraction of a millisecond, and thousands
 may arrive together."""
-SWEEP_AT_ONCE: Final = 1000
+SWEEP_BATCH_SIZE: Final = 1000
 HAND_OVER_S: Final = 1.0
 """Replaces ``drain_s`` if another gateway has taken over the port."""
 STOP_S: Final = 5.0
@@ -97,8 +97,8 @@ class HttpListener:
         """The extra memory of all blocking queries with long heads; see ``long_queries``."""
         self.request_log = RequestLog()
         self.refusal_log = RefusalLog()
-        at_once = AtOnce(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
-        self.memo = Memo(self.router.head, None if in_process is None else at_once)
+        fast_path = FastPath(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
+        self.memo = Memo(self.router.head, None if in_process is None else fast_path)
         self.served = dict.fromkeys(metrics.WAYS, 0)
         """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()
@@ -173,10 +173,10 @@ class HttpListener:
     def _sweep_some(self, connections: list[Member]) -> None:
         loop = asyncio.get_running_loop()
         now = loop.time()
-        for connection in connections[-SWEEP_AT_ONCE:]:
+        for connection in connections[-SWEEP_BATCH_SIZE:]:
             if connection in self._connections:
                 connection.sweep(now)
-        del connections[-SWEEP_AT_ONCE:]
+        del connections[-SWEEP_BATCH_SIZE:]
         if connections:
             loop.call_soon(self._sweep_some, connections)
 

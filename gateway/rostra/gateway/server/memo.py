@@ -1,8 +1,8 @@
 """Recognizes known requests without the HTTP parser, because a client sends nearly the same bytes again and again.
 
-This saves the parsing. For small reads on a server, it also saves the further request steps (``AtOnce``). The memo learns headers only from
-requests that the parser has accepted, and that arrived in one piece on a keep-alive connection. It recognizes a request only if that also
-arrives in one piece, with a request line of the simplest form.
+This saves the parsing. For small reads on a server, it also saves the further request steps (``FastPath``). The memo learns headers only
+from requests that the parser has accepted, and that arrived in one piece on a keep-alive connection. It recognizes a request only if that
+also arrives in one piece, with a request line of the simplest form.
 
 The token and the tracing headers may vary between requests. A client that varies other headers would pay for each miss, and evict what
 other clients repeat. So after several misses in a row, a connection rarely uses the memo until it has a hit again.
@@ -17,7 +17,7 @@ from typing import Final, TypeVar
 from msgspec import Struct
 
 from rostra.gateway.http.request_token import TOKEN_KEY
-from rostra.gateway.server.at_once import AtOnce, Decision
+from rostra.gateway.server.fast_path import Decision, FastPath
 from rostra.gateway.server.router import KEYS, Head
 
 K = TypeVar("K")
@@ -51,12 +51,12 @@ class _Headers(Struct):
 
 
 class Memo:
-    """The memo of one listener. ``make_head`` takes a method, a target and headers. Without ``at_once``, the memo saves only the
+    """The memo of one listener. ``make_head`` takes a method, a target and headers. Without ``fast_path``, the memo saves only the
     parsing."""
 
-    def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head], at_once: AtOnce | None = None) -> None:
+    def __init__(self, make_head: Callable[[str, bytes, Mapping[str, str]], Head], fast_path: FastPath | None = None) -> None:
         self._make_head = make_head
-        self._at_once = at_once
+        self._fast_path = fast_path
         self._headers: dict[bytes | tuple[bytes, ...], _Headers] = {}
         """Known headers, keyed by their bytes, or by the pieces between their varying values."""
         self._heads: dict[bytes, Head] = {}
@@ -79,9 +79,9 @@ class Memo:
         values = pieces[2::3]
         del pieces[2::3]
         key: bytes | tuple[bytes, ...] = tuple(pieces)
-        small = _SMALL_READ.fullmatch(data, 0, line) if self._at_once is not None and len(data) == end else None
+        small = _SMALL_READ.fullmatch(data, 0, line) if self._fast_path is not None and len(data) == end else None
         decision = small and self._decisions.get((key, small[1], small[3]))
-        if may_response and small and decision and self._at_once and (response := self._at_once.response(decision, small[2], values)):
+        if may_response and small and decision and self._fast_path and (response := self._fast_path.response(decision, small[2], values)):
             return response
         known = self._headers.get(key) or self._headers.get(key := data[line:end])
         if known is None or len(data) - end != known.length or not (decision or _LINE.fullmatch(data, 0, line)):
@@ -92,7 +92,13 @@ class Memo:
             headers.update(zip(known.varying, map(bytes.decode, values), strict=False))
         method, target, _ = data[:line].split(b" ")
         head = self._make_head(method.decode(), target, headers)
-        if small and self._at_once and not decision and isinstance(key, tuple) and (decision := self._at_once.decide(head, known.varying)):
+        if (
+            small
+            and self._fast_path
+            and not decision
+            and isinstance(key, tuple)
+            and (decision := self._fast_path.decide(head, known.varying))
+        ):
             _keep(self._decisions, (key, small[1], small[3]), decision)
         is_of_keys = small and small[1] == KEYS  # the fast path is quicker than a cached head
         if not (known.length or is_of_keys or b"index=" in head.query) and known.varying in ((), (TOKEN_KEY,)):

@@ -176,7 +176,7 @@ class ViewRead(Struct, eq=False):
 
     def _send(self, reading: Reading, responses: dict[Read, bytes]) -> None:
         read, reply, listener = self._read, self._reply, self._reply.listener
-        if not listener.reads.can_render_at_once(read, reading):
+        if not listener.reads.can_render_now(read, reading):
             reply.send_later(partial(listener.reads.render_in_slices, read, reading))
         elif reply.connection is KEEPS:
             encoded = responses[read] = listener.reads.encoded_response(read, reading, listener.date.now(), listener.rules.headers)

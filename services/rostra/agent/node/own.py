@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 LAST_RESPONSE_S: Final = 0.1
 """The delay before the process stops, so that the response to the stop request can still be sent."""
 MAX_REASON_CHARACTERS: Final = 300
-LINES_AT_ONCE: Final = 16
+LINES_BATCH_SIZE: Final = 16
 LINE_CHARACTERS: Final = 15_000
 """Longer log lines are truncated, so that a message stays below the listener's size limit."""
 
@@ -213,8 +213,8 @@ async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None
                 StreamLogsResponse(line=line[:LINE_CHARACTERS].encode(errors="replace").decode(), lost=0 if number else lost)
                 for number, line in enumerate(lines)
             ]
-            for first in range(0, len(messages), LINES_AT_ONCE):
-                yield OrderOutcome(lines=messages[first : first + LINES_AT_ONCE])
+            for first in range(0, len(messages), LINES_BATCH_SIZE):
+                yield OrderOutcome(lines=messages[first : first + LINES_BATCH_SIZE])
 
 
 def _own_address(settings: Settings, listener: str) -> str:

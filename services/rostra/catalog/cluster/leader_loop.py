@@ -36,7 +36,7 @@ log = logging.getLogger("rostra.catalog")
 RECONCILE_S: Final = 60.0
 TRY_AGAIN_S: Final = 1.0
 """Delay after an error, before the leader's work restarts."""
-MAX_AT_ONCE: Final = 64
+MAX_CONCURRENT_PROPOSALS: Final = 64
 """Enough to fill a batch, but too few to fill the write queue."""
 FIRST_LIST_S: Final = 1.0
 """How long a new leader waits for the first member list. Without a list there is nothing to compare."""
@@ -219,9 +219,9 @@ class LeaderLoop:
 
     async def _do(self, term: int, changes: Sequence[Reconciliation]) -> None:
         changes = await self._confirmed(changes)
-        for first in range(0, len(changes), MAX_AT_ONCE):
+        for first in range(0, len(changes), MAX_CONCURRENT_PROPOSALS):
             self._check_leads(term)
-            proposals = [self._propose(term, change) for change in changes[first : first + MAX_AT_ONCE]]
+            proposals = [self._propose(term, change) for change in changes[first : first + MAX_CONCURRENT_PROPOSALS]]
             for error in await asyncio.gather(*proposals, return_exceptions=True):
                 if isinstance(error, BaseException):
                     raise error

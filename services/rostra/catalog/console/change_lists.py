@@ -29,7 +29,7 @@ DEFAULT_ROWS: Final = 200
 MAX_ROWS: Final = 1000
 STEPS: Final = 60
 """Number of time buckets in the histogram ``ListChangesResponse.per_step``."""
-AT_ONCE: Final = 64
+COUNT_BATCH_SIZE: Final = 64
 """Number of changes that one step of ``scan`` counts."""
 MAX_DESCRIPTION: Final = 200
 MILLISECOND_NS: Final = 1_000_000
@@ -138,8 +138,8 @@ class ChangeList:
         """Adds the matching changes, which must be in time order, to the histogram."""
         if not matches_all:
             found: list[AnyEffect] = []
-            for start in range(0, len(ring), AT_ONCE):
-                found += filter(self._matches, ring[start : start + AT_ONCE])
+            for start in range(0, len(ring), COUNT_BATCH_SIZE):
+                found += filter(self._matches, ring[start : start + COUNT_BATCH_SIZE])
                 yield
             ring = found
         width_ms = max(self._until_ms - self._from_ms, 1) / STEPS

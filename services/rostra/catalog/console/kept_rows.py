@@ -17,7 +17,7 @@ from typing import Final, Generic, TypeVar
 from msgspec import Struct
 
 from rostra.catalog.console.rows import NodeRow, ServiceRow, ServiceTally, node_row
-from rostra.catalog.console.sums import AT_ONCE, Sums
+from rostra.catalog.console.sums import BATCH_SIZE, Sums
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.standing import Standing, standing_of
 from rostra.catalog.store.store import Store, fold
@@ -148,10 +148,10 @@ class HealthRows:
         if use is None or use.instances != len(keys):
             return None
         tally, unwell, latest_ns = ServiceTally(), sums.unwell.get(key, ()), sums.service_ns.get(key, 0)
-        for start in range(0, len(keys), AT_ONCE):
+        for start in range(0, len(keys), BATCH_SIZE):
             if time_slice.is_over():
                 await time_slice.next()
-            latest_ns = max(latest_ns, *map(sums.node_ns.__getitem__, map(_NODE, keys[start : start + AT_ONCE])))
+            latest_ns = max(latest_ns, *map(sums.node_ns.__getitem__, map(_NODE, keys[start : start + BATCH_SIZE])))
         for each in unwell:
             service, node = store.services.get(each), self._standing(store, each[0])
             if service is not None and node is not None:

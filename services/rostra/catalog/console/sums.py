@@ -13,7 +13,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.common.loop.time_slices import CHECK_EVERY, TimeSlice
 
-AT_ONCE: Final = 256
+BATCH_SIZE: Final = 256
 """Number of records that are read between two checks of the time slice."""
 
 
@@ -42,10 +42,10 @@ class Sums:
 
     async def _read_checks(self, store: Store, time_slice: TimeSlice) -> None:
         checks, spelled, node_ns = store.checks.values(), dict[str, int](), self.node_ns
-        for start in range(0, len(checks), AT_ONCE):
+        for start in range(0, len(checks), BATCH_SIZE):
             if time_slice.is_over():
                 await time_slice.next()
-            for check in checks[start : start + AT_ONCE]:
+            for check in checks[start : start + BATCH_SIZE]:
                 since_ns = check.status_since_ns
                 if check.service_id:
                     if since_ns > spelled.get(check.service_name, 0):

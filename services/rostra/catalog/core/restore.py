@@ -58,7 +58,7 @@ MAX_ANCESTORS: Final = 256
 """Maximum number of ancestors (clusters whose backups were restored here) to remember. The earliest are dropped."""
 NOT_SEEN: Final = "Restored from a backup: gossip has not seen this node yet"
 
-_FRAMES_AT_ONCE: Final = 1 << 20
+_MAX_FRAMES_PER_PART: Final = 1 << 20
 
 
 class Staging:
@@ -90,7 +90,7 @@ class Staging:
         reader = FrameReader()
         reader.feed(_inflated(part.frames))
         with self.store.loading():
-            self._add_frames(reader.take(_FRAMES_AT_ONCE), part, moment, present)
+            self._add_frames(reader.take(_MAX_FRAMES_PER_PART), part, moment, present)
         if part.keeps_virtual and part.copy_after_node:
             copy_batch(self.store, present, (part.copy_after_node, part.copy_after_id), self.first_index)
         self.store.keys.lowest_lock_index = moment.index if part.raises_lock_indexes else present.keys.lowest_lock_index

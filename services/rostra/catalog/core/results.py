@@ -23,7 +23,7 @@ MAX_RESULTS: Final = 32_768
 """Number of outcomes that are remembered. The catalog cannot apply that many writes during the time for which a request is retried."""
 MAX_TRANSACTION_BYTES: Final = 1024
 """Maximum encoded size of a remembered transaction result. If the result was larger, a repeated request gets only the index."""
-ENCODED_AT_ONCE: Final = 8
+ENCODE_BATCH_SIZE: Final = 8
 """Number of a result's records that are encoded between two checks of that limit."""
 
 
@@ -113,8 +113,8 @@ class Results:
 def _is_small(result: TransactionResult) -> bool:
     """Whether the encoded result is within ``MAX_TRANSACTION_BYTES``. It has only repeated fields, so the sizes of its parts add up."""
     size = 0
-    for start in range(0, max(len(result.results), len(result.errors)), ENCODED_AT_ONCE):
-        part = slice(start, start + ENCODED_AT_ONCE)
+    for start in range(0, max(len(result.results), len(result.errors)), ENCODE_BATCH_SIZE):
+        part = slice(start, start + ENCODE_BATCH_SIZE)
         size += transaction_result_to_proto(TransactionResult(result.results[part], result.errors[part])).ByteSize()
         if size > MAX_TRANSACTION_BYTES:
             return False

@@ -60,7 +60,7 @@ class Entries:
         A node's sessions are not stored in order, so they are sorted only if there are few. Otherwise the whole table is returned.
         """
         table = self._store().sessions
-        if not node or table.count_on(node) > topic_walks.AT_ONCE:
+        if not node or table.count_on(node) > topic_walks.ENTRY_BATCH_SIZE:
             return self.of_table(lambda store: store.sessions)
         return ((key, session) for session in table.on(node) if (key := fold(session.id)) > self._after[0])
 

@@ -143,7 +143,7 @@ class ReadRounds:
             return 0
         if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):
             return 0 if self._applied.is_unconfirmed else mark[1]
-        return self._consensus.read_index_at_once(consistency)
+        return self._consensus.read_index_in_process(consistency)
 
     async def run(self) -> None:
         """Keeps a stream to consensus open, and sends the rounds on it. Runs until cancelled."""

@@ -22,7 +22,7 @@ from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 
 Steps: TypeAlias = Iterator[Entry | None]
 
-AT_ONCE: Final = 1000
+ENTRY_BATCH_SIZE: Final = 1000
 """The maximum number of entries that are built or sorted in one step. They take about 5 ms."""
 COPIES_PER_JOIN: Final = 20
 """Joining an instance with its node and checks costs as much as copying and freeing this many table items. A service with a small share of
@@ -55,7 +55,7 @@ def count_entries(store: Store, topic: Topic) -> int:
 
 def is_large(store: Store, topic: Topic) -> bool:
     """Whether the entries of a topic are too many for one step."""
-    return count_entries(store, topic) > AT_ONCE
+    return count_entries(store, topic) > ENTRY_BATCH_SIZE
 
 
 def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
@@ -83,7 +83,7 @@ def capture_instances(
 ) -> tuple[list[Key], Iterator[ServiceInstance]]:
     """Returns the keys and instances of the service with this lowercase name as of this call, in order of key."""
     keys = store.instance_keys(service)
-    is_frozen = len(keys) > max(AT_ONCE, (len(store.services) + 2 * len(store.checks)) // COPIES_PER_JOIN)
+    is_frozen = len(keys) > max(ENTRY_BATCH_SIZE, (len(store.services) + 2 * len(store.checks)) // COPIES_PER_JOIN)
     node_of, service_of = store.nodes.finder(is_frozen=is_frozen), store.services.finder(is_frozen=is_frozen)
     check_of, groups = store.checks.finder(is_frozen=is_frozen and with_checks), store.check_keys(is_frozen=is_frozen and with_checks)
 
@@ -102,7 +102,7 @@ def in_key_order(steps: Iterable[Entry | None]) -> Steps:
     for entry in steps:
         yield None
         if entry is not None:
-            if len(runs[-1]) >= AT_ONCE:
+            if len(runs[-1]) >= ENTRY_BATCH_SIZE:
                 runs[-1].sort(key=_KEY)
                 runs.append([])
             runs[-1].append(entry)

@@ -80,7 +80,7 @@ class Hold:
             self._on_second(signal.SIGINT, frame)
 
     def _on_second(self, number: int, frame: FrameType | None) -> None:
-        self._presence.leave(at_once=True)
+        self._presence.leave(immediately=True)
         self.release()
         signal.raise_signal(signal.SIGTERM)
         signal.raise_signal(number)

@@ -74,10 +74,10 @@ class Presence:
         atexit.register(self.end)
         threads.start(self._run, "rostra presence")
 
-    def leave(self, *, at_once: bool = False) -> None:
-        """Starts to deregister the instance, and then gives clients time to notice unless ``at_once`` is set. May be called in a signal
+    def leave(self, *, immediately: bool = False) -> None:
+        """Starts to deregister the instance, and then gives clients time to notice unless ``immediately`` is set. May be called in a signal
         handler."""
-        self._is_hurried |= at_once
+        self._is_hurried |= immediately
         self.is_leaving = True
         self._call(self._notice)
 
@@ -97,7 +97,7 @@ class Presence:
         """Starts to deregister, and returns the seconds that are left to wait. Several hooks of a server may stop the same instance."""
         if self._end_by is None:
             self._end_by, self._is_replaced = time.monotonic() + LEAVE_MAX_S, is_replaced
-        self.leave(at_once=True)
+        self.leave(immediately=True)
         return max(0.0, self._end_by - time.monotonic())
 
     def _call(self, function: Callable[[], None]) -> None:
@@ -216,7 +216,7 @@ class Presence:
         try:
             self._application.call_soon_threadsafe(self._call, responded.set)
         except RuntimeError:  # the application closed its loop without notice
-            self.leave(at_once=True)
+            self.leave(immediately=True)
         if not await is_set_within(responded, within):
             raise TimeoutError
 

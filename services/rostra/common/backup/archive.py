@@ -37,9 +37,9 @@ MEMBER_BYTES: Final = 1 << 20
 MAX_STATE_BYTES: Final = (8 << 30) - 1
 """Maximum size of the state, which is also the largest member that ustar can describe."""
 MAX_MEMBERS: Final = MAX_STATE_BYTES // MEMBER_BYTES + 4
-DEFLATED_AT_ONCE: Final = 32 * 1024
+DEFLATE_STEP_BYTES: Final = 32 * 1024
 """Maximum number of bytes that one step of the writer compresses."""
-INFLATED_AT_ONCE: Final = 64 * 1024
+INFLATE_STEP_BYTES: Final = 64 * 1024
 """Maximum number of bytes that one step of the reader decompresses, regardless of how far the file expands."""
 SMALL_BYTES: Final = 4 << 20
 """Maximum size of the other members, and of the padding at the end."""
@@ -190,8 +190,8 @@ class ArchiveWriter:
         digest, written = hashlib.sha256(), 0
         for piece in pieces:
             written += len(piece)
-            for start in range(0, len(piece), DEFLATED_AT_ONCE):
-                part = piece[start : start + DEFLATED_AT_ONCE]
+            for start in range(0, len(piece), DEFLATE_STEP_BYTES):
+                part = piece[start : start + DEFLATE_STEP_BYTES]
                 digest.update(part)
                 yield self._zipper.compress(part)
         assert written == size, "the state has the size that was announced"
@@ -240,7 +240,7 @@ class ArchiveReader:
             if self._inflater.eof:
                 raise BadSnapshot("the snapshot has bytes after its end")
             try:
-                self._buffer += self._inflater.decompress(data, INFLATED_AT_ONCE)
+                self._buffer += self._inflater.decompress(data, INFLATE_STEP_BYTES)
             except zlib.error:
                 if SEALED_MAGIC.startswith(self._head) or is_sealed(self._head):
                     raise BadSnapshot(

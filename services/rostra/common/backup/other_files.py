@@ -73,7 +73,7 @@ def _decompressed(parts: Iterable[bytes]) -> Iterator[bytes]:
     for part in parts:
         rest = part
         while rest:
-            yield inflater.decompress(rest, archive.INFLATED_AT_ONCE)
+            yield inflater.decompress(rest, archive.INFLATE_STEP_BYTES)
             if inflater.eof:
                 return
             rest = inflater.unconsumed_tail

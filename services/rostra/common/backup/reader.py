@@ -27,7 +27,7 @@ MAX_RECORDS: Final = 20_000_000
 MAX_LISTED: Final = 10_000
 MAX_UNLISTED: Final = 500_000
 """A file with more findings (skipped or changed records) is refused, because it is not a catalog that rostra could take over."""
-FRAMES_AT_ONCE: Final = 128
+FRAME_BATCH_SIZE: Final = 128
 """The number of frames that are decoded in one step, which takes under a millisecond for keys."""
 SMALL_FRAME_BYTES: Final = 64 * 1024
 """A frame up to this size stays within every size limit when default values are filled in."""
@@ -183,7 +183,7 @@ class SnapshotReader:
         file."""
         self._frames.feed(piece)
         try:
-            while frames := self._frames.take(FRAMES_AT_ONCE):
+            while frames := self._frames.take(FRAME_BATCH_SIZE):
                 self._count(len(frames))
                 if run := self._own_keys(frames):
                     yield run

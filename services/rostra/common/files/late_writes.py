@@ -18,7 +18,7 @@ Schedule = Callable[[Hashable, Write], None]
 """A function that schedules a ``Write``, given a key that identifies the file."""
 
 
-def at_once(file: Hashable, write: Write) -> None:
+def write_now(file: Hashable, write: Write) -> None:
     """Performs the write synchronously. This is the ``Schedule`` for callers that may block."""
     write()
 

@@ -20,7 +20,7 @@ from rostra.common.net.port_budgets import budget_of
 from rostra.connecting.keepalive import keep_alive
 
 BACKLOG: Final = 2048
-AT_ONCE: Final = 16
+ACCEPT_BATCH_SIZE: Final = 16
 """The most connections that one listener accepts in one iteration of the event loop."""
 PAUSE_S: Final = 0.1
 """How long a listener waits after the system could not accept a connection."""
@@ -103,7 +103,7 @@ class Acceptor:
             self._loop.add_reader(self._listener.fileno(), self._accept)
 
     def _accept(self) -> None:
-        for count in range(1, AT_ONCE + 1):
+        for count in range(1, ACCEPT_BATCH_SIZE + 1):
             try:
                 connection, _ = self._listener.accept()
             except (BlockingIOError, ConnectionAbortedError):
@@ -112,7 +112,7 @@ class Acceptor:
                 self._loop.remove_reader(self._listener.fileno())
                 self._loop.call_later(PAUSE_S, self._listen)
                 return
-            if count == AT_ONCE and self._on_wait is not None:
+            if count == ACCEPT_BATCH_SIZE and self._on_wait is not None:
                 self._on_wait(_waited_s(connection))
             if (admitted := self._budget.admit(connection)) is None:
                 self._refuse(connection)

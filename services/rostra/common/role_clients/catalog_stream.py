@@ -221,7 +221,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         """
         if self._get_barrier is None:
             return 0
-        found = self._get_barrier.at_once(self._barriers[consistency])
+        found = self._get_barrier.call_synchronously(self._barriers[consistency])
         return int(found.index) if found is not None and found.sent == self.received else 0
 
     async def send(self, *requests: WatchRequest) -> None:

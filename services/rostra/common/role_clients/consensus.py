@@ -92,7 +92,7 @@ class ConsensusClient:
         """Returns a stream for ReadIndex rounds. Use it as an async context manager."""
         return ReadIndexStream(self._stub.ReadIndex, consensus_pb2.ReadIndexRequest(hello=self._hello()))
 
-    def read_index_at_once(self, consistency: Consistency) -> int:
+    def read_index_in_process(self, consistency: Consistency) -> int:
         """Returns an index that is not lower than that of any write acknowledged before this call. Returns 0 if the server is in another
         process, or must contact other servers first."""
         return 0 if self.in_process_log is None else self.in_process_log.fresh_index(by_quorum=consistency is Consistency.CONSISTENT)

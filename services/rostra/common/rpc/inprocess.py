@@ -234,7 +234,7 @@ class _UnaryCallable:
             raise aborted.error from None
         return channel._received(channel._prepare_response(self._method, response))
 
-    def at_once(self, request: Any) -> Any:
+    def call_synchronously(self, request: Any) -> Any:
         """Calls a method synchronously, without a task, a timer or an iteration of the event loop.
 
         Returns None if the method would wait or fails; the caller then makes a normal call to get the response or the error. The method

@@ -350,7 +350,7 @@ class Core:
         lost."""
         if self.role is Role.LEADER:
             self._read((None, context), mode, now)
-        elif index := self.read_at_once(mode, now):
+        elif index := self.read_immediately(mode, now):
             self._read_results.append(ReadResult(context, index))
         elif self.leader is not None:
             self._forwarded_reads.add(context)
@@ -360,7 +360,7 @@ class Core:
         else:
             self._read_results.append(ReadResult(context, 0))
 
-    def read_at_once(self, mode: ReadMode, now: float) -> int:
+    def read_immediately(self, mode: ReadMode, now: float) -> int:
         """Returns the result of ``read_index`` if it needs no message: on a leader whose lease holds, or which is the only voter, and on a
         follower with a read grant. Otherwise 0.
 
@@ -376,7 +376,7 @@ class Core:
         return self.commit_index if self.configuration.voters == {self.id} else 0
 
     def read_hint(self, reads: int) -> tuple[int, float]:
-        """Returns the result of ``read_at_once`` for default reads, and the time until which it is valid if the core gets no input.
+        """Returns the result of ``read_immediately`` for default reads, and the time until which it is valid if the core gets no input.
 
         ``reads`` is the number of reads that have relied on earlier hints.
         """

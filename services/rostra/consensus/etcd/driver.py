@@ -281,7 +281,7 @@ class EtcdConsensus:
 
     # -- reads -------------------------------------------------------------------------------------------------------
 
-    def read_at_once(self, mode: ReadMode) -> int:
+    def try_read_index(self, mode: ReadMode) -> int:
         """Always returns 0, because a read index requires a request to etcd."""
         return 0
 

@@ -385,14 +385,14 @@ class Consensus:
 
     # -- reads -------------------------------------------------------------------------------------------------------
 
-    def read_at_once(self, mode: ReadMode) -> int:
+    def try_read_index(self, mode: ReadMode) -> int:
         """Returns the result of ``read_index`` if it is known without waiting, and 0 otherwise."""
-        return 0 if self._stopped else self.core.read_at_once(mode, self._clock())
+        return 0 if self._stopped else self.core.read_immediately(mode, self._clock())
 
     def fresh_index(self, *, by_quorum: bool) -> int:
         """Returns the read index for the in-process catalog if it is known without waiting, and 0 otherwise (implements
         ``InProcessLog``)."""
-        return self.read_at_once(ReadMode.QUORUM if by_quorum else ReadMode.LEASE)
+        return self.try_read_index(ReadMode.QUORUM if by_quorum else ReadMode.LEASE)
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
         """Returns an index that is not lower than that of any write acknowledged before this call. A state machine that has applied it
@@ -421,7 +421,7 @@ class Consensus:
         share the future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
         if self._stopped or self.core.has_diverged:
             raise NoLeader()
-        if mode is ReadMode.LEASE and (index := self.core.read_at_once(mode, self._clock())):
+        if mode is ReadMode.LEASE and (index := self.core.read_immediately(mode, self._clock())):
             known = asyncio.get_running_loop().create_future()
             known.set_result(index)
             return known

@@ -72,7 +72,7 @@ class Engine(Protocol):
 
     # -- reads -------------------------------------------------------------------------------------------------------
 
-    def read_at_once(self, mode: ReadMode) -> int:
+    def try_read_index(self, mode: ReadMode) -> int:
         """Returns the result of ``read_index`` if it is known without waiting, and 0 otherwise."""
         ...
 

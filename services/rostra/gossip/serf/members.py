@@ -40,7 +40,7 @@ _TRIES_PER_SERVER: Final = 3
 _RECENT_INTENTS_MAX: Final = 16_384
 _ERASED_LEAVES_MAX: Final = 16_384
 
-_FORGOTTEN_AT_ONCE: Final = 1024
+_EVICTION_BATCH_SIZE: Final = 1024
 """The number of members to remove in one batch when there are too many. More would take too long to find."""
 
 _GONE: Final = (MemberStatus.FAILED, MemberStatus.LEFT)
@@ -276,7 +276,7 @@ class SerfMembers:
     def _make_room(self, now: float) -> None:
         """Marks members that are gone for removal, the oldest first. A pool this large has forged names, and most of them are gone."""
         gone = (name for name in self._not_alive if self._is_gone(name) and name != self._local_name)
-        self._prune_after |= dict.fromkeys(islice(gone, _FORGOTTEN_AT_ONCE), now)
+        self._prune_after |= dict.fromkeys(islice(gone, _EVICTION_BATCH_SIZE), now)
 
     def _remember(self, name: str, intent: _RecentIntent) -> bool:
         known = self._recent_intents.get(name)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from rostra.common.files.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, write_now
 from rostra.common.model.catalog import Check, HealthStatus
 from rostra.local.ttl_states import TtlStates
 
@@ -22,7 +22,7 @@ class KeptResults:
     """The stored statuses, one file for each check in ``directory``. With None, nothing is stored. ``boot`` identifies the machine's
     current boot, and ``now`` is wall-clock time."""
 
-    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = at_once) -> None:
+    def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = write_now) -> None:
         self._files = TtlStates(directory, boot, schedule)
         self._restored: set[str] = set()
         """IDs of the checks that have a file."""

@@ -31,7 +31,7 @@ log = logging.getLogger("rostra.local")
 TICK_S: Final = 0.5
 REFUSED_S: Final = 5.0
 """Pause before a write that the catalog has refused is tried again."""
-AT_ONCE: Final = 64
+MAX_CONCURRENT_WRITES: Final = 64
 """Maximum number of writes in flight."""
 
 _WRITES = Counter("rostra_local_external_writes_total", "Writes for external nodes: written, outdated, refused or failed", ["result"])
@@ -77,7 +77,7 @@ class Reporter:
                 await asyncio.sleep(TICK_S)
                 continue
             async with asyncio.TaskGroup() as group:
-                for tracked in self._state.due(clock())[:AT_ONCE]:
+                for tracked in self._state.due(clock())[:MAX_CONCURRENT_WRITES]:
                     group.create_task(self._write_result(tracked), name="external: write")
 
     async def remove_services(self) -> None:

@@ -26,7 +26,7 @@ from rostra.local.sources.feed import Group
 
 CONNECT_S: Final = 5.0
 """Linux needs 3 s to find out that a neighbour is gone."""
-AT_ONCE: Final = 64
+MAX_CONCURRENT_PROBES: Final = 64
 """Maximum number of concurrent connections."""
 _POLL_S: Final = 0.25
 _RECVERR: Final = {socket.AF_INET: (socket.IPPROTO_IP, 11), socket.AF_INET6: (socket.IPPROTO_IPV6, 25)}
@@ -69,7 +69,7 @@ async def closed_instances(groups: Iterable[Group], node_address: str) -> set[st
                 closed.add(service.id)
 
     async with asyncio.TaskGroup() as tasks:
-        for _ in range(AT_ONCE):
+        for _ in range(MAX_CONCURRENT_PROBES):
             tasks.create_task(connect(), name="containers: connection")
     return closed
 

@@ -44,7 +44,7 @@ SUBSCRIBE_S: Final = 0.25
 RECONNECT_S: Final = 1.0
 PROBE_S: Final = 10.0
 """While the engine does not respond, the ports of the instances are tried at this interval."""
-AT_ONCE: Final = 8
+MAX_CONCURRENT_INSPECTIONS: Final = 8
 """Maximum number of concurrent inspections. One container that hangs in the engine delays no other."""
 MAX_RESPONSE_BYTES: Final = 1 << 20
 """Maximum size of an inspection or an event. A usual inspection has 5 KiB."""
@@ -201,7 +201,7 @@ class _Connection:
         self._tasks = asyncio.TaskGroup()
         self._has_failed = False
         """A request has failed. From then on, only events count."""
-        self._slots = asyncio.Semaphore(AT_ONCE)
+        self._slots = asyncio.Semaphore(MAX_CONCURRENT_INSPECTIONS)
         self._named: dict[str, asyncio.Event] = {}
         """The containers that are being inspected. The event is set when an event of the engine names one."""
         self._unsure = set(known.groups)

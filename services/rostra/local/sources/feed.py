@@ -33,7 +33,7 @@ PATIENCE_S: Final = 60.0
 """For this long, the instances of a source that does not respond stay as they are: its containers can outlive a restart of an engine."""
 RETRY_S: Final = 5.0
 """Interval of new tries while an ID is taken or the disk fails, and pause after a source has failed with an exception."""
-AT_ONCE: Final = 16
+BATCH_SIZE: Final = 16
 """Instances in one step of the event loop. A group is never divided."""
 MAX_TEXT: Final = 200
 """Maximum length of a name or a reason in the log, an error or a status message."""
@@ -268,7 +268,7 @@ def _slices(groups: Iterable[Group]) -> Iterator[list[Group]]:
     for group in groups:
         some.append(group)
         count += len(group.services) or 1
-        if count >= AT_ONCE:
+        if count >= BATCH_SIZE:
             yield some
             some, count = [], 0
     if some:

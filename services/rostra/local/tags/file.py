@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from rostra.common.files.late_writes import Schedule, at_once
+from rostra.common.files.late_writes import Schedule, write_now
 from rostra.local.tags.overrides import Deliveries
 
 log = logging.getLogger("rostra.local")
@@ -21,7 +21,7 @@ log = logging.getLogger("rostra.local")
 class TagFile:
     """The file ``tags.json`` in ``directory``. If ``directory`` is None, nothing is stored."""
 
-    def __init__(self, directory: Path | None, schedule: Schedule = at_once) -> None:
+    def __init__(self, directory: Path | None, schedule: Schedule = write_now) -> None:
         self._schedule = schedule
         self._path = directory / "tags.json" if directory is not None else None
         self._has_failed = False

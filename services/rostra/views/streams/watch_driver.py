@@ -197,7 +197,7 @@ class WatchDriver:
         # rollback, which must close the stream.
         if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited or self.tokens.renewing:
             return None
-        barrier = self.barriers.at_once(consistency, self._stream.reach)
+        barrier = self.barriers.reach_immediately(consistency, self._stream.reach)
         if barrier is not None:
             metrics.count_request()
             self._count(consistency, requests)

@@ -16,8 +16,8 @@ from rostra.agent.compose.composition import compose
 from rostra.agent.directory import DataDirectory
 from rostra.common.model.identity import Identity
 from rostra.config import load
-from rostra.gateway.server.at_once import AtOnce
 from rostra.gateway.server.cycle import Cycle
+from rostra.gateway.server.fast_path import FastPath
 from rostra.gateway.server.last_responses import LastResponses
 from rostra.gateway.server.view_reads import KeyViewRead
 from tests.support.builders import context_for
@@ -30,7 +30,7 @@ ROOT = "aaaaaaaa-0000-4000-8000-000000000001"
 IDENTITY = Identity("n1", "bbbbbbbb-0000-4000-8000-000000000001", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 LAYOUTS = {"one process": ["gossip,consensus,catalog,local,gateway"], "separate": ["gossip", "consensus", "catalog", "local", "gateway"]}
 PATHS = {
-    "request bytes": (AtOnce, "response"),
+    "request bytes": (FastPath, "response"),
     "last response": (LastResponses, "find"),
     "small read": (Cycle, "_read_plainly"),
     "key view": (KeyViewRead, "write"),

@@ -115,7 +115,7 @@ class Site:
         server.wiring.handlers.merge(self._catalog.handlers)
         self.catalog = self._catalog.role
         self.has_lease = True
-        self.catalog.reads._consensus.read_index_at_once = lambda _: self.log.last_index + self.log.ahead if self.has_lease else 0
+        self.catalog.reads._consensus.read_index_in_process = lambda _: self.log.last_index + self.log.ahead if self.has_lease else 0
         self.channel = Tap(server.wiring.handlers)
 
     def _load(self, *flags):

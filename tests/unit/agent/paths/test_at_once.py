@@ -42,7 +42,7 @@ def slices_never_end(monkeypatch):
 async def connection_to(agent):
     """Yields a function that returns the whole response without its date, and the list of the responses that came at once."""
     reader, writer = await agent._gateway.connect()
-    at_once, short = agent._gateway.listener.memo._at_once, []
+    at_once, short = agent._gateway.listener.memo._fast_path, []
     respond = at_once.response
     at_once.response = lambda *arguments: (response := respond(*arguments)) and (short.append(response) or response)
 
@@ -63,7 +63,7 @@ async def connection_to(agent):
 async def test_both_ways_give_the_same_bytes(tmp_path, seed):
     rng = random.Random(seed)
     async with site_with(tmp_path, seed, 12) as site, site.agent("server") as quick, site.agent("server") as slow:
-        slow._gateway.listener.memo._at_once.decide = lambda *_: None
+        slow._gateway.listener.memo._fast_path.decide = lambda *_: None
         slow._gateway.listener.plain_reads.start = lambda *_: False
         store = site.catalog.driver.state.store
         services, nodes = ["WEB", "none", *store.name_uses], ["none", *(node.name for node in store.nodes)]

@@ -174,7 +174,7 @@ async def test_grpc_methods(tmp_path, read):
 @pytest.mark.parametrize("at_once", [4, 1000], ids=["loaded in steps", "loaded at once"])
 @in_virtual_time
 async def test_repeated_grpc_lists_from_cached_fragments(tmp_path, monkeypatch, at_once):
-    monkeypatch.setattr("rostra.catalog.store.topic_walks.AT_ONCE", at_once)
+    monkeypatch.setattr("rostra.catalog.store.topic_walks.ENTRY_BATCH_SIZE", at_once)
     monkeypatch.setattr("rostra.catalog.topics.listing.BLOCK_RECORDS", 4)
     monkeypatch.setattr("rostra.common.rpc.pages.PAGE_BYTES", 1000)
     asks = [in_order_of(readers.pages, each) for each in ASKS if each.kind in ("instances", "nodes", "checks")]

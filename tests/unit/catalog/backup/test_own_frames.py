@@ -11,7 +11,7 @@ from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.frames import LENGTH, to_frame
-from rostra.common.backup.reader import FRAMES_AT_ONCE, SnapshotReader
+from rostra.common.backup.reader import FRAME_BATCH_SIZE, SnapshotReader
 from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.catalog import Node, RestorePart, Service
 from rostra.common.model.keys import KeyValue
@@ -36,7 +36,7 @@ def file_with(frames: Iterable[bytes]) -> bytes:
 def test_keys_are_read_in_runs() -> None:
     file, reader = file_with(map(encoded, KEYS)), SnapshotReader()
     assert list(reader.read([file])) == KEYS
-    assert sum(len(each.keys) for each in SnapshotReader().feed(file) if isinstance(each, KeyRun)) == len(KEYS) - FRAMES_AT_ONCE
+    assert sum(len(each.keys) for each in SnapshotReader().feed(file) if isinstance(each, KeyRun)) == len(KEYS) - FRAME_BATCH_SIZE
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,7 @@ async def whole_list(call):
 @pytest.mark.usefixtures("one_entry_a_page")
 @pytest.mark.parametrize("at_once", [1, 1000])
 async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world, monkeypatch, at_once):
-    monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", at_once)
     limited = await token(world, RULES)
     for secret in (MANAGEMENT, limited):
         for name, fields in LISTS:
@@ -152,7 +152,7 @@ async def test_the_clients_of_the_gateway_take_the_lowest_index_and_each_entry_o
 async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
     asked = [(name, fields) for name, fields in LISTS if name not in ("ListInventory", "ListSessions", "ListQueries")]
     before = [entries(await ask(world, name, **fields)) for name, fields in asked]
-    monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", at_once)
     all_wait, is_removed = asyncio.Barrier(len(asked) + 1), asyncio.Event()
 
     async def begin_later():

@@ -69,7 +69,7 @@ def random_change(rng):
 @pytest.mark.ci
 @pytest.mark.parametrize(("seed", "at_once"), [(1, 1), (2, 1000)])
 async def test_cached_pages_equal_those_of_the_store_under_random_changes(world, monkeypatch, seed, at_once):
-    monkeypatch.setattr(topic_walks, "AT_ONCE", at_once)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", at_once)
     monkeypatch.setattr(time_slices, "SLICE_S", 0.0)  # so that reads and changes happen during the loading
     monkeypatch.setattr(publisher, "MAX_PART_ENTRIES", 1)
     monkeypatch.setattr(listing, "BLOCK_RECORDS", 3)

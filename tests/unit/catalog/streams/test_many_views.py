@@ -147,7 +147,7 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
 async def test_a_large_service_arrives_although_its_first_reader_gives_up(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(topic_walks, "AT_ONCE", 0)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", 0)
     monkeypatch.setattr("rostra.catalog.selection.small.MAX_LISTED", 0)
     hub = add_hub(leader)
     with monkeypatch.context() as patch:
@@ -203,7 +203,7 @@ async def test_idle_views_give_way_and_the_largest_in_use_is_refused(leader: Wor
 async def test_a_view_that_cannot_fit_is_refused_before_others_are_dropped(
     leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch, is_estimated: bool
 ) -> None:
-    monkeypatch.setattr(topic_walks, "AT_ONCE", 100 if is_estimated else 1000)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", 100 if is_estimated else 1000)
     hub = add_hub(leader, limits=HubLimits(view_bytes=1_000_000))
     await leader.role.writes.write(registration("n1", checks=tuple(check(f"c{number}") for number in range(900))))
     nodes = await read(hub, NODES)

@@ -115,7 +115,7 @@ async def test_a_name_follows_each_write_until_it_is_popular_and_again_after_idl
 async def test_a_cached_response_is_no_second_lookup(monkeypatch):
     async with preloading(instance("db")) as client:
         with monkeypatch.context() as patch:
-            patch.setattr(client.hub, "barrier_at_once", lambda *_: "as with a hint")
+            patch.setattr(client.hub, "immediate_barrier", lambda *_: "as with a hint")
             assert await timed(resolve(client, "db")) == (["10.1.0.1"], 0)
         waits = []
         monkeypatch.setattr(client.responder.first_lookups, "must_wait", lambda: waits.append(1))

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.store.topic_walks import AT_ONCE
+from rostra.catalog.store.topic_walks import ENTRY_BATCH_SIZE
 from rostra.catalog.streams import servicer
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.topics import TopicKind
@@ -77,7 +77,7 @@ async def test_answers_follow_changes_and_permissions(place):
 @in_virtual_time
 async def test_an_address_may_have_very_many_instances():
     async with dns_client() as client:
-        await client.write(*(instance(f"s{number % 2}", service_id=str(number)) for number in range(AT_ONCE + 1)))
+        await client.write(*(instance(f"s{number % 2}", service_id=str(number)) for number in range(ENTRY_BATCH_SIZE + 1)))
         assert await client.reverse(ADDRESS) == "s0.service s1.service"
 
 

@@ -29,7 +29,7 @@ CALLERS = (None, reader('node_prefix "n"', 'service_prefix ""'), reader('node_pr
 
 @pytest.fixture(autouse=True)
 def small_steps(monkeypatch):
-    monkeypatch.setattr(topic_walks, "AT_ONCE", 3)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", 3)
     monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
 
 
@@ -61,7 +61,7 @@ def test_a_walk_shows_the_topic_as_it_was_at_its_start(topic):
     server.do(Deregistration("n4"))
     server.do(instance(2, HealthStatus.PASSING))
     server.do(instance(11, name="db0"))
-    assert len(expected) > topic_walks.AT_ONCE
+    assert len(expected) > topic_walks.ENTRY_BATCH_SIZE
     assert list(filter(None, in_key_order(steps))) == expected
 
 

@@ -128,7 +128,7 @@ def random_command(rng: random.Random) -> Command:
 @pytest.mark.parametrize("seed", range(24))
 async def test_a_view_equals_the_state_wherever_it_resumes(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if seed % 3 == 0:  # topics are loaded in steps
-        monkeypatch.setattr(topic_walks, "AT_ONCE", 0)
+        monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", 0)
         monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
     rng = random.Random(seed)
     history = [random_command(rng) for _ in range(16)]

@@ -61,7 +61,7 @@ def begin(agent: Agent, service: str | Service, listening: Callable[[], Any], tt
 
 
 async def end(presence: Presence) -> None:
-    presence.leave(at_once=True)
+    presence.leave(immediately=True)
     await until(presence.over.done)
 
 

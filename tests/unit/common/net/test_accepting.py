@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from rostra.common.net.accepting import AT_ONCE, Acceptor
+from rostra.common.net.accepting import ACCEPT_BATCH_SIZE, Acceptor
 from tests.support.waiting import until
 
 
@@ -33,10 +33,10 @@ async def reported_waits(family, address, clients):
     return waits
 
 
-@pytest.mark.parametrize(("clients", "reports"), [(AT_ONCE - 1, 0), (2 * AT_ONCE + 1, 2)])
+@pytest.mark.parametrize(("clients", "reports"), [(ACCEPT_BATCH_SIZE - 1, 0), (2 * ACCEPT_BATCH_SIZE + 1, 2)])
 async def test_each_full_turn_reports_the_wait(clients, reports):
     assert len(await reported_waits(socket.AF_INET, ("127.0.0.1", 0), clients)) == reports
 
 
 async def test_a_backlog_is_served_where_the_wait_is_unknown():
-    assert await reported_waits(socket.AF_UNIX, "", AT_ONCE) == [0.0]
+    assert await reported_waits(socket.AF_UNIX, "", ACCEPT_BATCH_SIZE) == [0.0]

@@ -92,7 +92,7 @@ async def test_consensus_commits_what_is_proposed_and_hands_it_to_whoever_attach
         await reads.send(3, Consistency.CONSISTENT, LIMIT_S)
         response = await reads.receive()
     assert response.index >= results[-1].index
-    at_once = world.consensus.read_index_at_once(Consistency.CONSISTENT)
+    at_once = world.consensus.read_index_in_process(Consistency.CONSISTENT)
     assert at_once >= response.index if isinstance(world.channel, InProcessChannel) else at_once == 0
     seen = 0
     async with world.consensus.attach(command_level=COMMAND_LEVEL) as attachment:

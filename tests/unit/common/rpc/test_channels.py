@@ -256,11 +256,11 @@ async def test_within_the_process_a_method_that_does_not_wait_answers_within_the
     handlers, echo = Handlers(), Echo()
     handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, echo)
     query: Any = dns_pb2_grpc.DnsServiceStub(InProcessChannel(handlers, verify=True)).Query
-    assert query.at_once(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
-    assert query.at_once(dns_pb2.QueryRequest(message=b"bad")) is None
-    assert query.at_once(dns_pb2.QueryRequest(message=b"hang")) is None, "it would wait"
+    assert query.call_synchronously(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
+    assert query.call_synchronously(dns_pb2.QueryRequest(message=b"bad")) is None
+    assert query.call_synchronously(dns_pb2.QueryRequest(message=b"hang")) is None, "it would wait"
     loop, responses = asyncio.get_running_loop(), []
-    loop.call_soon(lambda: responses.append(query.at_once(dns_pb2.QueryRequest(message=b"hang at most"))))
+    loop.call_soon(lambda: responses.append(query.call_synchronously(dns_pb2.QueryRequest(message=b"hang at most"))))
     await asyncio.sleep(0)
     assert responses == [None], "also outside of a task, where a timeout is not possible"
     assert echo.hanging.is_set()
@@ -284,7 +284,7 @@ async def test_a_decorated_method_answers_within_the_call_too() -> None:
     handlers = Handlers()
     handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, Decorated())
     query: Any = dns_pb2_grpc.DnsServiceStub(InProcessChannel(handlers)).Query
-    assert query.at_once(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
+    assert query.call_synchronously(dns_pb2.QueryRequest(message=b"hello")).message == b"hello"
 
 
 @pytest.mark.ci

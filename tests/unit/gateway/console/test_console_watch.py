@@ -13,7 +13,7 @@ from prometheus_client import REGISTRY
 from rostra.common.access.caller import unrestricted
 from rostra.errors import Busy, Unavailable
 from rostra.gateway.console.events import COMMENT, gzipped
-from rostra.gateway.console.lists import AT_ONCE
+from rostra.gateway.console.lists import NON_BLOCKING
 from rostra.gateway.console.watch import MAX_STREAMS, Watches
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
@@ -90,7 +90,7 @@ def test_lists_without_keys_are_sent_whole():
         stream = await Watches().stream("changes", "all", servers.ask, EVERYBODY)
         await anext(stream)
         servers.set("b")
-        assert decoded(await anext(stream)) == ("all", await servers.ask(AT_ONCE))
+        assert decoded(await anext(stream)) == ("all", await servers.ask(NON_BLOCKING))
         await stream.aclose()
 
     run(main())

@@ -100,7 +100,7 @@ class Gateway:
 
 @pytest.fixture(autouse=True)
 def small_parts(monkeypatch):
-    monkeypatch.setattr(topic_walks, "AT_ONCE", 3)
+    monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", 3)
     monkeypatch.setattr(topic_walks, "COPIES_PER_JOIN", 1000)
     monkeypatch.setattr(pages, "PAGE_RECORDS", 3)
     monkeypatch.setattr(topic_lists, "MAX_PART_ENTRIES", 3)

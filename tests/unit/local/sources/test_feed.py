@@ -22,7 +22,7 @@ from rostra.local.driver import LocalDriver
 from rostra.local.records import Registered
 from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.containers import Containers
-from rostra.local.sources.feed import AT_ONCE, PATIENCE_S, Feed, Group, Receiver, stated_check
+from rostra.local.sources.feed import BATCH_SIZE, PATIENCE_S, Feed, Group, Receiver, stated_check
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
 from tests.support.virtual_time import in_virtual_time, skip
@@ -303,7 +303,7 @@ async def test_a_long_list_is_applied_in_steps_and_one_change_in_it_is_cheap() -
         while counts[-1] < len(groups):
             await asyncio.sleep(0)
             counts.append(life.state.count()[0])
-        assert max(after - before for before, after in pairwise(counts)) == AT_ONCE
+        assert max(after - before for before, after in pairwise(counts)) == BATCH_SIZE
         await asyncio.sleep(1)
         with counted_lines("rostra.") as lines:  # the lines of logging depend on what earlier tests configured
             await life.deliver(box("0", status=CRITICAL), *groups[1:])

@@ -57,7 +57,7 @@ class JwtVerifier:
         try:
             return await self._read(token, keys)
         except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
-            renewed = await self.fetched.renewed(key_id, at_once=self._from_provider)
+            renewed = await self.fetched.renewed(key_id, immediately=self._from_provider)
             unreadable = self.fetched.unreadable(key_id)
             if renewed == keys and not unreadable:
                 raise

@@ -49,12 +49,12 @@ class FetchedKeys:
         await self._keep_fresh()
         return self._with_id(key_id)
 
-    async def renewed(self, key_id: str, *, at_once: bool = False) -> Sequence[Key]:
+    async def renewed(self, key_id: str, *, immediately: bool = False) -> Sequence[Key]:
         """Fetches the keys again, and returns those that match the key ID. Raises ``Unavailable`` if no keys are recent enough.
 
-        The fetch is skipped if there has just been one, unless ``at_once`` is set.
+        The fetch is skipped if there has just been one, unless ``immediately`` is set.
         """
-        await self._fetch_again(at_once=at_once)
+        await self._fetch_again(immediately=immediately)
         return self._with_id(key_id)
 
     def unreadable(self, key_id: str) -> str:
@@ -75,8 +75,8 @@ class FetchedKeys:
         if self._age_s() > (FRESH_S if self._renewal is None else KEPT_S):
             await self._fetch_again()
 
-    async def _fetch_again(self, *, at_once: bool = False) -> None:
-        if self._renewal is None and (at_once or abs(self._clock() - self._tried_at) > PAUSE_S):  # the clock can be set back
+    async def _fetch_again(self, *, immediately: bool = False) -> None:
+        if self._renewal is None and (immediately or abs(self._clock() - self._tried_at) > PAUSE_S):  # the clock can be set back
             # A separate task, bounded by its request timeouts. Otherwise a client could prevent every fetch by disconnecting.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
         if self._renewal is not None:

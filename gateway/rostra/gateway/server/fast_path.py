@@ -45,7 +45,7 @@ class Decision(Struct, frozen=True):
     parent_position: int
 
 
-class AtOnce:
+class FastPath:
     """The fast path of one listener. Requests that it cannot serve take the normal steps."""
 
     def __init__(self, plain: PlainReads, router: Router, guard: Guard, rules: Rules, rates: Rates, log: RequestLog, date: Date) -> None:
