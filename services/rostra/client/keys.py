@@ -51,10 +51,10 @@ class Keys:
         the first call queries the agent, and a watch keeps the values up to date. While the agent or its servers are unreachable, the last
         known values are returned, and so are those of keys that the token may no longer read. ``strict`` raises ``Forbidden`` if the token
         may not read every key below the prefix; without it, a warning is logged."""
-        folder = prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
-        found, is_old = await self._settings.get(folder, self._http.timeout if timeout is None else timeout, strict=strict)
+        full_prefix = prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
+        found, is_old = await self._settings.get(full_prefix, self._http.timeout if timeout is None else timeout, strict=strict)
         if strict and found.is_filtered:
-            raise Forbidden(f"settings below {folder}: the token may not read all keys with this prefix", 403)
+            raise Forbidden(f"settings below {full_prefix}: the token may not read all keys with this prefix", 403)
         return KnownSettings(found.by_name, is_old or bool(found.kept))
 
     @checked

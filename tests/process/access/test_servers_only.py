@@ -194,10 +194,10 @@ def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datace
         for stranger in (cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
             assert_closed_and_working(servers, certificate=stranger)
         assert open_to(port_of(server), certificate=client) == FOR_AGENTS | {"ListRoles"}
-        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=cli) == set()
+        assert open_to(listener, ListenerKind.ROLE_PORT, certificate=cli) == set()
         reads = {"GetStatus", "ListMembers", "WatchMembers", "ListCoordinates", "WatchUserEvents"}
-        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=client) == reads | FOR_AGENTS
-        assert open_to(listener, ListenerKind.ROLE_DOOR, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
+        assert open_to(listener, ListenerKind.ROLE_PORT, certificate=client) == reads | FOR_AGENTS
+        assert open_to(listener, ListenerKind.ROLE_PORT, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
         another = made(pki, "server", domain)
         assert call(port_of(server), f"{CONSENSUS}Propose", certificate=another) == "INVALID_ARGUMENT"
         assert call(listener, f"{CONSENSUS}Attach", certificate=another) == "INVALID_ARGUMENT"

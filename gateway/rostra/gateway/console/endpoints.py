@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Requirement
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -93,7 +93,7 @@ class ConsoleEndpoints(Subject):
         route = partial(Route, "GET", checks=TENANCY_CHECKS, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
         lists, situation, show = self._lists, self._situation, self._show
         rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
-        services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Right(Resource.OPERATOR, READ, hides=True)
+        services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Requirement(Resource.OPERATOR, READ, hides=True)
         return [
             route("/v1/console/now", "Shows current problems, most severe first, and recent changes.", show(situation.now),
                   (*services, SEE_KEYS), ("dc",)),
@@ -102,7 +102,7 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/instances", "Lists the instances of a service or a node, and whether each is in DNS.",
                   show(lists.instances), services, (*rows, "service", "node", "id"), needs_one_of=("service", "node")),
             route("/v1/console/dns", "Shows what a DNS name stands for, and whether this node's DNS resolves it.", show(self._dns.dns),
-                  (*services, Right(Resource.QUERY, READ, hides=True)), ("dc", "name"), needs_one_of=("name",)),
+                  (*services, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "name"), needs_one_of=("name",)),
             route("/v1/console/changes", "Lists what changed, the newest first.", show(lists.changes), (*nodes, SEE_KEYS),
                   ("dc", "since", "until", "last", "kind", "q", "service", "node", "before", "limit")),
             route("/v1/console/history", "Shows the state of a service or an instance over time.", show(lists.history), services,
@@ -112,14 +112,14 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/locks", "Lists the locked keys with the sessions that hold them.", show(lists.locks),
                   (SEE_KEYS, SEE_SESSIONS), ("dc", "q", "after", "limit")),
             route("/v1/console/find", "Finds services, nodes, addresses, tags, metadata, keys and prepared queries.", show(lists.find),
-                  (*services, SEE_KEYS, Right(Resource.QUERY, READ, hides=True)), ("dc", "q", "limit"), needs_one_of=("q",)),
+                  (*services, SEE_KEYS, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "q", "limit"), needs_one_of=("q",)),
             route("/v1/console/cluster", "Shows failure tolerance, server health, and the state and host of each server's roles.",
                   show(situation.cluster), (operator,), ("dc",)),
             route("/v1/console/status", "Shows whether this node and its servers are healthy, and if not, what to do.",
-                  show(self._status.status), (Right(Resource.AGENT, READ, On.AGENT, hides=True), SEE_NODES, operator),
+                  show(self._status.status), (Requirement(Resource.AGENT, READ, On.AGENT, hides=True), SEE_NODES, operator),
                   allows_unchecked_token=True),
             route("/v1/console/traffic", "Shows the requests, errors and latency of this gateway in the last ten minutes.",
-                  show(self.traffic), (Right(Resource.AGENT, READ, On.AGENT, hides=True),)),
+                  show(self.traffic), (Requirement(Resource.AGENT, READ, On.AGENT, hides=True),)),
             route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in compact form.", self._node_map.coordinates,
                   (SEE_NODES,), ("dc",)),
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",

@@ -75,8 +75,8 @@ def merged(first: Verdict, *others: Verdict) -> Verdict:
     return Verdict(worst(each.state for each in problems), text, " ".join(dict.fromkeys(each.advice for each in problems)))
 
 
-def forbidden(right: str) -> Verdict:
-    return Verdict(State.UNKNOWN, FORBIDDEN, f"Use a token with {right}.")
+def forbidden(permission: str) -> Verdict:
+    return Verdict(State.UNKNOWN, FORBIDDEN, f"Use a token with {permission}.")
 
 
 def with_unchecked_token(verdict: Verdict) -> Verdict:

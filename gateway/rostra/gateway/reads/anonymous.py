@@ -39,7 +39,7 @@ def token_need(permissions: TokenPermissions, topics: Sequence[Topic], *, has_fi
         return TokenNeed.IF_HIDDEN
     if not is_anonymous(permissions.caller):
         return TokenNeed.NEVER
-    if any(_lacks_right(permissions.caller, topic) for topic in topics):
+    if any(_lacks_permission(permissions.caller, topic) for topic in topics):
         return TokenNeed.IF_EMPTY_OR_HIDDEN
     return TokenNeed.NEVER if has_filter else TokenNeed.IF_HIDDEN
 
@@ -59,7 +59,7 @@ def is_anonymous(caller: Caller) -> bool:
     return caller.accessor_id == ANONYMOUS_TOKEN and not isinstance(caller, ReportingCaller)
 
 
-def _lacks_right(caller: Caller, topic: Topic) -> bool:
+def _lacks_permission(caller: Caller, topic: Topic) -> bool:
     match topic.kind:
         case TopicKind.SERVICE:
             return not (caller.allows(Resource.SERVICE, Level.READ, topic.name) and caller.allows_any(Resource.NODE, Level.READ))

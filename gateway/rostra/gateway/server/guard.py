@@ -13,7 +13,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.errors import NoPath, Timeout, Unavailable
-from rostra.gateway.api.base.permissions import UNCHECKED, On, Right
+from rostra.gateway.api.base.permissions import UNCHECKED, On, Requirement
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
@@ -116,14 +116,14 @@ class Guard:
                 return self._callers
             raise no_path(error) from error
 
-    def _admit(self, request: Request, needed: Sequence[Right], secret: str, permissions: TokenPermissions) -> Request:
+    def _admit(self, request: Request, needed: Sequence[Requirement], secret: str, permissions: TokenPermissions) -> Request:
         """Raises ``PermissionDenied`` if the token lacks a permission that the endpoint always needs."""
-        for right in needed:
-            if right.hides or right.either or right.on is On.ELSEWHERE or right.resource in DECIDED_LATER:
+        for permission in needed:
+            if permission.hides or permission.either or permission.on is On.ELSEWHERE or permission.resource in DECIDED_LATER:
                 continue
-            if right.on is On.BELOW:
-                permissions.caller.require_all(right.resource, right.level, request.tail)
+            if permission.on is On.BELOW:
+                permissions.caller.require_all(permission.resource, permission.level, request.tail)
             else:
-                name = request.tail if right.on is On.PATH else self._node if right.on is On.AGENT else ""
-                permissions.caller.require(right.resource, right.level, name)
+                name = request.tail if permission.on is On.PATH else self._node if permission.on is On.AGENT else ""
+                permissions.caller.require(permission.resource, permission.level, name)
         return request.acting(secret, permissions)

@@ -20,7 +20,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.access.modes import AccessMode
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
-from rostra.common.listener.who_may_call import Right
+from rostra.common.listener.who_may_call import Permission
 from rostra.common.model.access import Token
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
@@ -93,12 +93,12 @@ class ListenerAuthorizer:
         if self._watch is not None:
             self._watch.cancel()
 
-    async def require(self, right: Right) -> None:
+    async def require(self, permission: Permission) -> None:
         """Raises ``PermissionDenied`` unless the caller's token has the permission. Implements ``TokenAuthorizer.require``."""
         if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
             return
-        name = self._process.identity.name if right.resource is Resource.AGENT else ""
-        check = AuthorizationCheck(right.resource, right.level, name, is_prefix=right.resource is Resource.NODE)
+        name = self._process.identity.name if permission.resource is Resource.AGENT else ""
+        check = AuthorizationCheck(permission.resource, permission.level, name, is_prefix=permission.resource is Resource.NODE)
         try:
             accessor_id, decisions = await call_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
         except Unsupported:
@@ -110,7 +110,7 @@ class ListenerAuthorizer:
                 raise
             return  # a node without access control must be able to join its first server
         if not any(decision.allowed for decision in decisions):
-            lacking = f"{right.resource}:{right.level.word}"
+            lacking = f"{permission.resource}:{permission.level.word}"
             raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
 
     async def resolve(self, secret: str) -> Token:

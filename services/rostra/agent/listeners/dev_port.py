@@ -13,12 +13,12 @@ from rostra.agent.listeners.authorizer import ListenerAuthorizer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.listener.gate import Judges, Standing, guarded
-from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Right, offered
+from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Permission, offered
 from rostra.common.rpc.handlers import Handlers
 from rostra.config.layouts.dev_node import ACL_MARKER
 
-READ_NODES: Final = Right(Resource.NODE, Level.READ)
-MANAGE: Final = Right(Resource.ACL, Level.WRITE)
+READ_NODES: Final = Permission(Resource.NODE, Level.READ)
+MANAGE: Final = Permission(Resource.ACL, Level.WRITE)
 
 
 def dev_port_methods(process: ProcessContext, permissions: ListenerAuthorizer) -> Handlers:
@@ -29,8 +29,8 @@ def dev_port_methods(process: ProcessContext, permissions: ListenerAuthorizer) -
     async def standing(peer: Peer, context: Any) -> Standing:
         return Standing.NO if permissions.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
 
-    rows = dict(offered(ListenerKind.ROLE_DOOR))
+    rows = dict(offered(ListenerKind.ROLE_PORT))
     for path, handler in handlers.methods.items():
         if isinstance(who := rows.get(path), Only) and who.or_token is None and not handler.stream_stream:
             rows[path] = Only(who.peer, READ_NODES if who.peer is Peer.AGENT else MANAGE)
-    return guarded(handlers, ListenerKind.ROLE_DOOR, Judges(standing, ListenerAuthorizer(process, is_known_on=True)), rows)
+    return guarded(handlers, ListenerKind.ROLE_PORT, Judges(standing, ListenerAuthorizer(process, is_known_on=True)), rows)

@@ -134,7 +134,7 @@ def _tcp_listeners(
         from rostra.agent.listeners.dev_port import dev_port_methods
 
         role_ports[roles.dev_addr] = dev_port_methods(process, permissions)
-    guard = partial(members.before, listener=ListenerKind.ROLE_DOOR) if members else None
+    guard = partial(members.before, listener=ListenerKind.ROLE_PORT) if members else None
     for address, handlers in role_ports.items():
         yield GrpcListener(
             ROLE_API,
@@ -220,7 +220,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(process.wiring.handlers, ListenerKind.ROLE_DOOR, Judges(standing, permissions))
+    return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Judges(standing, permissions))
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:

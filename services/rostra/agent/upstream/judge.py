@@ -58,7 +58,7 @@ class CatalogJudge:
         """
         if self._callers.is_on:
             return
-        resource, level = operation.right
+        resource, level = operation.required_permission
         try:
             _, (decision,) = await AccessClient(channel).explain([AuthorizationCheck(resource, level)])
         except Unsupported:

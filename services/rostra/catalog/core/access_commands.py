@@ -198,15 +198,15 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
 
 
 def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
-    """Stores the cluster secrets (``command.heritage``: the CA and the gossip keys), whose epoch must be one above the current one.
+    """Stores the cluster secrets (``command.cluster_secrets``: the CA and the gossip keys), whose epoch must be one above the current one.
 
     The first secrets may have any epoch, because they can come from a backup. The stored ancestors (clusters whose backups were restored
     here) are always preserved: a restore adds them without a new epoch, so the command may lack them.
     """
     old = store.access.secrets.get(ONLY)
-    if old is not None and command.heritage.epoch != old.cluster_secrets.epoch + 1:
+    if old is not None and command.cluster_secrets.epoch != old.cluster_secrets.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
-    cluster_secrets = command.heritage if old is None else with_ancestors(command.heritage, old.cluster_secrets.ancestors)
+    cluster_secrets = command.cluster_secrets if old is None else with_ancestors(command.cluster_secrets, old.cluster_secrets.ancestors)
     dates = (
         SecretDates(first_ns=moment.date_ns)
         if old is None

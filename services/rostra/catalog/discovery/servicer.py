@@ -170,7 +170,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             await self._agreement.wait_until_queried(min(timeout_s(request.header) or HOLD_S, HOLD_S))
         change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
         with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
-            (await self._reads.caller_despite_outage(request.header)).require(*operation.right)
+            (await self._reads.caller_despite_outage(request.header)).require(*operation.required_permission)
             recording.outcome = CommandOutcome(0)
         return catalog_pb2.AuthorizeOperationResponse()
 

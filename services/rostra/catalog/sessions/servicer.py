@@ -81,14 +81,15 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
-        right, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
-        is_left_to_leader = not self._leader.is_here and self._writes.permits_now(right)  # saves a follower a round trip for a fresh read
+        equivalent_command, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
+        # saves a follower a round trip for a fresh read
+        is_left_to_leader = not self._leader.is_here and self._writes.permits_now(equivalent_command)
         if not is_left_to_leader:
-            await self._writes.check(right, header)
+            await self._writes.check(equivalent_command, header)
 
         async def here() -> tuple[Session, float | None]:
             if is_left_to_leader:  # this server has become the leader meanwhile
-                await self._writes.check(right, header)
+                await self._writes.check(equivalent_command, header)
             return await self._expiry.renew(request.id)
 
         session, ends_in_s = await self._leader.run_on_leader(here, partial(self._renew_there, request.id), timeout_s(header))
@@ -160,7 +161,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             async with StreamTasks() as tasks:
                 tasks.start(_follow(requests, candidate), "catalog: election, values")
                 if self._access.is_on:
-                    tasks.start(self._end_without_right(candidate, (lock, CreateSession(session))), "catalog: election, rights")
+                    tasks.start(self._withdraw_when_unauthorized(candidate, (lock, CreateSession(session))), "catalog: election, rights")
                 async for standing in candidate.run():
                     yield sessions_pb2.ElectResponse(
                         leads=standing.leads,
@@ -189,7 +190,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         with suppress(RostraError):
             await self._commands.write(DestroySession((await creation)[0].id))
 
-    async def _end_without_right(self, candidate: Candidate, commands: Sequence[Command]) -> None:
+    async def _withdraw_when_unauthorized(self, candidate: Candidate, commands: Sequence[Command]) -> None:
         """Withdraws the candidate when its token is deleted, expires, or may no longer propose the commands."""
         try:
             while True:

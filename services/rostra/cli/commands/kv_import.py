@@ -36,10 +36,10 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("prefix", "The prefix that all keys are written under, such as sub/dir/.", metavar="prefix")
     options = parser.parse(arguments)
     entries = _entries(options.arguments)
-    if folder := options.prefix.strip("/"):
-        if folder.encode(errors="replace").decode() != folder:
+    if prefix := options.prefix.strip("/"):
+        if prefix.encode(errors="replace").decode() != prefix:
             raise BadRequest("Error! -prefix is not UTF-8", field="prefix")
-        entries = [entry._replace(key=f"{folder}/{entry.key.removeprefix('/')}") for entry in entries]
+        entries = [entry._replace(key=f"{prefix}/{entry.key.removeprefix('/')}") for entry in entries]
     api = Api(options)
     steps = list(batches(entries, OPERATIONS_MAX))
     # On a terminal, the printed key names show the progress. If they are redirected, a progress bar does.

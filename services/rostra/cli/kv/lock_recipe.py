@@ -184,7 +184,7 @@ class Semaphore(Lock):
     def __init__(self, store: KeyStore, prefix: str, session: str, limit: int, retries: int = 3) -> None:
         super().__init__(store, session, retries)
         self.key = joined(prefix, ".lock")
-        self._folder = joined(prefix, "")
+        self._prefix = joined(prefix, "")
         self._contender = joined(prefix, session)
         self._limit = limit
 
@@ -192,7 +192,7 @@ class Semaphore(Lock):
         index = 0
         self._claim(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
         while True:
-            index, records = self._read(self._folder, index, {"recurse": "", **WAIT})
+            index, records = self._read(self._prefix, index, {"recurse": "", **WAIT})
             lock, holders = self._living(records)
             if len(holders) >= self._limit:
                 on_wait()
@@ -202,7 +202,7 @@ class Semaphore(Lock):
             index = 0  # another contender changed the key first
 
     def _is_held(self, index: int) -> tuple[bool, int]:
-        index, records = self._read(self._folder, index, {"recurse": "", "consistent": ""})
+        index, records = self._read(self._prefix, index, {"recurse": "", "consistent": ""})
         return self._session in self._living(records)[1], index
 
     def _release(self) -> None:
@@ -214,7 +214,7 @@ class Semaphore(Lock):
         self._store.delete(self._contender)
 
     def tidy_up(self) -> bool:
-        _, records = self._store.read(self._folder, query={"recurse": ""})
+        _, records = self._store.read(self._prefix, query={"recurse": ""})
         lock = next((record for record in records if record.key == self.key), None)
         if any(record.session for record in records):
             return False

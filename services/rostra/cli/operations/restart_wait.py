@@ -73,7 +73,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
     try:
         cluster = get("/v1/console/cluster")
         if "operator" in cluster["hidden"]:
-            return HealthPollResult(_lacks_right(api), exits.FAILED)
+            return HealthPollResult(_permission_advice(api), exits.FAILED)
         result = _of_cluster(cluster)
         if result.code is not None and is_own_datacenter:
             status = get("/v1/console/status")
@@ -83,7 +83,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
         return HealthPollResult(f"{error}.")
     except Refused as refused:
         if refused.code == FORBIDDEN:
-            return HealthPollResult(f"{refused}. {_lacks_right(api)}", exits.FAILED)
+            return HealthPollResult(f"{refused}. {_permission_advice(api)}", exits.FAILED)
         if refused.code in (NOT_FOUND, NOT_IMPLEMENTED):
             return HealthPollResult(f"{refused}. Use an agent that runs rostra 0.5 or later.", exits.FAILED)
         return HealthPollResult(f"{refused}.")
@@ -92,7 +92,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
     return result
 
 
-def _lacks_right(api: Api) -> str:
+def _permission_advice(api: Api) -> str:
     return "The token needs operator:read." if api.has_token else f"A token with operator:read is needed. {HOW_TO_SIGN_IN}"
 
 

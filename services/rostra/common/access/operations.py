@@ -17,6 +17,6 @@ class GossipOperation(enum.Enum):
     FORCE_LEAVE = 5
 
     @property
-    def right(self) -> tuple[Resource, Level]:
+    def required_permission(self) -> tuple[Resource, Level]:
         resource = Resource.OPERATOR if self is GossipOperation.FORCE_LEAVE else Resource.KEYRING
         return resource, Level.READ if self is GossipOperation.LIST_KEYS else Level.WRITE

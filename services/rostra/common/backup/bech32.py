@@ -25,7 +25,7 @@ def decode(label: str, text: str, size: int) -> bytes | None:
     for digit in text.lower()[len(label) + 1 :][:count]:
         number = number << 5 | _DIGITS.find(digit) & 31
     data = (number >> (count * 5 - size * 8)).to_bytes(size)
-    return data if text in (right := encode(label, data), right.upper()) else None
+    return data if text in (expected := encode(label, data), expected.upper()) else None
 
 
 def _groups(number: int, count: int) -> list[int]:

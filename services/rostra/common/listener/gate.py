@@ -17,7 +17,7 @@ from urllib.parse import unquote
 import grpc
 from prometheus_client import Counter
 
-from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Right, Who, offered
+from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Permission, Who, offered
 from rostra.common.log_limit import LogLimit
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
@@ -55,7 +55,7 @@ class TokenAuthorizer(Protocol):
         """Whether access control is on."""
         ...
 
-    async def require(self, right: Right) -> None:
+    async def require(self, permission: Permission) -> None:
         """Raises ``PermissionDenied`` if the token lacks the permission, and ``Unavailable`` if that cannot be determined."""
         ...
 
@@ -135,7 +135,7 @@ class _Gate:
             if standing is Standing.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
             # Attach sends the log without further requests. The streams of the server port only respond to requests.
-            checks_responses = standing is Standing.FOR_NOW and self._listener is ListenerKind.ROLE_DOOR
+            checks_responses = standing is Standing.FOR_NOW and self._listener is ListenerKind.ROLE_PORT
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
                     if checks_responses and await judges.standing(who.peer, context) is Standing.NO:

@@ -48,7 +48,7 @@ class ListenerKind(enum.Enum):
     """Port 8502, for applications."""
     SERVER_PORT = "server port"
     """Port 8300, for other agents."""
-    ROLE_DOOR = "role door"
+    ROLE_PORT = "role door"
     """The role listener (``-grpc-addr``), for the other roles of the node. It can distinguish its callers only by their certificates.
     Unless it has both ``verify_incoming`` and ``verify_server_hostname``, every caller counts as a server."""
 
@@ -75,12 +75,12 @@ class Anybody(NamedTuple):
 
 class Token(NamedTuple):
     """The method checks the token itself, because the permission depends on names in the request or in the records. It refuses the call, or
-    omits what the token may not read. ``right`` documents the permission."""
+    omits what the token may not read. ``permission`` documents the permission."""
 
-    right: str
+    permission: str
 
 
-class Right(NamedTuple):
+class Permission(NamedTuple):
     """A permission that the listener checks with the catalog. ``agent`` means the agent of this node, and ``node`` means all nodes."""
 
     resource: Resource
@@ -92,7 +92,7 @@ class Only(NamedTuple):
     that permission."""
 
     peer: Peer
-    or_token: Right | None = None
+    or_token: Permission | None = None
 
 
 Who = Anybody | Token | Only
@@ -122,9 +122,9 @@ def _on_node(who: Who, http: str) -> Row:
     return Row(who, None, who, http)
 
 
-def _or_token(peer: Peer, right: str) -> Only:
-    resource, level = right.split(":")
-    return Only(peer, Right(Resource(resource), Level[level.upper()]))
+def _or_token(peer: Peer, permission: str) -> Only:
+    resource, level = permission.split(":")
+    return Only(peer, Permission(Resource(resource), Level[level.upper()]))
 
 
 SERVER: Final = Only(Peer.SERVER)

@@ -331,10 +331,10 @@ class NoteMember(Struct, frozen=True):
 
 
 class SetSecrets(Struct, frozen=True):
-    """Replaces the cluster secrets (``heritage``). Their epoch (generation number) must follow the current one, so one of two concurrent
-    changes is refused."""
+    """Replaces the cluster secrets (``cluster_secrets``). Their epoch (generation number) must follow the current one, so one of two
+    concurrent changes is refused."""
 
-    heritage: ClusterSecrets
+    cluster_secrets: ClusterSecrets
 
 
 AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets

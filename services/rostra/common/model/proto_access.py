@@ -328,7 +328,7 @@ def note_member_from_proto(message: command_pb2.NoteMember) -> NoteMember:
 
 
 def set_secrets_to_proto(command: SetSecrets) -> command_pb2.ClusterSecrets:
-    return command_pb2.ClusterSecrets(**asdict(command.heritage))
+    return command_pb2.ClusterSecrets(**asdict(command.cluster_secrets))
 
 
 def set_secrets_from_proto(message: command_pb2.ClusterSecrets) -> SetSecrets:
@@ -349,7 +349,7 @@ def secrets_to_proto(record: Secrets) -> command_pb2.AccessSecrets:
 
 
 def secrets_from_proto(message: command_pb2.AccessSecrets) -> Secrets:
-    cluster_secrets = set_secrets_from_proto(message.secrets).heritage
+    cluster_secrets = set_secrets_from_proto(message.secrets).cluster_secrets
     return Secrets(cluster_secrets, message.create_index, message.modify_index, message.since_ns, dates_from_proto(message.dates))
 
 

@@ -17,7 +17,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.listener import gate
 from rostra.common.listener.gate import Judges, Standing, guarded
 from rostra.common.listener.grpc_listener import GrpcListener
-from rostra.common.listener.who_may_call import ROWS, ListenerKind, Only, Peer, Right, offered
+from rostra.common.listener.who_may_call import ROWS, ListenerKind, Only, Peer, Permission, offered
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
@@ -66,8 +66,8 @@ class World:
     async def judge(self, peer: Peer, context: Any) -> Standing:
         return self.standing
 
-    async def require(self, right: Right) -> None:
-        if self.is_on and (TOKEN.get(), right) != ("keys", Right(Resource.KEYRING, Level.READ)):
+    async def require(self, permission: Permission) -> None:
+        if self.is_on and (TOKEN.get(), permission) != ("keys", Permission(Resource.KEYRING, Level.READ)):
             raise PermissionDenied("Permission denied")
 
     @asynccontextmanager
@@ -137,9 +137,9 @@ def test_a_listener_without_judges_does_not_offer_what_it_would_have_to_judge() 
 
 async def test_a_token_opens_only_the_methods_of_its_right() -> None:
     world = World()
-    async with world.listener(ListenerKind.ROLE_DOOR) as channel:
+    async with world.listener(ListenerKind.ROLE_PORT) as channel:
         with acting_for("keys"):
-            opened = [path for path, who in offered(ListenerKind.ROLE_DOOR).items() if isinstance(who, Only)]
+            opened = [path for path, who in offered(ListenerKind.ROLE_PORT).items() if isinstance(who, Only)]
             assert [path for path in opened if await outcome(channel, path) == "echo"] == [LIST_KEYS]
 
 

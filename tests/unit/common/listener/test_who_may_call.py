@@ -29,7 +29,7 @@ def test_health_and_reflection_are_open_because_every_listener_serves_them_itsel
 
 def test_the_listener_judges_all_that_raft_and_consensus_offer_because_they_know_no_tokens() -> None:
     of_log = ("/rostra.v1.RaftService/", "/rostra.v1.ConsensusService/")
-    to_role = (ListenerKind.SERVER_PORT, ListenerKind.ROLE_DOOR)  # at the gRPC port, the gateway responds
+    to_role = (ListenerKind.SERVER_PORT, ListenerKind.ROLE_PORT)  # at the gRPC port, the gateway responds
     unjudged = {path for each in to_role for path, who in offered(each).items() if path.startswith(of_log) and not isinstance(who, Only)}
     assert unjudged == {"/rostra.v1.ConsensusService/GetStatus"}
     public = {path.rpartition("/")[2] for path in offered(ListenerKind.GRPC_PORT) if path.startswith(of_log)}
@@ -38,5 +38,5 @@ def test_the_listener_judges_all_that_raft_and_consensus_offer_because_they_know
 
 def test_the_role_listener_judges_all_of_gossip_because_it_knows_no_tokens() -> None:
     assert all(
-        isinstance(who, Only) for path, who in offered(ListenerKind.ROLE_DOOR).items() if path.startswith("/rostra.v1.GossipService/")
+        isinstance(who, Only) for path, who in offered(ListenerKind.ROLE_PORT).items() if path.startswith("/rostra.v1.GossipService/")
     )

@@ -16,7 +16,7 @@ from rostra.common.access.levels import WHOLE
 from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
-from rostra.gateway.api.base.permissions import NO_PERMISSIONS, On, Right
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS, On, Requirement
 from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request, decode_path
@@ -77,7 +77,7 @@ class PermissionCheck(Struct, frozen=True):
     """A permission that a request needs, with the authorization check that the catalog runs for it."""
 
     check: AuthorizationCheck
-    right: Right
+    permission: Requirement
 
 
 class AuthorizationEndpoints(AclSubject):
@@ -109,8 +109,8 @@ class AuthorizationEndpoints(AclSubject):
         """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, results = await self._acl_client(request).explain([right.check for right in permissions], wish.token)
-        decisions = [_decision(right, result) for right, result in zip(permissions, results, strict=True)]
+        accessor_id, results = await self._acl_client(request).explain([permission.check for permission in permissions], wish.token)
+        decisions = [_decision(permission, result) for permission, result in zip(permissions, results, strict=True)]
         allowed = is_permitted(permissions, [result.allowed for result in results])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
 
@@ -130,20 +130,24 @@ def permissions_of(table: Table, method: str, target: str, node: str, names: Map
     return list(_permission_checks(route.permissions_for(Request(tail=tail, parameters=parameters)), tail, node, names))
 
 
-def _permission_checks(permissions: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[PermissionCheck]:
-    for right in permissions:
-        name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(right.on, ("", True))
-        if right.on is On.ELSEWHERE and names:
-            if right.resource.value not in names:
+def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str, names: Mapping[str, str]) -> Iterator[PermissionCheck]:
+    for permission in permissions:
+        name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(permission.on, ("", True))
+        if permission.on is On.ELSEWHERE and names:
+            if permission.resource.value not in names:
                 continue
-            name, is_prefix = names[right.resource.value], False
-        yield PermissionCheck(AuthorizationCheck(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
+            name, is_prefix = names[permission.resource.value], False
+        yield PermissionCheck(
+            AuthorizationCheck(permission.resource, permission.level, name, is_prefix and permission.resource not in WHOLE), permission
+        )
 
 
 def is_permitted(permissions: Sequence[PermissionCheck], allowed: Sequence[bool]) -> bool:
     """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it."""
-    either = [is_there for needed, is_there in zip(permissions, allowed, strict=True) if needed.right.either]
-    others = [is_there or needed.right.hides for needed, is_there in zip(permissions, allowed, strict=True) if not needed.right.either]
+    either = [is_there for needed, is_there in zip(permissions, allowed, strict=True) if needed.permission.either]
+    others = [
+        is_there or needed.permission.hides for needed, is_there in zip(permissions, allowed, strict=True) if not needed.permission.either
+    ]
     return all(others) and (any(either) or not either)
 
 
@@ -159,5 +163,5 @@ def _decision(needed: PermissionCheck, result: AuthorizationDecision) -> Decisio
         rule=result.rule,
         line=result.line,
         prefix=(question.is_prefix and question.resource not in WHOLE) or UNSET,
-        hides=needed.right.hides or UNSET,
+        hides=needed.permission.hides or UNSET,
     )

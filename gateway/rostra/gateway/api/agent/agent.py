@@ -24,7 +24,7 @@ from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.errors import NotFound
 from rostra.gateway.api.agent.members import MemberRecord, member_record, own_record
 from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
-from rostra.gateway.api.base.permissions import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Right
+from rostra.gateway.api.base.permissions import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.operator.coordinates import CoordinateRecord, coordinate_record
@@ -63,7 +63,7 @@ class AgentEndpoints(Subject):
                   ("prune", "wan")),
             route("PUT", "/v1/agent/reload", "Reloads the configuration.", self.reload, AGENT_WRITE),
             route("PUT", "/v1/agent/maintenance", "Puts the node into maintenance.", self.maintenance,
-                  (Right(Resource.NODE, WRITE, On.AGENT),), ("enable", "reason"), needs_one_of=("enable",)),
+                  (Requirement(Resource.NODE, WRITE, On.AGENT),), ("enable", "reason"), needs_one_of=("enable",)),
             route("GET", "/v1/agent/version", "Shows the version.", self.version, ()),
             route("GET", "/v1/agent/monitor", "Streams agent logs.", self.monitor, AGENT_READ, ("loglevel", "logjson"),
                   responses=(TEXT_TYPE,)),

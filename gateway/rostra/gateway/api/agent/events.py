@@ -17,7 +17,7 @@ from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.events import Event, encode_event
 from rostra.common.text.patterns import Pattern, PatternError, compile_pattern
 from rostra.errors import BadRequest, Unavailable
-from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, PAYLOAD_TYPE, TENANCY_CHECKS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.render import required
@@ -52,11 +52,11 @@ class EventEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
         return [
             Route("PUT", "/v1/event/fire/{name}", "Sends a user event to every agent. The body is its payload.", self.fire,
-                  (Right(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=TENANCY_CHECKS, body_type=PAYLOAD_TYPE,
+                  (Requirement(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=TENANCY_CHECKS, body_type=PAYLOAD_TYPE,
                   responses=JSON_ONLY,
                   descriptions={name: f"Regular expression: only agents with a matching {name} keep the event." for name in FILTERS}),
             Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
-                  (Right(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=TENANCY_CHECKS,
+                  (Requirement(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=TENANCY_CHECKS,
                   rated=Rated.NEVER, descriptions={name: _LISTS_ONLY.format(name) for name in FILTERS}),
         ]  # fmt: skip
 

@@ -19,7 +19,7 @@ from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.loop.time_slices import CHECK_EVERY, start_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
-from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Requirement
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
@@ -95,7 +95,7 @@ class LocalEndpoints(Subject):
         health = partial(route, parameters=("format",), result_statuses=HEALTH_STATUSES)
         check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
         heartbeat = partial(check, refusals=UNKNOWN_NAME)
-        read_service = (Right(Resource.SERVICE, READ, On.ELSEWHERE),)
+        read_service = (Requirement(Resource.SERVICE, READ, On.ELSEWHERE),)
         return [
             route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",),
                   version=self._backends.services_version),
@@ -103,7 +103,7 @@ class LocalEndpoints(Subject):
                   refusals=UNKNOWN_NAME),
             health("GET", "/v1/agent/health/service/id/{service}", "Shows the health of a service.", self.health_by_id, read_service),
             health("GET", "/v1/agent/health/service/name/{service}", "Shows the health of all services with a name.", self.health_by_name,
-                   (Right(Resource.SERVICE, READ, On.PATH),)),
+                   (Requirement(Resource.SERVICE, READ, On.PATH),)),
             route("PUT", "/v1/agent/service/register", "Registers a service of this node.", self.register_service, (WRITE_SERVICE,),
                   ("replace-existing-checks",), body=AgentServiceBody),
             route("PUT", "/v1/agent/service/deregister/{service}", "Removes a service of this node.", self.deregister_service,
@@ -111,9 +111,9 @@ class LocalEndpoints(Subject):
             route("PUT", "/v1/agent/service/maintenance/{service}", "Puts a service into maintenance.", self.service_maintenance,
                   (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), refusals=UNKNOWN_NAME),
             route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
-                  (Right(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
+                  (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
             route("GET", "/v1/agent/refused", "Lists what this node could not register, and why.", self.refused,
-                  (Right(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("service",)),
+                  (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("service",)),
             check("PUT", "/v1/agent/check/register", "Registers a check of this node.", self.register_check, body=AgentCheckBody),
             check("PUT", "/v1/agent/check/deregister/{check}", "Removes a check of this node.", self.deregister_check),
             heartbeat("PUT", "/v1/agent/check/pass/{check}", "Sets a TTL check to passing.", self.check_pass, parameters=("note",)),

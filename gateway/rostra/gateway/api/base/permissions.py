@@ -33,7 +33,7 @@ class On(enum.Enum):
     """Every name. Also for resources without names."""
 
 
-class Right(Struct, frozen=True):
+class Requirement(Struct, frozen=True):
     """A permission that a route requires: access to ``resource`` at ``level``, on the names that ``on`` selects."""
 
     resource: Resource
@@ -48,20 +48,20 @@ class Right(Struct, frozen=True):
 READ: Final = Level.READ
 WRITE: Final = Level.WRITE
 
-SEE_NODES: Final = Right(Resource.NODE, READ, hides=True)
-SEE_SERVICES: Final = Right(Resource.SERVICE, READ, hides=True)
-SEE_KEYS: Final = Right(Resource.KEY, READ, hides=True)
-SEE_SESSIONS: Final = Right(Resource.SESSION, READ, hides=True)
-WRITE_NODE: Final = Right(Resource.NODE, WRITE, On.ELSEWHERE)
-WRITE_SERVICE: Final = Right(Resource.SERVICE, WRITE, On.ELSEWHERE)
+SEE_NODES: Final = Requirement(Resource.NODE, READ, hides=True)
+SEE_SERVICES: Final = Requirement(Resource.SERVICE, READ, hides=True)
+SEE_KEYS: Final = Requirement(Resource.KEY, READ, hides=True)
+SEE_SESSIONS: Final = Requirement(Resource.SESSION, READ, hides=True)
+WRITE_NODE: Final = Requirement(Resource.NODE, WRITE, On.ELSEWHERE)
+WRITE_SERVICE: Final = Requirement(Resource.SERVICE, WRITE, On.ELSEWHERE)
 
 NO_PERMISSIONS: Final = ()
-ACL_READ: Final = (Right(Resource.ACL, READ),)
-ACL_WRITE: Final = (Right(Resource.ACL, WRITE),)
-OPERATOR_READ: Final = (Right(Resource.OPERATOR, READ),)
-OPERATOR_WRITE: Final = (Right(Resource.OPERATOR, WRITE),)
-AGENT_READ: Final = (Right(Resource.AGENT, READ, On.AGENT),)
-AGENT_WRITE: Final = (Right(Resource.AGENT, WRITE, On.AGENT),)
+ACL_READ: Final = (Requirement(Resource.ACL, READ),)
+ACL_WRITE: Final = (Requirement(Resource.ACL, WRITE),)
+OPERATOR_READ: Final = (Requirement(Resource.OPERATOR, READ),)
+OPERATOR_WRITE: Final = (Requirement(Resource.OPERATOR, WRITE),)
+AGENT_READ: Final = (Requirement(Resource.AGENT, READ, On.AGENT),)
+AGENT_WRITE: Final = (Requirement(Resource.AGENT, WRITE, On.AGENT),)
 
 UNCHECKED: Final = TokenPermissions(Caller("unchecked token", Permissions([], datacenter="", default=Level.DENY)), {})
 """The empty permissions of a token that no server could check. Only routes with ``allows_unchecked_token`` accept them."""

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from rostra.common.first_use import first_use
 from rostra.common.listener.rates import Operation
 from rostra.common.model.topics import TopicKind
-from rostra.gateway.api.base.permissions import Right
+from rostra.gateway.api.base.permissions import Requirement
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
 from rostra.gateway.http.response import HttpResponse, StreamedResponse
@@ -63,11 +63,11 @@ class Route(Struct, frozen=True):
     path: str
     summary: str
     handle: Handler
-    permissions: Sequence[Right]
+    permissions: Sequence[Requirement]
     """What the token of a request needs. There is no default, so that no route is open by mistake."""
     parameters: Sequence[str] = ()
     read: PrepareRead | None = None
-    permissions_if: tuple[Callable[[Request], bool], Sequence[Right]] | None = None
+    permissions_if: tuple[Callable[[Request], bool], Sequence[Requirement]] | None = None
     """A condition, and the permissions that replace ``permissions`` for a request that meets it."""
     checks: Sequence[Check] = ()
     """Functions that reject invalid parameters before ``handle`` or ``read`` gets the request."""
@@ -111,7 +111,7 @@ class Route(Struct, frozen=True):
     takes_pretty: bool = True
     """False for JSON with a fixed layout."""
 
-    def permissions_for(self, request: Request) -> Sequence[Right]:
+    def permissions_for(self, request: Request) -> Sequence[Requirement]:
         return self.permissions_if[1] if self.permissions_if is not None and self.permissions_if[0](request) else self.permissions
 
     def operation(self, query: bytes) -> Operation | None:

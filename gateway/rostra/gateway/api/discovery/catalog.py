@@ -18,7 +18,7 @@ from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, TopicKind
 from rostra.errors import BadRequest, NoPath, RostraError
-from rostra.gateway.api.base.permissions import SEE_NODES, SEE_SERVICES, On, Right
+from rostra.gateway.api.base.permissions import SEE_NODES, SEE_SERVICES, On, Requirement
 from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.route import TENANCY_CHECKS, Check, Rated, Route
 from rostra.gateway.api.base.subject import Context, Subject
@@ -96,7 +96,7 @@ class CatalogRoutes(Subject):
         path: str,
         summary: str,
         prepare: Callable[[CatalogReads, Request], Read],
-        permissions: Sequence[Right],
+        permissions: Sequence[Requirement],
         parameters: Sequence[str] = (),
         checks: Sequence[Check] = TENANCY_CHECKS,
     ) -> Route:

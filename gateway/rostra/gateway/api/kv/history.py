@@ -14,7 +14,7 @@ from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
-from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.request import MAX_INDEX, Request
@@ -42,11 +42,11 @@ class HistoryEndpoints(Subject):
         operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
         return [
             route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
-                  (Right(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
-                  permissions_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  (Requirement(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
+                  permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, READ, On.BELOW, hides=True),)),
                   refusals={**OLD_SERVERS, 409: "The history does not cover the requested index or time."}),
             route("DELETE", f"{KEYS}{{key}}", "Deletes all versions of a key except the latest.",
-                  partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS), (Right(Resource.KEY, WRITE, On.PATH),), ("dc",)),
+                  partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS), (Requirement(Resource.KEY, WRITE, On.PATH),), ("dc",)),
             operator("GET", PREFIXES[:-1], "Lists the prefixes with key history enabled.", self.prefixes, OPERATOR_READ, reads),
             operator("PUT", f"{PREFIXES}{{prefix}}", "Enables key history for a prefix.",
                      partial(self.change, keys_pb2.HISTORY_VERB_ENABLE, PREFIXES), OPERATOR_WRITE, ("dc", "keep"),

@@ -14,7 +14,7 @@ from rostra.common.access.levels import Resource
 from rostra.common.loop.time_slices import start_request
 from rostra.common.model.keys import SMALL_VALUE_BYTES, KeyOperation
 from rostra.errors import BadRequest, Conflict, PermissionDenied
-from rostra.gateway.api.base.permissions import READ, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, JSON_TYPE, PAYLOAD_TYPE, TENANCY_CHECKS, TEXT_TYPE, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
@@ -42,17 +42,17 @@ class KeyEndpoints(Subject):
         write = partial(route, checks=(*TENANCY_CHECKS, check_read_parameters), responses=JSON_ONLY)
         put = self._command(lambda request: (put_operation(request), request.parameters.get("dc")), self._written)
         delete = self._command(lambda request: (delete_operation(request), request.parameters.get("dc")), self._written)
-        write_key = (Right(Resource.KEY, WRITE, On.PATH),)
+        write_key = (Requirement(Resource.KEY, WRITE, On.PATH),)
         return [
-            route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Right(Resource.KEY, READ, On.PATH),),
+            route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Requirement(Resource.KEY, READ, On.PATH),),
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
-                  permissions_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  permissions_if=(lambda request: is_list(request.parameters), (Requirement(Resource.KEY, READ, On.BELOW, hides=True),)),
                   responses=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),
             write("DELETE", "/v1/kv/{key}", "Removes a key, or all keys with a prefix.", delete.handle, write_key, ("dc", "recurse", "cas"),
-                  permissions_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, WRITE, On.BELOW),))),
+                  permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, WRITE, On.BELOW),))),
         ]  # fmt: skip
 
     def read(self, request: Request) -> KeyForm | Read | None:

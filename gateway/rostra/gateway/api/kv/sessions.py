@@ -8,7 +8,7 @@ from functools import partial
 from rostra.common.access.levels import Resource
 from rostra.common.model.virtual_nodes import VIRTUAL_PREFIX
 from rostra.errors import NotFound
-from rostra.gateway.api.base.permissions import READ, SEE_SESSIONS, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_SESSIONS, WRITE, On, Requirement
 from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.route import JSON_ONLY, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
 from rostra.gateway.api.base.subject import Subject
@@ -25,9 +25,9 @@ class SessionEndpoints(Subject):
     """The endpoints for sessions. A rejected write changes nothing."""
 
     def routes(self, catalog: CatalogRoutes) -> Sequence[Route]:
-        write = partial(Route, permissions=(Right(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
+        write = partial(Route, permissions=(Requirement(Resource.SESSION, WRITE, On.ELSEWHERE),), parameters=("dc",),
                         checks=(*TENANCY_CHECKS, check_read_parameters), responses=JSON_ONLY)  # fmt: skip
-        of_node = Right(Resource.SESSION, READ, On.PATH, hides=True)
+        of_node = Requirement(Resource.SESSION, READ, On.PATH, hides=True)
         return [
             catalog.route("/v1/session/info/{session}", "Shows a session.", watched.session, (SEE_SESSIONS,)),
             catalog.route("/v1/session/node/{node}", "Lists the sessions of a node.", watched.node_sessions, (of_node,)),

@@ -16,7 +16,7 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
 from rostra.errors import BadRequest
-from rostra.gateway.api.base.permissions import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.permissions import WRITE, WRITE_NODE, WRITE_SERVICE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
@@ -39,7 +39,7 @@ class TransactionEndpoint(Subject):
 
     def routes(self) -> Sequence[Route]:
         # These are needed for each write. Results that the token may not read are omitted.
-        permissions = (Right(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)
+        permissions = (Requirement(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),
                   body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),

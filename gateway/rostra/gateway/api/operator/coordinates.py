@@ -24,7 +24,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import WAN
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import BadRequest, NoPath
-from rostra.gateway.api.base.permissions import NO_PERMISSIONS, READ, SEE_NODES, WRITE_NODE, On, Right
+from rostra.gateway.api.base.permissions import NO_PERMISSIONS, READ, SEE_NODES, WRITE_NODE, On, Requirement
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
@@ -106,7 +106,7 @@ class CoordinateEndpoints(Subject):
                   NO_PERMISSIONS),
             read("GET", "/v1/coordinate/nodes", "Lists the network coordinates of the nodes.", self.nodes, (SEE_NODES,)),
             read("GET", "/v1/coordinate/node/{node}", "Shows the network coordinate of a node.", self.node,
-                 (Right(Resource.NODE, READ, On.PATH),), refusals=UNKNOWN_NAME),
+                 (Requirement(Resource.NODE, READ, On.PATH),), refusals=UNKNOWN_NAME),
             Route("PUT", "/v1/coordinate/update", "Sets the network coordinate of a node without an agent.", self.update, (WRITE_NODE,),
                   ("dc",), checks=(check_partition,), body=CoordinateBody),
         ]  # fmt: skip

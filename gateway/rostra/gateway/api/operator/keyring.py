@@ -19,7 +19,7 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
 from rostra.errors import PermissionDenied, RostraError, UnknownToken, Unsupported
-from rostra.gateway.api.base.permissions import READ, WRITE, Right
+from rostra.gateway.api.base.permissions import READ, WRITE, Requirement
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
@@ -63,9 +63,16 @@ class KeyringEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/keyring"
-        change = partial(route, permissions=(Right(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
+        change = partial(route, permissions=(Requirement(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
         return [
-            route("GET", path, "Lists the gossip keys.", self.list_keys, (Right(Resource.KEYRING, READ),), ("relay-factor", "local-only")),
+            route(
+                "GET",
+                path,
+                "Lists the gossip keys.",
+                self.list_keys,
+                (Requirement(Resource.KEYRING, READ),),
+                ("relay-factor", "local-only"),
+            ),
             change("POST", path, "Installs a gossip key.", partial(self.change, KeyAction.INSTALL)),
             change("PUT", path, "Selects the key that encrypts gossip.", partial(self.change, KeyAction.USE)),
             change("DELETE", path, "Removes a gossip key.", partial(self.change, KeyAction.REMOVE)),
@@ -143,7 +150,7 @@ class KeyringEndpoints(Subject):
         except PermissionDenied as error:
             raise error if isinstance(error, UnknownToken) else HttpError(500, refusal) from None
         caller = await present_caller(self._backends.callers)
-        if caller is not None and not caller.allows(*operation.right):
+        if caller is not None and not caller.allows(*operation.required_permission):
             raise HttpError(500, refusal)
 
     async def _pools(self) -> Sequence[str]:

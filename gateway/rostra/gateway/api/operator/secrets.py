@@ -19,7 +19,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
-from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Right
+from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Requirement
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.bodies import Body, decode_body
@@ -156,9 +156,9 @@ class SecretsEndpoints(Subject):
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/secrets"
         write = partial(route, checks=(self._check_datacenter,))
         return [
-            route("GET", path, "Shows the progress of secret rotations.", self.status, (Right(Resource.KEYRING, READ),)),
+            route("GET", path, "Shows the progress of secret rotations.", self.status, (Requirement(Resource.KEYRING, READ),)),
             write("PUT", f"{path}/gossip-key", "Starts a gossip key rotation.", partial(self.start_rotation, SecretKind.GOSSIP_KEY),
-                  (Right(Resource.KEYRING, WRITE),)),
+                  (Requirement(Resource.KEYRING, WRITE),)),
             write("PUT", f"{path}/authority", "Starts a CA rotation.", partial(self.start_rotation, SecretKind.AUTHORITY), ACL_WRITE),
             write("PUT", f"{path}/backup-key", "Changes the backup encryption key.", self.change_backup_key, ACL_WRITE,
                   body=BackupKeyBody),

@@ -17,7 +17,7 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
 from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
 from rostra.gateway.api.base.last_results import LastResults, Rendered
-from rostra.gateway.api.base.permissions import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
+from rostra.gateway.api.base.permissions import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
@@ -44,11 +44,11 @@ class QueryEndpoints(Subject):
         route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS)
         named = partial(route, refusals=OLD_SERVERS | UNKNOWN_NAME)
         # A query with an empty name needs no permission. Executing one needs the permissions of its own token, if it has one.
-        read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)
+        read, write = (Requirement(Resource.QUERY, READ, On.ELSEWHERE),), (Requirement(Resource.QUERY, WRITE, On.ELSEWHERE),)
         fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
         return [
             route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, responses=JSON_ONLY),
-            route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Right(Resource.QUERY, READ, hides=True),), blocking),
+            route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Requirement(Resource.QUERY, READ, hides=True),), blocking),
             named("GET", "/v1/query/{query}", "Shows a prepared query, by ID.", self.get, read, blocking),
             named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
             named("DELETE", "/v1/query/{query}", "Removes a prepared query.", self.delete, write, ("dc",)),

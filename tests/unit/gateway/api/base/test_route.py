@@ -74,8 +74,8 @@ def test_a_recursive_deletion_needs_the_right_on_every_name():
 
 
 def test_a_read_of_several_entries_hides_those_without_the_right():
-    assert [asked.right.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/?keys", "n1", {})] == [True]
-    assert [asked.right.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/", "n1", {})] == [False]
+    assert [asked.permission.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/?keys", "n1", {})] == [True]
+    assert [asked.permission.hides for asked in permissions_of(TABLE, "GET", "/v1/kv/app/", "n1", {})] == [False]
 
 
 def test_names_that_are_not_in_the_path_can_be_given():
