@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from rostra.agent.compose.composition import compose
 from rostra.agent.context import ProcessContext
 from rostra.agent.reloading import Reloader
-from rostra.agent.supervision import Manager
+from rostra.agent.supervision import ServiceManager
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.upstream.members import ServersByGossip
@@ -148,7 +148,7 @@ class SimulatedAgent:
         self._rng = random.Random(number)
         process = ProcessContext(
             settings=settings,
-            reloader=Reloader(Loaded(settings, (), {}, {}, frozenset()), _unsupported, Manager("")),
+            reloader=Reloader(Loaded(settings, (), {}, {}, frozenset()), _unsupported, ServiceManager("")),
             identity=identity,
             wiring=wiring,
             stop=_unsupported,

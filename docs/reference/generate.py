@@ -28,7 +28,7 @@ import rostra
 from docs.reference import lists
 from docs.reference.markup import Page, cell, code, table
 from docs.reference.python_api import python_api
-from rostra.agent.node.metrics import UP, UP_MEANS
+from rostra.agent.node.metrics import UP, UP_DESCRIPTION
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
@@ -281,7 +281,7 @@ def metrics() -> Page:
         "These have Consul's names ([monitoring](../guides/operate/monitoring.md)); in JSON (`/v1/agent/metrics`) they have dots: "
         "`consul.raft.commitTime`. Times are in milliseconds here, with quantiles over the last minute, as in Consul."
     )
-    rows = [(code(prometheus_name(f"{PREFIX}.{UP}")), "gauge", code("role"), cell(UP_MEANS))]
+    rows = [(code(prometheus_name(f"{PREFIX}.{UP}")), "gauge", code("role"), cell(UP_DESCRIPTION))]
     for metrics_ in METRIC_GROUPS:
         for name, (kind, what) in metrics_.described.items():
             rows.append(

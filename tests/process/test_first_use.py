@@ -16,7 +16,7 @@ import grpc
 import pytest
 
 import rostra
-from rostra.agent.compose.composition import LATE
+from rostra.agent.compose.composition import LAZY_MODULES
 from rostra.common.first_use import REPLACED
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
@@ -38,10 +38,10 @@ sys.exit(main())
 """
 OF_SERVERS = (
     "rostra.catalog", "rostra.consensus", "rostra.common.backup", "rostra.common.role_clients.consensus", "rostra.v1.consensus_pb2_grpc",
-    "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.office", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
+    "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.handler", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
     "rostra.agent.listeners.member_check", "rostra.agent.listeners.operators_servicer", "rostra.agent.replica", "jwt",
 )  # fmt: skip
-AT_FIRST_USE = tuple(module for modules in LATE.values() for module in modules)
+AT_FIRST_USE = tuple(module for modules in LAZY_MODULES.values() for module in modules)
 NOT_NEEDED = (
     "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
     "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",

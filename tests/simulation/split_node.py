@@ -14,7 +14,7 @@ from rostra.agent.directory import DataDirectory
 from rostra.agent.layout.identity import NodeIdentity
 from rostra.agent.node.link import Link
 from rostra.agent.node.relay import Relay
-from rostra.agent.node.sole_roles import take_node_id
+from rostra.agent.node.sole_roles import adopt_node_id
 from rostra.agent.tokens import AgentTokens
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.identity import Identity
@@ -147,11 +147,11 @@ class SimulatedNode:
         own, restarts = own_process(settings, tokens), asyncio.Event()
 
         def restart(flag):
-            directory.keep_node_id(flag.removeprefix("-node-id="))
+            directory.store_node_id(flag.removeprefix("-node-id="))
             restarts.set()
 
         context = SimpleNamespace(identity=identity, settings=settings, stop=restart)
-        relay = Relay(own, self, directory.path, None, identity, take_node_id=lambda node_id: take_node_id(context, node_id))
+        relay = Relay(own, self, directory.path, None, identity, take_node_id=lambda node_id: adopt_node_id(context, node_id))
         self._port.relay = relay
         self._port.status = gossip_pb2.GetStatusResponse(
             node={"name": self.name, "id": node_id, "datacenter": "dc1"},

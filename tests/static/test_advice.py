@@ -38,7 +38,7 @@ FOLLOWED = {
         ("config/admission.py", "use an empty one for a server"),
     ],
     "advice/test_identity.py::test_a_server_of_an_open_cluster_joins_a_secure_one_and_its_own_data_survives": [
-        ("admission/entry.py", "belongs to a cluster already"),
+        ("admission/startup.py", "belongs to a cluster already"),
     ],
     "advice/test_identity.py::test_a_server_that_started_from_an_outdated_file_joins_with_the_current_one": [
         ("admission/joining_node.py", "start this server with that file"),

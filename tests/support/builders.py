@@ -7,7 +7,7 @@ from rostra.agent.control import Control
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.reloading import Reloader
-from rostra.agent.supervision import Manager
+from rostra.agent.supervision import ServiceManager
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
@@ -17,7 +17,7 @@ def context_for(loaded, identity, directory=None, load=None, stop=None, rng=None
     settings = loaded.settings
     return ProcessContext(
         settings=settings,
-        reloader=Reloader(loaded, load, Manager("")),
+        reloader=Reloader(loaded, load, ServiceManager("")),
         identity=identity,
         wiring=Wiring(settings, ProcessCertificates(settings.tls)),
         stop=stop,

@@ -18,10 +18,10 @@ from typing import Final
 from grpc import aio
 
 from rostra.agent.context import ProcessContext
-from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, pass_on_vote
+from rostra.agent.departure import Consensus, RemovalRefused, hand_over, leave_raft, promote_successor
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
-from rostra.agent.node.own import LAST_RESPONSE_S
+from rostra.agent.node.own import STOP_DELAY_S
 from rostra.agent.node.roster import tcp_address
 from rostra.common.access.operations import GossipOperation
 from rostra.common.files.disk_threads import on_disk
@@ -58,10 +58,10 @@ class Control:
         self._authorize = authorize
         has_consensus = process.identity.server and process.wiring.reaches("consensus")
         self._consensus = _consensus_at(process.wiring.channel("consensus")) if has_consensus else None
-        self._leaving: asyncio.Task[None] | None = None
+        self._leave_task: asyncio.Task[None] | None = None
         self._is_committed_to_leave = False
         """Whether the leave has progressed so far that Raft can no longer refuse it."""
-        self._ending: asyncio.Task[None] | None = None
+        self._stop_task: asyncio.Task[None] | None = None
 
     def config_json(self) -> str:
         return described(self._process.reloader.loaded)
@@ -117,22 +117,22 @@ class Control:
         """Whether this process or another one has started to take the node out of the cluster."""
         return self._is_committed_to_leave or self.node.own.is_leaving
 
-    async def leave(self, *, is_for_all: bool = True) -> None:
+    async def leave(self, *, whole_node: bool = True) -> None:
         """Leaves the cluster, and stops the process shortly after the callers have their response. Concurrent calls wait for the first.
 
-        With ``is_for_all`` (a leave command), the node's other processes stop too, and the node stays out until it is asked to join. If
+        With ``whole_node`` (a leave command), the node's other processes stop too, and the node stays out until it is asked to join. If
         Raft refuses to remove the server, this raises ``RemovalRefused``.
 
         Without it (a signal), only this process stops, and it does so even if Raft refuses.
         """
-        if self._leaving is None:
-            self._leaving = asyncio.create_task(self._leave(is_for_all), name="leave")
+        if self._leave_task is None:
+            self._leave_task = asyncio.create_task(self._leave(whole_node), name="leave")
         try:
-            await asyncio.shield(self._leaving)
+            await asyncio.shield(self._leave_task)
         except RemovalRefused:
-            if is_for_all:
+            if whole_node:
                 raise
-            await self.leave(is_for_all=False)  # the signal arrived while a leave command was in progress
+            await self.leave(whole_node=False)  # the signal arrived while a leave command was in progress
 
     async def stop(self) -> None:
         """Stops the process without leaving the cluster. A leader first transfers its leadership; the process stops even if that fails."""
@@ -140,14 +140,14 @@ class Control:
         is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_LISTENER
         try:
             if self._consensus is not None and is_needed_to_lead:
-                await self._pass_on_vote(self._consensus)
+                await self._promote_successor(self._consensus)
                 await hand_over(self._consensus)
         finally:
             self._process.stop()
 
-    async def _pass_on_vote(self, consensus: Consensus) -> None:
+    async def _promote_successor(self, consensus: Consensus) -> None:
         if self._process.settings.is_joining_dev and not await self._is_alone():
-            await pass_on_vote(consensus, self.identity.id)
+            await promote_successor(consensus, self.identity.id)
 
     async def _is_alone(self) -> bool:
         """Whether the cluster has no other live member that could still send requests to this node."""
@@ -157,61 +157,61 @@ class Control:
             return False
         return len(members) <= 1
 
-    async def _leave(self, is_for_all: bool) -> None:
+    async def _leave(self, whole_node: bool) -> None:
         log.info("graceful leave started", extra={"node": self.identity.name})
-        stay_s = LAST_RESPONSE_S
+        drain_s = STOP_DELAY_S
         try:
             alone = await self._is_alone()
             # Without a log there is nothing to drain, and a remaining catalog would remind a restarted gossip of its cluster.
             has_log = all(each.kind != "log_lost" for process in self.node.listed() for each in process.troubles)
             is_member = self.identity.server and has_log
             if is_member and not alone:
-                stay_s = self._process.settings.server.leave_drain_time_s
-            if is_member and (is_for_all or not alone):
-                is_member = await self._leave_raft(is_for_all)
+                drain_s = self._process.settings.server.leave_drain_time_s
+            if is_member and (whole_node or not alone):
+                is_member = await self._leave_raft(whole_node)
             self._is_committed_to_leave = True
-            if is_for_all:  # notify them first, because a process with only gossip exits as soon as it has left
-                outcomes = await self.node.order(ProcessOrder(leaving_ms=round(stay_s * 1000)))
+            if whole_node:  # notify them first, because a process with only gossip exits as soon as it has left
+                outcomes = await self.node.order(ProcessOrder(leaving_ms=round(drain_s * 1000)))
                 if outcomes.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": outcomes.missed_text})
-            await self._leave_gossip(stays_out=is_for_all, keeps_cluster=is_member)
-            if stay_s != LAST_RESPONSE_S:
-                log.info("draining: still answering current requests", extra={"seconds": stay_s})
+            await self._leave_gossip(stays_out=whole_node, keeps_cluster=is_member)
+            if drain_s != STOP_DELAY_S:
+                log.info("draining: still answering current requests", extra={"seconds": drain_s})
         except RemovalRefused:
-            self._leaving = None
+            self._leave_task = None
             raise
         finally:  # after any other failure, the process must exit
-            if self._leaving is not None:
-                self._ending = asyncio.create_task(self._end_after(stay_s, is_for_all), name="end")
+            if self._leave_task is not None:
+                self._stop_task = asyncio.create_task(self._stop_after(drain_s, whole_node), name="end")
 
-    async def _leave_raft(self, is_for_all: bool) -> bool:
+    async def _leave_raft(self, whole_node: bool) -> bool:
         """Returns whether consensus has confirmed that the server is still a member of Raft."""
         try:
-            return await self._remove_from_raft(is_for_all)
+            return await self._remove_from_raft(whole_node)
         except RostraError as error:
-            if is_for_all and isinstance(error, RemovalRefused):
+            if whole_node and isinstance(error, RemovalRefused):
                 log.warning("the leave has failed: this server keeps serving", extra={"reason": error})
                 raise RemovalRefused(f"Raft has not removed this server: {error}. {STOP_ANYWAY}") from None
             log.warning(NOT_REMOVED, extra={"reason": error})
             return isinstance(error, RemovalRefused)
 
-    async def _remove_from_raft(self, is_for_all: bool) -> bool:
+    async def _remove_from_raft(self, whole_node: bool) -> bool:
         """Removes this server from Raft, and returns whether it is still a member.
 
         Calls consensus directly if possible. A leave command also stops a consensus process that is reachable only through gossip, so in
         that case the process is ordered to remove the server itself.
         """
         consensus = self._consensus
-        if consensus is None and is_for_all:
+        if consensus is None and whole_node:
             consensus = await self._find_consensus()
         if consensus is not None:
-            await self._pass_on_vote(consensus)
+            await self._promote_successor(consensus)
             try:
                 return await leave_raft(consensus, self.identity.id)
             except RostraError as error:
-                if isinstance(error, RemovalRefused) or not (is_for_all and self._consensus_processes()):
+                if isinstance(error, RemovalRefused) or not (whole_node and self._consensus_processes()):
                     raise
-        return await self._order_removal() if is_for_all and self._consensus_processes() else False
+        return await self._order_removal() if whole_node and self._consensus_processes() else False
 
     async def _order_removal(self) -> bool:
         """Orders the node's consensus process to remove the server, and returns whether it is still a member.
@@ -228,8 +228,8 @@ class Control:
 
     def _consensus_processes(self) -> list[str]:
         """Returns the names of the other processes with consensus that are not known to have exited."""
-        ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
-        listed = (each for each in self.node.listed() if "consensus" in each.roles and each.state not in ended)
+        exited_states = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
+        listed = (each for each in self.node.listed() if "consensus" in each.roles and each.state not in exited_states)
         return [each.name for each in listed if each.id != self.node.own.id]
 
     async def leave_raft_on_order(self) -> bool:
@@ -256,10 +256,10 @@ class Control:
                 return _consensus_at(wiring.channel_at("consensus", address))
         return None
 
-    async def _end_after(self, stay_s: float, is_for_all: bool) -> None:
+    async def _stop_after(self, drain_s: float, whole_node: bool) -> None:
         try:
-            await asyncio.sleep(stay_s)
-            if is_for_all:
+            await asyncio.sleep(drain_s)
+            if whole_node:
                 await self.node.order(ProcessOrder(stop=True))
         finally:
             self._process.stop()

@@ -17,9 +17,9 @@ from rostra.errors import Conflict, NotFound, NotLeader, RostraError, Timeout, U
 
 log = logging.getLogger("rostra.agent")
 
-HANDOVER_S: Final = 15.0
+LEAVE_TIMEOUT_S: Final = 15.0
 RETRY_S: Final = 0.1
-STOP_HANDOVER_S: Final = 5.0
+HANDOVER_TIMEOUT_S: Final = 5.0
 NO_LEADER: Final = "no leader is reachable"
 
 
@@ -44,12 +44,12 @@ class RemovalRefused(Conflict):
 async def leave_raft(consensus: Consensus, node_id: str) -> bool:
     """Removes this server from the Raft configuration, unless it is the only voter. Returns whether it is still a member.
 
-    Raises ``RemovalRefused`` if it still votes after ``HANDOVER_S``, and another ``RostraError`` if its consensus does not respond."""
+    Raises ``RemovalRefused`` if it still votes after ``LEAVE_TIMEOUT_S``, and another ``RostraError`` if its consensus does not respond."""
     if not (await consensus.get_status()).cluster_id:
         return False
     own, reason = None, NO_LEADER
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(HANDOVER_S):
+        async with asyncio.timeout(LEAVE_TIMEOUT_S):
             while True:
                 try:
                     members = (await consensus.get_configuration()).members  # each time, because the others may leave too
@@ -79,7 +79,7 @@ async def _remove(consensus: Consensus, own: RaftMember) -> None:
     log.info("removed from the raft configuration")
 
 
-async def pass_on_vote(consensus: Consensus, node_id: str) -> None:
+async def promote_successor(consensus: Consensus, node_id: str) -> None:
     """Promotes a learner and then leaves Raft, if this server is the only voter.
 
     Used by a dev agent that has joined other dev agents. They would otherwise lose all data when it stops.
@@ -88,7 +88,7 @@ async def pass_on_vote(consensus: Consensus, node_id: str) -> None:
         members = (await consensus.get_configuration()).members
         learners = [member for member in members if not member.voter and member.match_index and member.last_contact_ms is not None]
         if learners and [member.node_id for member in members if member.voter] == [node_id]:
-            async with asyncio.timeout(STOP_HANDOVER_S):
+            async with asyncio.timeout(HANDOVER_TIMEOUT_S):
                 await consensus.promote(min(learners, key=lambda member: member.last_contact_ms or 0))
                 await leave_raft(consensus, node_id)
     except (RostraError, TimeoutError) as error:
@@ -97,9 +97,9 @@ async def pass_on_vote(consensus: Consensus, node_id: str) -> None:
 
 async def hand_over(consensus: Consensus) -> None:
     """Transfers leadership before a server stops without leaving, so that current writes need not wait for an election. Gives up after
-    ``STOP_HANDOVER_S``; the other servers then elect a leader."""
+    ``HANDOVER_TIMEOUT_S``; the other servers then elect a leader."""
     try:
-        async with asyncio.timeout(STOP_HANDOVER_S):
+        async with asyncio.timeout(HANDOVER_TIMEOUT_S):
             voters = [member for member in (await consensus.get_configuration()).members if member.voter]
             if len(voters) > 1 and (await consensus.get_status()).leadership.is_leader:
                 log.info("leadership handed over", extra={"leader": await consensus.transfer_leadership()})

@@ -28,7 +28,7 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-MAX_OF_A_ROLE: Final = 16
+MAX_PROCESSES_PER_ROLE: Final = 16
 
 
 class DataDirectory:
@@ -60,7 +60,7 @@ class DataDirectory:
         for role in roles:
             self._lock(role, is_shared=is_shared)
             if is_shared:
-                self._names[role] = self._free_name(role)
+                self._names[role] = self._claim_free_name(role)
 
     def node_id(self, initial: str = "") -> str:
         """Returns the UUID of this node. At the first start, it stores ``initial`` or a random one."""
@@ -76,10 +76,10 @@ class DataDirectory:
                     "for this node, or remove the file to become a new node"
                 ) from None
         node_id = initial or str(uuid.uuid4())
-        self.keep_node_id(node_id)
+        self.store_node_id(node_id)
         return node_id
 
-    def keep_node_id(self, node_id: str) -> None:
+    def store_node_id(self, node_id: str) -> None:
         """Stores the node ID; it is durable when this returns. An unchanged ID is not written, because the disk may be full."""
         file, content = self.path / "node-id", f"{node_id}\n".encode()
         with contextlib.suppress(OSError):
@@ -118,13 +118,13 @@ class DataDirectory:
             self.release()
             raise RostraError(f"data directory {self.path}: {owner} runs the role {role} on it") from None
 
-    def _free_name(self, role: str) -> str:
-        for number in range(1, MAX_OF_A_ROLE + 1):
+    def _claim_free_name(self, role: str) -> str:
+        for number in range(1, MAX_PROCESSES_PER_ROLE + 1):
             with contextlib.suppress(Taken):
                 self._locks.append(lock_file(self.path / f"{role}-{number}.lock"))
                 return role if number == 1 else f"{role}-{number}"
         self.release()
-        raise RostraError(f"data directory {self.path}: {MAX_OF_A_ROLE} processes run the role {role} on it, and no more can")
+        raise RostraError(f"data directory {self.path}: {MAX_PROCESSES_PER_ROLE} processes run the role {role} on it, and no more can")
 
 
 def _require_writable(path: Path) -> None:

@@ -12,11 +12,11 @@ from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rostra.agent.admission.outcomes import PATIENCE_S
+from rostra.agent.admission.outcomes import FAILURE_GRACE_S
 from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
-from rostra.agent.upstream.elections import OWN, Elections, Outcome
-from rostra.agent.vitals import PATIENCE_S as LAG_PATIENCE_S
+from rostra.agent.upstream.elections import OWN_CONSENSUS, Elections, Outcome
+from rostra.agent.vitals import LAG_THRESHOLD_S as LAG_PATIENCE_S
 from rostra.agent.vitals import Measure
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
 POLL_INTERVAL_S: Final = 0.1
-NEED_LEADER: Final = ("stale_views", "unsynced", "unreachable")
+TROUBLES_WITHOUT_LEADER: Final = ("stale_views", "unsynced", "unreachable")
 """The kinds of trouble that every server without a cluster would have."""
 
 
@@ -45,9 +45,9 @@ class BootstrapWait(Part):
         self._last_seen_at = -math.inf
         """When consensus last reported that servers are missing."""
 
-    def excusing(self, measures: Mapping[str, Measure]) -> dict[str, Measure]:
+    def with_grace_period(self, measures: Mapping[str, Measure]) -> dict[str, Measure]:
         """Returns ``measures``, wrapped so that delays that depend on a leader count only from the end of the bootstrap wait."""
-        return {kind: self._excused(measure) if kind in NEED_LEADER else measure for kind, measure in measures.items()}
+        return {kind: self._delayed(measure) if kind in TROUBLES_WITHOUT_LEADER else measure for kind, measure in measures.items()}
 
     async def run(self) -> None:
         await self.follow()
@@ -71,7 +71,7 @@ class BootstrapWait(Part):
     async def _query_consensus(self) -> Outcome:
         process = self._process
         if process.wiring.is_here("consensus"):
-            return await self._elections.query(OWN)
+            return await self._elections.query(OWN_CONSENSUS)
         try:
             members, _ = await process.gossip().list_members(name=process.identity.name)
         except RostraError as error:
@@ -81,14 +81,14 @@ class BootstrapWait(Part):
             return RostraError("gossip does not list this server")
         return await self._elections.query(server_address(own))
 
-    def _excused(self, measure: Measure) -> Measure:
-        def excused() -> Lag | Mapping[str, Lag] | None:
+    def _delayed(self, measure: Measure) -> Measure:
+        def delayed() -> Lag | Mapping[str, Lag] | None:
             found = measure()
             if not isinstance(found, Lag) or asyncio.get_running_loop().time() - self._last_seen_at >= LAG_PATIENCE_S:
                 return found
             return Lag(max(found.since, self._last_seen_at), found.details)
 
-        return excused
+        return delayed
 
 
 def _was_in_cluster(process: ProcessContext) -> bool:
@@ -103,7 +103,7 @@ async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
     if credentials is not None and not credentials.epoch:
         await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal
-            await asyncio.wait_for(_wait_for_token(hub, credentials.token), PATIENCE_S)
+            await asyncio.wait_for(_wait_for_token(hub, credentials.token), FAILURE_GRACE_S)
     elif settings.server.voters_expected > 1:
         await _wait_for_leader(hub, BootstrapWait(process).follow())
 

@@ -20,7 +20,7 @@ from rostra.common.loop.time_slices import in_slices
 from rostra.common.net.port_budgets import BUDGETS
 from rostra.common.telemetry import troubles
 
-SHOWN_S: Final = 15.0
+REPORT_DURATION_S: Final = 15.0
 """How long a port is reported as full after it last was. During a flood, the handshake timeout keeps freeing connections."""
 PAUSE_FACTOR: Final = 100
 """The pause after counting, as a multiple of the time that it took. Counting thousands of connections takes tens of milliseconds."""
@@ -35,8 +35,8 @@ async def watch_ports() -> None:
         if (started := time.monotonic()) >= count_at:
             with contextlib.suppress(OSError):  # no /proc, or no descriptor to read it
                 await _count_grpc_connections()
-            count_at = started + min(SHOWN_S / 2, PAUSE_FACTOR * (time.monotonic() - started))
-        full = [name for name, budget in BUDGETS.items() if time.monotonic() - budget.full_at < SHOWN_S]
+            count_at = started + min(REPORT_DURATION_S / 2, PAUSE_FACTOR * (time.monotonic() - started))
+        full = [name for name, budget in BUDGETS.items() if time.monotonic() - budget.full_at < REPORT_DURATION_S]
         for name in BUDGETS:
             _FULL.labels(name).set(name in full)
         if full:

@@ -135,5 +135,5 @@ def _file_system(directory: str) -> str:
     """Returns the file system type of the mount that contains ``directory``."""
     path = os.path.realpath(directory)
     mounts = (line.split()[1:3] for line in Path("/proc/self/mounts").read_text().splitlines())
-    above = [(len(mount_point), kind) for mount_point, kind in mounts if f"{path}/".startswith(f"{mount_point.rstrip('/')}/")]
-    return max(above, default=(0, ""))[1]
+    containing = [(len(mount_point), kind) for mount_point, kind in mounts if f"{path}/".startswith(f"{mount_point.rstrip('/')}/")]
+    return max(containing, default=(0, ""))[1]

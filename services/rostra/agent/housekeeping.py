@@ -25,11 +25,11 @@ from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
 
 log = logging.getLogger("rostra.agent")
 
-ROUND_S: Final = 2.0
+ROUND_INTERVAL_S: Final = 2.0
 LAG_PERIOD_S: Final = 0.5
 """How often event loop lag is sampled in a process that is busy, or that runs consensus or the catalog."""
-GAUGES_S: Final = 10.0
-WARN_S: Final = 60.0
+GAUGE_INTERVAL_S: Final = 10.0
+WARNING_INTERVAL_S: Final = 60.0
 """Shortest time between two warnings about open files."""
 
 _LAG = Histogram(
@@ -41,25 +41,25 @@ _READY = Gauge("rostra_role_ready", "Whether the role is ready", ["role"])
 _TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
 
 
-async def next_round(news: asyncio.Event | None = None) -> None:
-    """Waits for the next round, or until ``news`` is set, which it then clears."""
-    if news is None:
-        await next_beat(ROUND_S)
+async def next_round(wake_up: asyncio.Event | None = None) -> None:
+    """Waits for the next round, or until ``wake_up`` is set, which it then clears."""
+    if wake_up is None:
+        await next_beat(ROUND_INTERVAL_S)
         return
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(until_beat_s(ROUND_S)):
-            await news.wait()
-    news.clear()
+        async with asyncio.timeout(until_beat_s(ROUND_INTERVAL_S)):
+            await wake_up.wait()
+    wake_up.clear()
 
 
-async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
+async def run_housekeeping(readiness: Callable[[], Mapping[str, bool]]) -> None:
     """Runs the periodic chores until cancelled. ``readiness`` returns for each part of the process whether it is ready."""
     loop = asyncio.get_running_loop()
     garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness().keys()
-    busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S
+    busy, gauges_updated_at, warned_at = 1.0, loop.time(), -WARNING_INTERVAL_S
     while True:
         used_s, own_s, started_at = time.process_time(), time.thread_time(), loop.time()
-        due = beat_after(started_at, LAG_PERIOD_S if saturated or busy >= IDLE else ROUND_S)
+        due = beat_after(started_at, LAG_PERIOD_S if saturated or busy >= IDLE else ROUND_INTERVAL_S)
         await asyncio.sleep(due - started_at)
         now = max(due, loop.time())
         _LAG.observe(now - due)
@@ -67,18 +67,18 @@ async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
             RUNTIME.add(SATURATIONS[role], min(1.0, (time.thread_time() - own_s) / (now - started_at)))
         busy = (time.process_time() - used_s) / (now - started_at)
         garbage.collect_due(now, busy)
-        if now - shown_at >= GAUGES_S:
-            shown_at = now
+        if now - gauges_updated_at >= GAUGE_INTERVAL_S:
+            gauges_updated_at = now
             for name, is_ready in readiness().items():
                 _READY.labels(name).set(is_ready)
             _TASKS.set(len(asyncio.all_tasks()))
-        if now - warned_at >= WARN_S and is_at_limit():
+        if now - warned_at >= WARNING_INTERVAL_S and is_at_open_files_limit():
             warned_at = now
             log.warning("the limit of open files is reached: new connections are refused",
                         extra={"limit": open_files_limit(), "advice": "raise it with ulimit -n or systemd's LimitNOFILE="})  # fmt: skip
 
 
-def is_at_limit() -> bool:
+def is_at_open_files_limit() -> bool:
     """Whether this process (EMFILE) or the whole machine (ENFILE) can open no more files. The kernel then refuses new connections, and
     neither the event loop nor gRPC reports that."""
     try:

@@ -45,13 +45,13 @@ from rostra.agent.node.waiting_port import WaitingPort
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, STOP_LIMIT_S, Process, Role
 from rostra.agent.reloading import Reloader
 from rostra.agent.signals import SignalHandlers, hold_signals, ignore_signals
-from rostra.agent.supervision import Manager, SupervisionPart
+from rostra.agent.supervision import ServiceManager, SupervisionPart
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
-from rostra.agent.workers import WORKER_VARIABLE, end_with_parent
+from rostra.agent.workers import WORKER_VARIABLE, exit_with_parent
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.shared_directory import is_in_consuls
 from rostra.common.loop.wake_ups import take_all_wake_ups
@@ -96,10 +96,10 @@ def _run(argv: Sequence[str], role: str | None) -> int:
     hold_signals()
     pin_version()
     set_agent_limits()
-    manager = Manager.from_environment(os.environ)
-    manager.accompany_start()
+    manager = ServiceManager.from_environment(os.environ)
+    manager.start_startup_thread()
     try:
-        end_with_parent()
+        exit_with_parent()
         agent = _Agent(argv, role, manager)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner, ExitStack() as files:
             take_all_wake_ups(runner.get_loop())
@@ -107,7 +107,8 @@ def _run(argv: Sequence[str], role: str | None) -> int:
             code = runner.run(agent.run(files))
         return code if agent.restart_flags is None else _restart([*agent.restart_flags, *argv], role, manager)
     except ConfigError as error:
-        if manager.listens and any(each.endswith(LOCAL_IN_GATEWAY) for each in error.problems):  # rostra-roles.target starts all six roles
+        # rostra-roles.target starts all six roles
+        if manager.is_present and any(each.endswith(LOCAL_IN_GATEWAY) for each in error.problems):
             print(f"rostra: {LOCAL_IN_GATEWAY}", file=sys.stderr)
             manager.unneeded(LOCAL_IN_GATEWAY)
             return EXIT_OK
@@ -124,12 +125,12 @@ def _run(argv: Sequence[str], role: str | None) -> int:
     return EXIT_FAILED
 
 
-def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
+def _restart(argv: Sequence[str], role: str | None, manager: ServiceManager) -> int:
     """Restarts the process with ``execve``, or returns a failure exit code so that the service manager restarts it.
 
     Under a service manager, ``execve`` is used only if the restart needs additional flags, which the manager would drop.
     """
-    if manager.restarts_in_place or not manager.listens:
+    if manager.restarts_in_place or not manager.is_present:
         hold_signals()  # otherwise the new process would inherit the ignored signals
         command = [sys.executable, "-P", "-m", "rostra.cli", role or "agent", *argv]
         QUEUE.flush()
@@ -140,7 +141,7 @@ def _restart(argv: Sequence[str], role: str | None, manager: Manager) -> int:
 class _Agent:
     """The lifecycle of one agent process, from loading its configuration to its exit."""
 
-    def __init__(self, argv: Sequence[str], role: str | None, manager: Manager) -> None:
+    def __init__(self, argv: Sequence[str], role: str | None, manager: ServiceManager) -> None:
         self.restart_flags: Sequence[str] | None = None
         """Additional flags for a restart after the stop, or None to exit."""
         self._argv = argv
@@ -202,9 +203,9 @@ class _Agent:
             if (directory := open_dev_directory(settings, files)) is not None:
                 logs.show(dev_role_banner(settings))
         if settings.keeps_certificates:
-            from rostra.agent.admission.entry import enter
+            from rostra.agent.admission.startup import ensure_admitted
 
-            await self._wait_for("admission to the cluster", enter(self._loaded, external_log(settings)))
+            await self._wait_for("admission to the cluster", ensure_admitted(self._loaded, external_log(settings)))
             self._manager.starting()
             self._loaded = self._load()
             settings = self._loaded.settings
@@ -217,8 +218,8 @@ class _Agent:
             take_over(settings)
         if settings.server.data_dir and not settings.roles.is_replica:
             directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run)
-        if directory is not None and self._manager.listens:
-            self._manager.replaces = any(directory.ports(role).is_shared() for role in settings.roles.run)
+        if directory is not None and self._manager.is_present:
+            self._manager.is_replacement = any(directory.ports(role).is_shared() for role in settings.roles.run)
         return directory
 
     async def _identify(self, directory: DataDirectory | None) -> ProcessContext:
@@ -271,7 +272,7 @@ class _Agent:
 
             reload = partial(context.reloader.reload_after, built.control.node.own.started)
             parts.insert(0, FileWatch(partial(on_disk, self._stamps), reload, self._first_stamps))
-        if self._manager.listens:
+        if self._manager.is_present:
             # deploy/debian/postinst reads the roles from this text, so that it never restarts a server.
             title = f"{context.identity.name} in {context.identity.datacenter}: {', '.join(settings.roles.run)}"
             parts.append(SupervisionPart(self._manager, parts, title))
@@ -285,7 +286,7 @@ class _Agent:
         self._log_warnings()
         self._certificates.warn()
         has_scripts = settings.discovery.enable_script_checks or settings.discovery.enable_local_script_checks
-        if has_scripts and "local" in settings.roles.run and self._manager.listens:
+        if has_scripts and "local" in settings.roles.run and self._manager.is_present:
             from rostra.agent.sandbox import report_sandbox
 
             report_sandbox()
@@ -299,7 +300,7 @@ class _Agent:
     def _stop(self, *restart_flags: str) -> None:
         self.restart_flags = restart_flags or self.restart_flags
         self._manager.restarts_in_place = bool(self.restart_flags)
-        self._process.end()
+        self._process.request_stop()
 
     async def _clean_up(self, context: ProcessContext, signals: SignalHandlers) -> None:
         await context.wiring.close()
@@ -346,7 +347,7 @@ def _own_identity(settings: Settings, directory: DataDirectory | None) -> Identi
     if directory is None:
         node_id = node_id or initial or str(uuid.uuid4())
     elif node_id:
-        directory.keep_node_id(node_id)
+        directory.store_node_id(node_id)
     else:
         node_id = directory.node_id(initial)
     return Identity(

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
-from rostra.agent.housekeeping import keep_house
+from rostra.agent.housekeeping import run_housekeeping
 from rostra.common.loop.time_slices import let_threads_interrupt_slices
 from rostra.common.telemetry.garbage import disable_full_collections
 from rostra.errors import RostraError
@@ -75,13 +75,13 @@ class Process:
         self._failure: BaseException | None = None
         self._tasks: dict[Role | Listener, asyncio.Task[None]] = {}
 
-    def end(self) -> None:
+    def request_stop(self) -> None:
         """Makes ``run`` stop the roles and return."""
         self._stopping.set()
 
     async def run(self, on_started: Callable[[], object] = lambda: None) -> int:
         """Runs the roles and returns the exit code. If a part cannot start, stops the others and raises ``RostraError``."""
-        asyncio.get_running_loop().set_exception_handler(report_unowned)
+        asyncio.get_running_loop().set_exception_handler(handle_loop_exception)
         let_threads_interrupt_slices()
         try:
             await self._start()
@@ -100,10 +100,10 @@ class Process:
 
     async def _run_roles(self) -> None:
         self._tasks = {role: asyncio.create_task(role.run(), name=role.name) for role in self._roles}
-        end = asyncio.create_task(self._stopping.wait(), name="end")
-        chores = asyncio.create_task(keep_house(lambda: {role.name: role.ready for role in self._roles}), name="housekeeping")
+        stop_requested = asyncio.create_task(self._stopping.wait(), name="end")
+        chores = asyncio.create_task(run_housekeeping(lambda: {role.name: role.ready for role in self._roles}), name="housekeeping")
         try:
-            done, _ = await asyncio.wait([*self._tasks.values(), end], return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait([*self._tasks.values(), stop_requested], return_when=asyncio.FIRST_COMPLETED)
             for task in done:
                 if (error := task.exception()) is not None:
                     self._failure = innermost(error)
@@ -111,8 +111,8 @@ class Process:
                     bug = None if isinstance(self._failure, RostraError) else error
                     log.error("role failed, so the process ends", extra={"role": task.get_name(), "error": self._failure}, exc_info=bug)
         finally:
-            for task in (end, chores):
-                await _end(task)
+            for task in (stop_requested, chores):
+                await _cancel_and_wait(task)
 
     async def _stop(self) -> None:
         """Stops the client-facing parts and then the others, each group in reverse start order.
@@ -122,7 +122,7 @@ class Process:
         facing = [part for part in self._started if part in self._client_facing]
         for part in (*reversed(facing), *(part for part in reversed(self._started) if part not in facing)):
             if (task := self._tasks.get(part)) is not None:
-                await _end(task)
+                await _cancel_and_wait(task)
             try:
                 async with asyncio.timeout(STOP_LIMIT_S):
                     await part.stop()
@@ -131,12 +131,12 @@ class Process:
         self._started.clear()
 
 
-async def _end(task: asyncio.Task[object]) -> None:
+async def _cancel_and_wait(task: asyncio.Task[object]) -> None:
     task.cancel()
     await asyncio.wait([task], timeout=STOP_LIMIT_S)
 
 
-def report_unowned(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+def handle_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
     """Handles errors that no task received. uvloop leaves one for each TLS handshake that fails after its connection was closed. Clients
     can cause any number of them, and they are not errors of rostra, so they are logged at DEBUG."""
     if isinstance(error := context.get("exception"), OSError) and "never retrieved" in context["message"]:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.agent.supervision import Manager
+from rostra.agent.supervision import ServiceManager
 from rostra.common.files.disk_threads import on_disk
 from rostra.config import Loaded, Settings
 from rostra.config.keys import SETTINGS
@@ -33,7 +33,7 @@ class Changes(NamedTuple):
     refused: tuple[str, ...]
 
 
-class _Reader(NamedTuple):
+class _Registration(NamedTuple):
     """The arguments of one call of ``Reloader.register``."""
 
     select: Callable[[Settings], Any]
@@ -46,12 +46,12 @@ class _Reader(NamedTuple):
 class Reloader:
     """Reloads the configuration, and passes changed settings to the registered callbacks. ``load`` reads the configuration again."""
 
-    def __init__(self, loaded: Loaded, load: Callable[[], Loaded], manager: Manager) -> None:
+    def __init__(self, loaded: Loaded, load: Callable[[], Loaded], manager: ServiceManager) -> None:
         self.loaded = loaded
         """The configuration in effect."""
         self._load = load
         self._manager = manager
-        self._readers: list[_Reader] = []
+        self._registrations: list[_Registration] = []
         self._lock = asyncio.Lock()
 
     def register(
@@ -70,8 +70,8 @@ class Reloader:
            phase 3, which may return further names to report as applied.
         2. ``commit`` stores the value, or raises and changes nothing. A process can have only one, because it cannot be undone.
         3. ``apply`` must not raise."""
-        assert commit is None or not any(each.commit for each in self._readers)
-        self._readers.append(_Reader(select, prepare, commit, apply, always))
+        assert commit is None or not any(each.commit for each in self._registrations)
+        self._registrations.append(_Registration(select, prepare, commit, apply, always))
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads the configuration. Returns the applied keys, and those that need a restart. If the caller is cancelled, the reload still
@@ -108,24 +108,24 @@ class Reloader:
         old = self.loaded
         settings = _updated(old.settings, new.settings, keys)
 
-        def affected() -> list[_Reader]:
-            return [each for each in self._readers if each.always or each.select(settings) != each.select(old.settings)]
+        def affected() -> list[_Registration]:
+            return [each for each in self._registrations if each.always or each.select(settings) != each.select(old.settings)]
 
         prepared = [await on_disk(each.prepare, each.select(settings)) for each in affected() if each.prepare is not None]
-        for reader in affected():
-            if reader.commit is not None:
-                await reader.commit(reader.select(settings))
+        for registration in affected():
+            if registration.commit is not None:
+                await registration.commit(registration.select(settings))
         values = {**old.values, **{key: new.values[key] for key in keys}}
         origins = {**old.origins, **{key: new.origins[key] for key in keys}}
         self.loaded = replace(old, settings=settings, warnings=new.warnings, values=values, origins=origins)
         files = [name for finish in prepared for name in finish() or ()]
-        for reader in affected():
-            if reader.apply is not None:
-                reader.apply(reader.select(settings))
+        for registration in affected():
+            if registration.apply is not None:
+                registration.apply(registration.select(settings))
         return [key for key in keys if self._differ(settings, _updated(settings, old.settings, [key]))] + files
 
     def _differ(self, one: Settings, other: Settings) -> bool:
-        return any(each.select(one) != each.select(other) for each in self._readers)
+        return any(each.select(one) != each.select(other) for each in self._registrations)
 
 
 def changes(old: Loaded, new: Loaded) -> Changes:

@@ -20,7 +20,7 @@ from typing import Final
 from rostra.common.net.accepting import PAUSE_S
 from rostra.common.net.listening import Ownership, Ports, bind_path
 
-RESPONSE_S: Final = 2.0
+REQUEST_TIMEOUT_S: Final = 2.0
 _ANY: Final = "any"
 """The request that means "do you have any socket open?". Every other request is the name of one socket."""
 _YES: Final = b"y"
@@ -29,17 +29,17 @@ _SO_NETNS_COOKIE: Final = 71
 
 
 class SharedPorts(Ports):
-    """The shared ports of one process of ``role``. ``own`` is the name of that process in ``directory``.
+    """The shared ports of one process of ``role``. ``process_name`` is the name of that process in ``directory``.
 
     A thread serves the requests of the other processes, because the event loop may be blocked waiting for the bind lock.
     """
 
     can_share = True
 
-    def __init__(self, directory: Path, role: str, own: str) -> None:
+    def __init__(self, directory: Path, role: str, process_name: str) -> None:
         self._directory = directory
         self._role = role
-        self._path = directory / f"{own}.ports"
+        self._path = directory / f"{process_name}.ports"
         self._open: dict[str, socket.socket | None] = {}
         """The open sockets by name (kind and address). The value is None if gRPC owns the socket."""
         self._listener = bind_path("socket for the other processes of the role", str(self._path), Ownership(mode=0o600))
@@ -58,27 +58,27 @@ class SharedPorts(Ports):
 
     def is_served(self, name: str) -> bool:
         for other in self._others():
-            serves, given = self._request_socket(other, name)
-            if given is not None:
-                given.close()
+            serves, received = self._request_socket(other, name)
+            if received is not None:
+                received.close()
             if serves:
                 return True
         return False
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
-        with self._turn():
-            found = next((given for other in self._others() if (given := self._request_socket(other, name)[1]) is not None), None)
+        with self._bind_lock():
+            found = next((received for other in self._others() if (received := self._request_socket(other, name)[1]) is not None), None)
             opened = self._open[name] = found or bind()
         return opened
 
     @contextlib.contextmanager
     def beside_others(self, name: str) -> Iterator[bool]:
-        with self._turn():
+        with self._bind_lock():
             yield any(self._request_socket(other, name)[0] for other in self._others())
             self._open[name] = None
 
     @contextlib.contextmanager
-    def _turn(self) -> Iterator[None]:
+    def _bind_lock(self) -> Iterator[None]:
         """Holds the role's file lock. If two processes start at the same time, one binds, and the other then requests its socket."""
         lock = os.open(self._directory / f"{self._role}.turn", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
@@ -94,7 +94,7 @@ class SharedPorts(Ports):
     def _request_socket(self, other: Path, name: str) -> tuple[bool, socket.socket | None]:
         """Returns whether the other process serves the address ``name``, and that socket if the process can pass it on."""
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(RESPONSE_S)
+            connection.settimeout(REQUEST_TIMEOUT_S)
             try:
                 connection.connect(str(other))
                 connection.sendall(name.encode())
@@ -103,13 +103,13 @@ class SharedPorts(Ports):
                 return False, None
         if not descriptors:
             return response == _YES, None
-        given = socket.socket(fileno=descriptors[0])
-        if given.family != socket.AF_UNIX and not _is_in_own_network(given):
-            given.close()
+        received = socket.socket(fileno=descriptors[0])
+        if received.family != socket.AF_UNIX and not _is_in_own_network(received):
+            received.close()
             return False, None
-        given.set_inheritable(False)
-        given.setblocking(False)
-        return True, given
+        received.set_inheritable(False)
+        received.setblocking(False)
+        return True, received
 
     def _serve_requests(self) -> None:
         while True:
@@ -121,7 +121,7 @@ class SharedPorts(Ports):
                 time.sleep(PAUSE_S)  # no file descriptor is free
                 continue
             with connection, contextlib.suppress(OSError):
-                connection.settimeout(RESPONSE_S)
+                connection.settimeout(REQUEST_TIMEOUT_S)
                 self._respond(connection, connection.recv(4096).decode(errors="replace"))
 
     def _respond(self, connection: socket.socket, name: str) -> None:
@@ -136,11 +136,11 @@ class SharedPorts(Ports):
                 socket.send_fds(connection, [_YES], [copy.fileno()])
 
 
-def _is_in_own_network(given: socket.socket) -> bool:
+def _is_in_own_network(received: socket.socket) -> bool:
     """Whether the socket is in the network namespace of this process. Containers can share a directory without sharing a network.
 
     Only Linux 5.14 and later can determine this; elsewhere the result is True.
     """
-    with contextlib.suppress(OSError), socket.socket(given.family) as own:
-        return given.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8) == own.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8)
+    with contextlib.suppress(OSError), socket.socket(received.family) as own:
+        return received.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8) == own.getsockopt(socket.SOL_SOCKET, _SO_NETNS_COOKIE, 8)
     return True

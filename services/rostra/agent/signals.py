@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rostra.agent.compose.composition import Composition
     from rostra.agent.context import ProcessContext
-    from rostra.agent.supervision import Manager
+    from rostra.agent.supervision import ServiceManager
 
 _early_hangups: list[int] = []
 
@@ -39,7 +39,7 @@ class SignalHandlers:
     ``is_agent`` is false for ``rostra ROLE``. Such a process, like a DNS worker, never takes its node out of the cluster on Ctrl-C.
     """
 
-    def __init__(self, process: ProcessContext, built: Composition, manager: Manager, *, is_agent: bool) -> None:
+    def __init__(self, process: ProcessContext, built: Composition, manager: ServiceManager, *, is_agent: bool) -> None:
         from rostra.agent.workers import WORKER_VARIABLE
 
         self.is_stopping = False
@@ -86,14 +86,14 @@ class SignalHandlers:
         control, drain = self._built.control, self._built.drain
         if drain is not None and number != signal.SIGINT:
             await drain()
-        await (control.leave(is_for_all=False) if drain is None and await self._should_leave(number) else control.stop())
+        await (control.leave(whole_node=False) if drain is None and await self._should_leave(number) else control.stop())
 
     async def _should_leave(self, number: int) -> bool:
         join, kubernetes = self._process.settings.join, self._process.settings.kubernetes
         if number != signal.SIGTERM:
             return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt
-        if (leaves := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
-            return leaves
+        if (should_leave := self._is_agent and join.leave_on_terminate) or not kubernetes.stateful_set:
+            return should_leave
         from rostra.common.kubernetes.stateful_set import is_scaled_away
 
         # Each process of the pod checks this, so that all services run until the server has left Raft.

@@ -28,20 +28,20 @@ START_LIMIT_S: Final = 60.0
 """The longest time from startup until ``READY=1``. It is below the units' ``TimeoutStartSec``, after which the process would be killed."""
 WAIT_LIMIT_S: Final = 5.0
 """The longest delay of ``READY=1`` while waiting for another process. It suffices for a process that starts at the same time."""
-FIRST_POLL_S: Final = 0.01
+STARTUP_POLL_INTERVAL_S: Final = 0.01
 """How often the readiness of the roles is polled until all of them have been ready once."""
-POLL_S: Final = 0.5
+POLL_INTERVAL_S: Final = 0.5
 SERVING: Final = "Serving"
 """The status starts with this word while all roles are ready. Scripts and ``rostra.testing`` wait for it."""
 ABSTRACT: Final = "@"
 
 
-class Manager:
+class ServiceManager:
     """The connection to the service manager. ``watchdog_s`` is the longest allowed time between watchdog messages, or 0 for no watchdog."""
 
     def __init__(self, path: str, watchdog_s: float = 0.0) -> None:
         self.watchdog_s = watchdog_s
-        self.replaces = False
+        self.is_replacement = False
         """Whether another process serves the same ports. That one may be stopped at ``READY=1``, so this one must be serving by then."""
         self.restarts_in_place = False
         """Whether the process is stopping only to re-execute itself. The manager is then not notified of the stop."""
@@ -51,7 +51,7 @@ class Manager:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) if path else None
         self._lock = threading.Lock()
         self._start_is_over = threading.Event()
-        self._ready_at = self._latest = time.monotonic() + START_LIMIT_S
+        self._ready_at = self._ready_deadline = time.monotonic() + START_LIMIT_S
         self._status = "Starting"
         self._sent_status = ""
         self._is_ready = False
@@ -61,7 +61,7 @@ class Manager:
             self._socket.setblocking(False)
 
     @classmethod
-    def from_environment(cls, environ: MutableMapping[str, str]) -> Manager:
+    def from_environment(cls, environ: MutableMapping[str, str]) -> ServiceManager:
         """Reads the variables and removes them from ``environ``, because child processes must not get them."""
         path = environ.pop("NOTIFY_SOCKET", "")
         usec, pid = environ.pop("WATCHDOG_USEC", "0"), environ.pop("WATCHDOG_PID", "")
@@ -69,30 +69,30 @@ class Manager:
         return cls(path, int(usec) / 1e6 if is_ours else 0.0)
 
     @property
-    def listens(self) -> bool:
+    def is_present(self) -> bool:
         return self._socket is not None
 
     @property
     def has_served(self) -> bool:
         return self._start_is_over.is_set()
 
-    def accompany_start(self) -> None:
+    def start_startup_thread(self) -> None:
         """Starts the thread that sends the status and watchdog messages until the roles are serving or the process stops."""
-        if self.listens:
+        if self.is_present:
             threading.Thread(target=self._report_start, name="supervision", daemon=True).start()
 
     def starting(self) -> None:
         """Reports that the ports are still closed because the process is busy starting."""
-        self._set("Starting", self._latest)
+        self._set("Starting", self._ready_deadline)
 
     def waiting(self, what: str) -> None:
         """Reports that the ports are still closed because the process is waiting for ``what``, such as another process."""
-        self._set(f"Waiting for {what}", min(time.monotonic() + WAIT_LIMIT_S, self._latest))
+        self._set(f"Waiting for {what}", min(time.monotonic() + WAIT_LIMIT_S, self._ready_deadline))
 
     def running(self, name: str, missing: Sequence[str]) -> None:
         """Reports that the ports are open. ``missing`` are the roles that are not ready."""
         if not missing:
-            self.replaces = False
+            self.is_replacement = False
             self._start_is_over.set()
         self._set(f"Waiting for {', '.join(missing)}" if missing else f"{SERVING} {name}", 0.0)
 
@@ -127,7 +127,7 @@ class Manager:
                 self._socket = None
 
     def _report_start(self) -> None:
-        while not self._start_is_over.wait(min(POLL_S, self.watchdog_s / 2 or POLL_S)):
+        while not self._start_is_over.wait(min(POLL_INTERVAL_S, self.watchdog_s / 2 or POLL_INTERVAL_S)):
             with self._lock:
                 self._send_changes()
                 if self.watchdog_s:
@@ -140,7 +140,7 @@ class Manager:
 
     def _send_changes(self) -> None:
         """Sends ``READY=1`` if it is due, and the status if it has changed. If sending fails, the next call tries again."""
-        becomes_ready = not self._is_ready and not self.replaces and time.monotonic() >= self._ready_at
+        becomes_ready = not self._is_ready and not self.is_replacement and time.monotonic() >= self._ready_at
         if self._is_stopping or not (becomes_ready or self._status != self._sent_status):
             return
         if self._notify(*(["READY=1"] if becomes_ready else []), f"STATUS={self._status}"):
@@ -169,7 +169,7 @@ class SupervisionPart(Part):
 
     name = "supervision"
 
-    def __init__(self, manager: Manager, parts: Sequence[Role], title: str) -> None:
+    def __init__(self, manager: ServiceManager, parts: Sequence[Role], title: str) -> None:
         self._manager = manager
         self._parts = tuple(parts)
         self._title = title
@@ -182,7 +182,7 @@ class SupervisionPart(Part):
     async def _report_status(self) -> None:
         while True:
             self._manager.running(self._title, [part.name for part in self._parts if not part.ready])
-            await asyncio.sleep(POLL_S if self._manager.has_served else FIRST_POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S if self._manager.has_served else STARTUP_POLL_INTERVAL_S)
 
     async def _feed_watchdog(self) -> None:
         """Sends two watchdog messages per watchdog period, until cancelled."""

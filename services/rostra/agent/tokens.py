@@ -42,7 +42,7 @@ class AgentTokens:
     def __init__(self, acl: Acl, directory: Path | None) -> None:
         """Raises ``RostraError`` if the file is corrupt. If ``directory`` is None, nothing is stored."""
         self._file = directory / FILE if directory is not None and acl.token_persistence else None
-        self._is_kept_elsewhere = directory is None and acl.token_persistence
+        self._is_stored_elsewhere = directory is None and acl.token_persistence
         self.set_by_api: Mapping[str, str] = {}
         """The secrets that replace the configured ones, by slot."""
         self.after_set: Callable[[], Awaitable[None]] | None = None
@@ -108,41 +108,41 @@ class AgentTokens:
                         "file and reload",
                         extra={"token": slot, "file": self._file},
                     )
-            self._take({**{slot: getattr(configured, slot) for slot in SLOTS}, **stored})
+            self._activate({**{slot: getattr(configured, slot) for slot in SLOTS}, **stored})
 
         return apply
 
     async def set(self, slot: str, secret: str) -> None:
         """Replaces a token; an empty secret removes it. Raises ``NotFound`` for an unknown slot. If the file cannot be written, raises
         ``RostraError`` and changes nothing."""
-        await self._set(slot, secret, is_first=True)
+        await self._set(slot, secret, is_origin=True)
 
     async def follow(self, slot: str, secret: str) -> None:
         """Applies a token that another process of the node has set. If both share a data directory, the file already contains it."""
-        await self._set(slot, secret, is_first=False)
+        await self._set(slot, secret, is_origin=False)
 
-    async def _set(self, slot: str, secret: str, *, is_first: bool) -> None:
+    async def _set(self, slot: str, secret: str, *, is_origin: bool) -> None:
         slot = OLD_SLOTS.get(slot, slot)
         if slot not in SLOTS:
             raise NotFound(f'Token "{slot}" is unknown')
         if not is_secret(secret):
             raise BadRequest(f"Token: expected a {SECRET}", field="Token")
         async with self._writing:
-            if not is_first and self.set_by_api.get(slot) == secret:
+            if not is_origin and self.set_by_api.get(slot) == secret:
                 return
-            before = self._stored if is_first or self._file is None else await on_disk(_read, self._file)
+            before = self._stored if is_origin or self._file is None else await on_disk(_read, self._file)
             stored = {name: value for name, value in {**before, slot: secret}.items() if value}
-            if self._file is not None and (is_first or stored != before):
+            if self._file is not None and (is_origin or stored != before):
                 await on_disk(_write, self._file, stored)
-            if self._file is not None or self._is_kept_elsewhere:
+            if self._file is not None or self._is_stored_elsewhere:
                 self._stored = stored
             self.set_by_api = {**self.set_by_api, slot: secret}
-            self._take({**self._tokens, slot: secret})
+            self._activate({**self._tokens, slot: secret})
         if self.after_set is not None:
             await self.after_set()
         log.info("the API has set a token of this agent" if secret else "the API has removed a token of this agent", extra={"token": slot})
 
-    def _take(self, tokens: Mapping[str, str]) -> None:
+    def _activate(self, tokens: Mapping[str, str]) -> None:
         if tokens == self._tokens:
             return
         self._tokens = tokens

@@ -28,9 +28,9 @@ from rostra.errors import FOR_CLIENTS
 if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
-PATIENCE_S: Final = 15.0
+LAG_THRESHOLD_S: Final = 15.0
 """How long a lag must last to become a trouble: twice the default ``rpc_hold_timeout``, which covers an election or a failover."""
-PORTS_S: Final = 6.0
+PORT_CHECK_INTERVAL_S: Final = 6.0
 """How often the ports are checked. A check takes a few system calls per port, which is noticeable in an idle process."""
 
 _LAG = Gauge(
@@ -60,29 +60,29 @@ class Vitals(Part):
             tasks.create_task(watch_ports(), name="vitals: full ports")
             while True:
                 for kind, measure in self._measures.items():
-                    self._judge(kind, measure(), clock())
+                    self._update_troubles(kind, measure(), clock())
                 await next_round()
 
     async def _check_ports_and_disks(self, clock: Callable[[], float]) -> None:
         """Periodically checks the ports, including unix socket files, and the free disk space. If the disk hangs, only this task waits."""
-        self._judge("port_closed", None, clock())
+        self._update_troubles("port_closed", None, clock())
         ports = await on_disk(OwnPorts)
         faults: list[str] = []
         closed = ClosedPorts(lambda: faults, clock)
         while True:
             if closed.is_due():
                 faults = await on_disk(ports.faults)
-                self._judge("port_closed", closed.lag(), clock())
+                self._update_troubles("port_closed", closed.lag(), clock())
                 await on_disk(measure_disks)
             await next_round()
 
-    def _judge(self, kind: str, found: Lag | Mapping[str, Lag] | None, now: float) -> None:
+    def _update_troubles(self, kind: str, found: Lag | Mapping[str, Lag] | None, now: float) -> None:
         if not found and kind in self._on_time:
             return
         (self._on_time.discard if found else self._on_time.add)(kind)
         lags = {"": found} if isinstance(found, Lag) else found or {}
         _LAG.labels(kind).set(max([0.0, *(now - lag.since for lag in lags.values())]))
-        overdue = {about: lag for about, lag in lags.items() if now - lag.since >= PATIENCE_S}
+        overdue = {about: lag for about, lag in lags.items() if now - lag.since >= LAG_THRESHOLD_S}
         for about, lag in overdue.items():
             details = f"It has lasted {format_duration(int(now - lag.since))}. {lag.details.replace(FOR_CLIENTS, '')}"
             troubles.report(kind, details, about=about, source=about or None)
@@ -101,7 +101,7 @@ class ClosedPorts:
         self._lag: Lag | None = None
 
     def is_due(self) -> bool:
-        return self._clock() - self._open_at >= PORTS_S
+        return self._clock() - self._open_at >= PORT_CHECK_INTERVAL_S
 
     def lag(self) -> Lag | None:
         now = self._clock()

@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 class WatchGateway(Part):
     """Builds the gateway at the first query, so that a process without watches does not load its modules.
 
-    ``needs`` is a part that only this gateway uses. It runs once the gateway is built.
+    ``dependency`` is a part that only this gateway uses. It runs once the gateway is built.
     """
 
     name = "gateway of watches"
 
-    def __init__(self, build: Callable[[], GatewayRole], needs: Role | None) -> None:
+    def __init__(self, build: Callable[[], GatewayRole], dependency: Role | None) -> None:
         self._build = build
-        self._needs = needs
+        self._dependency = dependency
         self._gateway: GatewayRole | None = None
         self._built = asyncio.Event()
 
@@ -39,7 +39,7 @@ class WatchGateway(Part):
 
     async def run(self) -> None:
         await self._built.wait()
-        await (self._needs.run() if self._needs is not None else asyncio.Event().wait())
+        await (self._dependency.run() if self._dependency is not None else asyncio.Event().wait())
 
     async def stop(self) -> None:
         if self._gateway is not None:

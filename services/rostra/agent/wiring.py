@@ -36,7 +36,7 @@ class Wiring:
         self._settings = settings
         self._held: dict[str, HeldChannel] = {}
         self._addressed: dict[str, AddressedChannel] = {}
-        self._elsewhere: dict[str, SecureConnector] = {}
+        self._datacenter_connectors: dict[str, SecureConnector] = {}
         self._channels: dict[tuple[str, bool], aio.Channel] = {}
         self._cluster: Callable[[], str] = str
 
@@ -118,11 +118,13 @@ class Wiring:
             return FixedUpstreams([Upstream(addresses[0], self.channel("catalog"))])
         return FixedUpstreams([Upstream(each, AddressedChannel(self.channel_at("catalog", each), self.cluster)) for each in addresses])
 
-    def connect_elsewhere(self, address: str, datacenter: str) -> aio.Channel:
+    def connect_to_datacenter(self, address: str, datacenter: str) -> aio.Channel:
         """Returns a channel to a server of another datacenter, whose certificate names that datacenter."""
-        if datacenter not in self._elsewhere:
-            self._elsewhere[datacenter] = SecureConnector(self.certificates, CertificateNames.of(datacenter, self._settings.dns.domain))
-        return self._elsewhere[datacenter].connect(address)
+        if datacenter not in self._datacenter_connectors:
+            self._datacenter_connectors[datacenter] = SecureConnector(
+                self.certificates, CertificateNames.of(datacenter, self._settings.dns.domain)
+            )
+        return self._datacenter_connectors[datacenter].connect(address)
 
     def socket(self, path: Path) -> aio.Channel:
         """Returns a channel to the socket of a role in the data directory."""
@@ -130,15 +132,15 @@ class Wiring:
 
     def channel_at(self, role: str, address: str) -> aio.Channel:
         """Returns the channel to a role at this address."""
-        is_of_server = role in SERVER_ROLES
-        if (address, is_of_server) not in self._channels:
-            connect = self.connector.connect if is_of_server else self.connector.connect_to_role_listener
-            self._channels[address, is_of_server] = connect(address)
-        return self._channels[address, is_of_server]
+        is_server_role = role in SERVER_ROLES
+        if (address, is_server_role) not in self._channels:
+            connect = self.connector.connect if is_server_role else self.connector.connect_to_role_listener
+            self._channels[address, is_server_role] = connect(address)
+        return self._channels[address, is_server_role]
 
     async def close(self) -> None:
         """Closes every channel."""
-        for connector in (self.connector, *self._elsewhere.values()):
+        for connector in (self.connector, *self._datacenter_connectors.values()):
             await connector.close()
         await self.in_process.close()
         for channel in self._channels.values():

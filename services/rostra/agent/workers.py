@@ -36,7 +36,7 @@ WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
 """Marks a process as a worker. A worker does not count as a process of the node: its parent reloads it and provides its token."""
 PRELOADING: Final = "preloading"
 """The value of ``WORKER_VARIABLE`` if the parent preloads all names."""
-_TAKEN_OVER: Final = (
+_INHERITED_KEYS: Final = (
     "domain",
     "alt_domain",
     "recursors",
@@ -48,9 +48,9 @@ _TAKEN_OVER: Final = (
     "log_json",
     "translate_wan_addrs",
 )
-_OF_ACCESS_CONTROL: Final = ("enabled", "default_policy", "down_policy", "report_only")
+_INHERITED_ACL_KEYS: Final = ("enabled", "default_policy", "down_policy", "report_only")
 _STOP_LIMIT_S: Final = 3.0
-_RESTART_S: Final = 1.0
+_RESTART_DELAY_S: Final = 1.0
 
 log = logging.getLogger("rostra.dns")
 
@@ -89,7 +89,7 @@ class DnsWorkers:
 
         Secrets are masked in ``effective``, so the secret of the DNS token is passed separately as ``token``.
         """
-        document = {key: effective[key] for key in _TAKEN_OVER if key in effective}
+        document = {key: effective[key] for key in _INHERITED_KEYS if key in effective}
         ports = {key: port for key, port in effective["ports"].items() if key in ("dns", "dns_tls")}
         document["node_name"], document["datacenter"] = self._identity.name, self._identity.datacenter
         own = [address for address in effective["addresses"]["dns"].split() if not address.startswith(UNIX)]
@@ -98,7 +98,7 @@ class DnsWorkers:
         document["dns_config"] = {**document["dns_config"], "workers": 1, "reuse_port": True}
         document["limits"] = {"max_view_bytes": effective["limits"]["max_view_bytes"]}
         if effective["acl"]["enabled"]:
-            document["acl"] = {key: effective["acl"][key] for key in _OF_ACCESS_CONTROL} | {"tokens": {"dns": token}}
+            document["acl"] = {key: effective["acl"][key] for key in _INHERITED_ACL_KEYS} | {"tokens": {"dns": token}}
         self._document = document
         self._changed.set()
 
@@ -119,9 +119,9 @@ class DnsWorkers:
     async def run(self) -> None:
         """Runs until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._pass_changes(), name="dns workers: configuration")
+            tasks.create_task(self._propagate_changes(), name="dns workers: configuration")
             for number in range(self._count):
-                tasks.create_task(self._keep(number), name=f"dns worker {number}")
+                tasks.create_task(self._supervise(number), name=f"dns worker {number}")
 
     async def stop(self) -> None:
         """Removes the workers' configuration. The workers were already stopped when ``run`` was cancelled."""
@@ -134,7 +134,7 @@ class DnsWorkers:
         with self._writing:
             replace_file(self._file, json.dumps(self._document).encode())
 
-    async def _pass_changes(self) -> None:
+    async def _propagate_changes(self) -> None:
         has_failed = False
         while True:
             await self._changed.wait()
@@ -145,14 +145,14 @@ class DnsWorkers:
                 if not has_failed:
                     log.error("dns workers keep their former configuration", extra={"reason": error})
                 has_failed = True
-                await asyncio.sleep(_RESTART_S)
+                await asyncio.sleep(_RESTART_DELAY_S)
                 self._changed.set()
                 continue
             has_failed = False
             for process in self._running:
                 _send(process, signal.SIGHUP)
 
-    async def _keep(self, number: int) -> None:
+    async def _supervise(self, number: int) -> None:
         back_off = BackOff(self._rng)
         command = [sys.executable, "-P", "-m", "rostra.cli", "agent", "-roles=dns", f"-config-file={self._file}", *self._upstreams]
         # The file already has the settings that this process got from variables.
@@ -164,25 +164,25 @@ class DnsWorkers:
                 try:
                     await on_disk(self._write)
                 except OSError:
-                    await asyncio.sleep(_RESTART_S)
+                    await asyncio.sleep(_RESTART_DELAY_S)
                     continue
             try:
                 process = _start(command, environment)
             except OSError as error:  # no memory, process or file descriptor is free
                 log.error("dns worker cannot be started: trying again", extra={"worker": number, "reason": error})
-                await asyncio.sleep(_RESTART_S + back_off.next_delay_s())
+                await asyncio.sleep(_RESTART_DELAY_S + back_off.next_delay_s())
                 continue
-            ended = end_of(process)
+            exited = end_of(process)
             self._running.add(process)
             log.info("dns worker started", extra={"worker": number, "pid": process.pid})
             try:
-                await asyncio.shield(ended)
+                await asyncio.shield(exited)
             finally:
                 self._running.discard(process)
-                await _end(process, ended)
+                await _terminate(process, exited)
             self._restarts += 1
             log.error("dns worker ended and is started again", extra={"worker": number, "pid": process.pid, "code": process.returncode})
-            await asyncio.sleep(_RESTART_S + back_off.next_delay_s())
+            await asyncio.sleep(_RESTART_DELAY_S + back_off.next_delay_s())
 
 
 def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
@@ -196,13 +196,13 @@ def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
-async def _end(process: subprocess.Popen[bytes], ended: asyncio.Future[None]) -> None:
+async def _terminate(process: subprocess.Popen[bytes], exited: asyncio.Future[None]) -> None:
     """Stops the worker if it is running, and collects its exit code."""
     for number, limit_s in ((signal.SIGTERM, _STOP_LIMIT_S), (signal.SIGKILL, KILL_LIMIT_S)):
-        if not ended.done():
+        if not exited.done():
             _send(process, number)
-            await asyncio.wait([ended], timeout=limit_s)
-    if ended.done():
+            await asyncio.wait([exited], timeout=limit_s)
+    if exited.done():
         process.wait()
 
 
@@ -213,7 +213,7 @@ def _send(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
             os.kill(process.pid, number)
 
 
-def end_with_parent() -> None:
+def exit_with_parent() -> None:
     """Makes a worker receive SIGTERM when the parent process exits for any reason. In other processes, does nothing."""
     parent = os.environ.get(PARENT_VARIABLE)
     if parent is None:

@@ -61,7 +61,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
     ``more``, and freezes the garbage collector."""
     for module in MODULES:
         import_module(f"rostra.{module}")
-    import_module("rostra.agent.compose.composition").load_early(["gateway"])
+    import_module("rostra.agent.compose.composition").import_lazy_modules(["gateway"])
     for codec in ("ascii", "idna"):
         "a".encode(codec)
     import_module("rostra.config").load(["-dev"], {})

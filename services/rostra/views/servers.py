@@ -135,7 +135,7 @@ class Servers(ServerChoice):
             return response
 
         try:
-            return await try_in_turn(catalogs, call, NoServers(self._catalogs.sought()))
+            return await try_in_turn(catalogs, call, NoServers(self._catalogs.searched_addresses()))
         except Unavailable as error:
             raise _for_clients(error) from None
 

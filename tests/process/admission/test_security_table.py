@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from rostra.agent.admission.exchange import Renew, send_request
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import KeyPair, make_certificate, public_part
 from rostra.common.net.client_tls import client_context
 from rostra.errors import PermissionDenied

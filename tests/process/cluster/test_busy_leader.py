@@ -5,7 +5,7 @@ import time
 
 import grpc
 
-from rostra.agent.layout.announced_port import READ_S, RESPONSE_S
+from rostra.agent.layout.announced_port import READ_INTERVAL_S, RESPONSE_TIMEOUT_S
 from rostra.consensus.service.stalls import ANNOUNCED_PORT
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -44,7 +44,7 @@ def test_a_busy_leader_stays(tmp_path):
     with started(servers_in(tmp_path, flags=[patient], network="127.60.75")) as servers:
         servers.wait_for_voters(3)
         leader = servers.wait_for_leader()
-        waits = asyncio.run(overload(leader, READ_S + RESPONSE_S + ANNOUNCED_PORT.stall_s + 10))
-        assert waits[len(waits) // 2] > RESPONSE_S, "the line was too short to delay the leader's own read"
+        waits = asyncio.run(overload(leader, READ_INTERVAL_S + RESPONSE_TIMEOUT_S + ANNOUNCED_PORT.stall_s + 10))
+        assert waits[len(waits) // 2] > RESPONSE_TIMEOUT_S, "the line was too short to delay the leader's own read"
         assert servers.wait_for_leader() is leader
         assert "announce" not in servers.output

@@ -134,7 +134,7 @@ class _Agent:
             return ()
         return [each for each in self._upstreams if each.address not in self._fleet.failed] if self._fleet.failed else self._upstreams
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return [each.address for each in self._upstreams]
 
     def population(self) -> int:

@@ -9,7 +9,7 @@ import uuid
 from functools import partial
 
 from rostra.agent.admission.exchange import Admit, Renew, send_request
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import public_part
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.admission.invitation import read_invitation

@@ -14,13 +14,13 @@ import rostra.agent.admission.renewal
 import rostra.agent.compose.admission
 import rostra.catalog.backup.schedule
 from rostra.agent import compose as builders
-from rostra.agent.admission.entry import enter
 from rostra.agent.admission.joining_node import LateAdmission
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.compose.colocated import Colocated
 from rostra.agent.compose.first_index import first_index_of
 from rostra.agent.compose.gossip import pool_configs
 from rostra.agent.directory import DataDirectory
-from rostra.agent.tls.contexts import show
+from rostra.agent.tls.contexts import load_certificate
 from rostra.cli.http_api import Api
 from rostra.cli.http_wire import Connection
 from rostra.common.backup.reader import SnapshotReader
@@ -77,7 +77,7 @@ class Agent:
     async def run(self):
         machine = self.machine
         host = Machine(machine.name, (InterfaceAddress("eth0", machine.address, 16),), "eth0")
-        await enter(load(machine.arguments, {}, machine=host))
+        await ensure_admitted(load(machine.arguments, {}, machine=host))
         parts = self._build(load(machine.arguments, {}, machine=host))
         for part in parts:
             await part.start()
@@ -92,7 +92,7 @@ class Agent:
         directory, address = DataDirectory(Path(settings.server.data_dir), ()), self.machine.address
         identity = self.identity = Identity(self.machine.name, directory.node_id(), "dc1", address, address, settings.server.enabled)
         process = self._process = context_for(loaded, identity, directory)
-        process.wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
+        process.wiring.connect_to_datacenter = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
         process.wiring.connector.connect = lambda address: self.machine.channel_to(address.partition(":")[0])
         self._control, self._catalog = control_for(process), None
         self.handlers, self.token = process.wiring.handlers, process.tokens.for_agent
@@ -183,5 +183,5 @@ def handshake(context, material, name):
 @lru_cache(maxsize=64)
 def _showing(material):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    show(context, material)
+    load_certificate(context, material)
     return context

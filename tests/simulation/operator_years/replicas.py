@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from rostra.agent.admission.entry import enter
 from rostra.agent.admission.renewal import Renewal
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.gossip import Members
@@ -46,7 +46,7 @@ class _Process:
         host = Host(machine.name, (InterfaceAddress("eth0", machine.address, 16),), "eth0")
         loaded = load(machine.arguments, {}, machine=host, role="dns")
         machine.name, machine.data = loaded.settings.identity.node_name, Path(loaded.settings.server.data_dir)
-        await enter(loaded)
+        await ensure_admitted(loaded)
         settings = load(machine.arguments, {}, machine=host, role="dns").settings
         self.identity = Identity(machine.name, "", "dc1", machine.address, machine.address, False)
         self._certificates = ProcessCertificates(settings.tls)

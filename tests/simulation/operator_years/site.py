@@ -329,7 +329,7 @@ def _task_of_machine(loop, work, **options):
 def _certificate_of(agent, context, name):
     """Raises ``ssl.SSLError`` unless the context accepts the agent's certificate."""
     found = product.handshake(context, agent.material, name)
-    if context.verify_mode is not ssl.CERT_NONE and agent.material.lifetimes[0].ends.timestamp() < time.time():
+    if context.verify_mode is not ssl.CERT_NONE and agent.material.lifetimes[0].expires_at.timestamp() < time.time():
         found = ssl.SSLCertVerificationError()
         found.verify_message = "certificate has expired"
     if isinstance(found, Exception):

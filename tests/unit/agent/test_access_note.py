@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from unittest.mock import Mock
 
-from rostra.agent.listeners.authorizer import NOTE, ListenerAuthorizer
+from rostra.agent.listeners.authorizer import ACL_MARKER_FILE, ListenerAuthorizer
 
 
 async def test_a_failed_write_is_repeated_at_the_next_poll(tmp_path: Path) -> None:
@@ -13,9 +13,9 @@ async def test_a_failed_write_is_repeated_at_the_next_poll(tmp_path: Path) -> No
     process.settings.acl.enabled = False
     process.wiring.is_here = lambda role: role == "consensus"
     permissions = ListenerAuthorizer(process)
-    (tmp_path / f"{NOTE}.new").mkdir(parents=True)
+    (tmp_path / f"{ACL_MARKER_FILE}.new").mkdir(parents=True)
     await permissions._switch(is_on=True)
     assert permissions.is_on
-    (tmp_path / f"{NOTE}.new").rmdir()
+    (tmp_path / f"{ACL_MARKER_FILE}.new").rmdir()
     await permissions._switch(is_on=True)
     assert ListenerAuthorizer(process).is_on

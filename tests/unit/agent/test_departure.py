@@ -149,7 +149,7 @@ async def test_a_refused_leave_fails_changes_nothing_and_can_be_repeated(refusal
 @in_virtual_time
 async def test_a_signal_during_a_refused_leave_stops_the_server():
     control, gossip, ended = control_of(Refusing(OWN, OTHER, refusal=NoLeader()))
-    command, signal = await asyncio.gather(control.leave(), control.leave(is_for_all=False), return_exceptions=True)
+    command, signal = await asyncio.gather(control.leave(), control.leave(whole_node=False), return_exceptions=True)
     await ended.wait()
     assert (type(command), signal, gossip.left) == (RemovalRefused, None, {"stays_out": False, "keeps_cluster": True})
 

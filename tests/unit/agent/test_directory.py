@@ -118,7 +118,7 @@ def test_a_read_only_volume_is_named(tmp_path, monkeypatch):
 def test_an_unchanged_node_id_needs_no_free_space(tmp_path: Path) -> None:
     directory, node_id = DataDirectory(tmp_path, []), str(uuid.uuid4())
     directory.node_id()
-    directory.keep_node_id(node_id)
+    directory.store_node_id(node_id)
     (tmp_path / "node-id.new").mkdir()  # makes writes fail
-    directory.keep_node_id(node_id)
+    directory.store_node_id(node_id)
     assert directory.node_id() == node_id

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.agent.file_watch import FileWatch, Stamps, stamps_of
 from rostra.agent.reloading import Reloader
-from rostra.agent.supervision import Manager
+from rostra.agent.supervision import ServiceManager
 from rostra.config.load import load, source_files
 from tests.support.virtual_time import in_virtual_time
 
@@ -75,7 +75,7 @@ async def test_a_change_while_the_process_waited_to_start_is_reloaded():
 
 @pytest.mark.parametrize("error", [OSError("Too many open files"), UnicodeError("surrogates not allowed")])
 async def test_any_failure_of_a_reload_is_logged_and_the_next_one_works(error, caplog):
-    reloader = Reloader(load(["-dev"], {}), Mock(side_effect=[error, load(["-dev", "-log-level=warn"], {})]), Manager(""))
+    reloader = Reloader(load(["-dev"], {}), Mock(side_effect=[error, load(["-dev", "-log-level=warn"], {})]), ServiceManager(""))
     started = asyncio.Event()
     started.set()
     await reloader.reload_after(started)

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from rostra.agent import housekeeping
-from rostra.agent.housekeeping import LAG_PERIOD_S, ROUND_S, keep_house, next_round
+from rostra.agent.housekeeping import LAG_PERIOD_S, ROUND_INTERVAL_S, next_round, run_housekeeping
 from tests.support.virtual_time import in_virtual_time
 
 
@@ -35,16 +35,18 @@ async def test_news_ends_one_wait_only() -> None:
     await next_round(news)
     assert loop.time() == pytest.approx(began + 0.1)
     await next_round(news)
-    assert loop.time() == pytest.approx(began + ROUND_S)
+    assert loop.time() == pytest.approx(began + ROUND_INTERVAL_S)
 
 
-@pytest.mark.parametrize(("role", "share", "period_s"), [("local", 0, ROUND_S), ("local", 1, LAG_PERIOD_S), ("consensus", 0, LAG_PERIOD_S)])
+@pytest.mark.parametrize(
+    ("role", "share", "period_s"), [("local", 0, ROUND_INTERVAL_S), ("local", 1, LAG_PERIOD_S), ("consensus", 0, LAG_PERIOD_S)]
+)
 @in_virtual_time
 async def test_only_an_idle_client_looks_seldom(role: str, share: int, period_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
     loop, looks = asyncio.get_running_loop(), list[float]()
     monkeypatch.setattr(time, "process_time", lambda: share * loop.time())
-    monkeypatch.setattr(housekeeping, "is_at_limit", lambda: looks.append(loop.time()))
-    chores = asyncio.create_task(keep_house(lambda: {role: True}))
+    monkeypatch.setattr(housekeeping, "is_at_open_files_limit", lambda: looks.append(loop.time()))
+    chores = asyncio.create_task(run_housekeeping(lambda: {role: True}))
     await asyncio.sleep(9.1)
     chores.cancel()
     await asyncio.wait([chores])

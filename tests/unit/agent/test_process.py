@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process, report_unowned
+from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process, handle_loop_exception
 from rostra.common.loop.time_slices import SLICE_S
 from rostra.errors import RostraError
 
@@ -61,7 +61,7 @@ class Story:
 async def test_roles_start_in_order_and_stop_in_reverse() -> None:
     story: list[str] = []
     process = Process([Story("a", story), Story("b", story)], [Story("door", story)])
-    code = await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
+    code = await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.request_stop))
     assert code == EXIT_OK
     assert story == ["start a", "start b", "start door", "stop door", "end b", "stop b", "end a", "stop a"]
 
@@ -69,7 +69,7 @@ async def test_roles_start_in_order_and_stop_in_reverse() -> None:
 async def test_threads_can_demand_the_interpreter_within_a_slice() -> None:
     sys.setswitchinterval(0.005)
     process = Process([Story("a", [])], [])
-    await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
+    await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.request_stop))
     assert sys.getswitchinterval() < SLICE_S
 
 
@@ -78,7 +78,7 @@ async def test_those_that_face_clients_end_before_the_port_between_servers() -> 
     roles = [Story(name, story) for name in ("consensus", "dns", "gateway")]
     listeners = [Story("gRPC port", story), Story("server port", story)]
     process = Process(roles, listeners, client_facing=[*roles[1:], listeners[0]])
-    await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.end))
+    await process.run(on_started=lambda: asyncio.get_running_loop().call_soon(process.request_stop))
     assert [line for line in story if line.startswith("stop")] == [
         "stop gRPC port", "stop gateway", "stop dns", "stop server port", "stop consensus",
     ]  # fmt: skip
@@ -114,7 +114,7 @@ async def test_a_role_that_returns_ends_the_process_in_good_order() -> None:
 async def test_an_error_on_a_connection_that_was_given_up_is_no_failure_in_the_log_and_others_are(caplog: pytest.LogCaptureFixture) -> None:
     loop = asyncio.get_running_loop()
     message = "Future exception was never retrieved"
-    report_unowned(loop, {"message": message, "exception": ConnectionResetError("gone")})
+    handle_loop_exception(loop, {"message": message, "exception": ConnectionResetError("gone")})
     assert not [record for record in caplog.records if record.levelno > logging.DEBUG]
-    report_unowned(loop, {"message": message, "exception": ZeroDivisionError("ours")})
+    handle_loop_exception(loop, {"message": message, "exception": ZeroDivisionError("ours")})
     assert [record.levelno for record in caplog.records if record.name == "asyncio"] == [logging.ERROR]

@@ -101,7 +101,7 @@ async def test_a_name_is_resolved_again_to_all_addresses_while_no_server_answers
 
     await servers.start()
     running = asyncio.create_task(servers.run())
-    assert "cannot resolve servers" in servers.sought()[1]
+    assert "cannot resolve servers" in servers.searched_addresses()[1]
     assert await after("127.0.0.2", "::1") == ["127.0.0.2:8300", "[::1]:8300"]
     former = servers.candidates()[0]
     former.check_cluster("11111111")

@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 import pytest
 
 from rostra.agent import supervision
-from rostra.agent.supervision import Manager
+from rostra.agent.supervision import ServiceManager
 
 
 @pytest.fixture
@@ -21,8 +21,8 @@ def listener() -> Iterator[socket.socket]:
 
 
 @pytest.fixture
-def manager(listener: socket.socket) -> Iterator[Manager]:
-    with closing(Manager(listener.getsockname().decode().replace("\0", "@"))) as manager:
+def manager(listener: socket.socket) -> Iterator[ServiceManager]:
+    with closing(ServiceManager(listener.getsockname().decode().replace("\0", "@"))) as manager:
         yield manager
 
 
@@ -42,7 +42,7 @@ def heard(listener: socket.socket) -> list[bytes]:
 
 def test_a_start_that_blocks_the_process_is_ready_at_the_limit_and_stays_alive(at_the_limit, listener, manager):
     manager.watchdog_s = 0.02
-    manager.accompany_start()
+    manager.start_startup_thread()
     assert [listener.recv(4096) for _ in range(3)] == [b"READY=1\nSTATUS=Starting", b"WATCHDOG=1", b"WATCHDOG=1"]
 
 
@@ -54,7 +54,7 @@ def test_own_work_after_a_short_wait_is_not_ready_before_the_ports_are_open(list
 
 
 def test_a_process_that_replaces_another_is_not_ready_at_any_limit(at_the_limit, listener, manager):
-    manager.replaces = True
+    manager.is_replacement = True
     manager.waiting("gossip")
     manager.running("a", ["dns"])
     manager.running("a", [])

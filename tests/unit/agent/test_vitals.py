@@ -7,7 +7,7 @@ import pytest
 
 from rostra.agent import own_ports
 from rostra.agent.own_ports import OwnPorts
-from rostra.agent.vitals import PATIENCE_S, ClosedPorts, Vitals, lag_of_datacenters
+from rostra.agent.vitals import LAG_THRESHOLD_S, ClosedPorts, Vitals, lag_of_datacenters
 from rostra.common.model.lag import Lag
 from rostra.common.telemetry import troubles
 from rostra.errors import NotServed
@@ -24,7 +24,7 @@ async def test_a_lag_is_a_trouble_only_if_it_lasts_and_ends_with_it():
 
     for _ in range(5):  # one outage after the other, each as long as a slow election
         lag = Lag(clock(), f"{NotServed('it is new')}.")
-        await asyncio.sleep(PATIENCE_S - 1)
+        await asyncio.sleep(LAG_THRESHOLD_S - 1)
         assert present() == []
     await asyncio.sleep(3.1)
     assert [text.partition("s. ")[2] for text in present()] == ["it is new."]

@@ -149,7 +149,7 @@ async def test_two_dns_processes_of_a_node_keep_the_settings_of_their_workers_ap
 
 async def test_the_agent_starts_on_a_full_disk_and_its_workers_follow(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(sys, "executable", "false")
-    monkeypatch.setattr("rostra.agent.workers._RESTART_S", 0.01)
+    monkeypatch.setattr("rostra.agent.workers._RESTART_DELAY_S", 0.01)
     file, obstacle = tmp_path / "dns-workers.json", tmp_path / "dns-workers.json.new"
     file.write_text("left by a crash")
     obstacle.mkdir()
@@ -169,7 +169,7 @@ async def test_the_agent_starts_on_a_full_disk_and_its_workers_follow(tmp_path, 
 
 async def test_a_worker_that_cannot_be_started_is_tried_again(tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(sys, "executable", str(tmp_path / "missing"))
-    monkeypatch.setattr("rostra.agent.workers._RESTART_S", 0.01)
+    monkeypatch.setattr("rostra.agent.workers._RESTART_DELAY_S", 0.01)
     workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(workers.run())

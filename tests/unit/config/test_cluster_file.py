@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.keys import with_new_authority
+from rostra.agent.admission.startup import new_cluster_secrets
 from rostra.common.admission import cluster_file
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.model.admission import MAX_FORMER

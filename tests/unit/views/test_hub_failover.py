@@ -276,7 +276,7 @@ class Listed:
     def candidates(self) -> Sequence[Upstream]:
         return tuple(self._world.upstreams)
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return ("10.0.0.1:8301",)
 
     def population(self) -> int:

@@ -5,8 +5,8 @@ new certificate and the current cluster secrets. The *epoch* is the generation n
 
 Before the roles start:
 
-``entry``             handles ``-init``, ``-init-from`` and ``-invite``, and creates the first files for ``auto_encrypt``
-``one_directory``     lets one process of a data directory write these files, and the others wait for them
+``startup``             handles ``-init``, ``-init-from`` and ``-invite``, and creates the first files for ``auto_encrypt``
+``shared_directory``     lets one process of a data directory write these files, and the others wait for them
 ``repair``            checks the files at each later start, and replaces corrupt ones
 ``keys``              reads and writes the node's keys and certificates
 ``joining_node``      requests admission from the servers
@@ -16,17 +16,17 @@ Before the roles start:
 The admission port:
 
 ``exchange``          its messages and its client
-``proof``             signs a request with the node's key
+``signatures``             signs a request with the node's key
 ``servers``           finds the admission ports of the ``-retry-join`` hosts
 ``forwarded``         finds forwarded addresses that reach an admission port, for the exported files
 ``port``              the server's listener, which accepts callers without a certificate
-``office``            handles its requests
+``handler``            handles its requests
 ``referral``          on the other hosts of a split server, redirects callers to the host with the catalog
 
 While the node runs:
 
 ``renewal``           the main loop; ``gossip_view`` tracks the servers for it, and ``outcomes`` logs and counts the results
-``reporter``          reports to the servers, and stores the secrets that they return; ``report_times`` schedules the reports
+``reporter``          reports to the servers, and stores the secrets that they return; ``report_schedule`` schedules the reports
 ``replica_reporter``  the same for a replica of DNS or the gateway
 ``siblings``          tracks the epochs of a split server's processes; ``catch_up`` fetches missed secrets at their startup
 ``auto_encrypt``      replaces ``reporter`` on a node that uses ``auto_encrypt`` instead of admission

@@ -16,7 +16,7 @@ from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.authorities import Authorities, Authority
 from rostra.errors import Unavailable
 
-KEEP_S: Final = 0.25
+CACHE_TTL_S: Final = 0.25
 """How long a result is cached. Callers need no token, so their request rate must not determine how often the disk is read."""
 
 
@@ -29,17 +29,17 @@ class AuthorityFiles:
         self._refresh_at = 0.0
         self._refresh_lock = asyncio.Lock()
         self._stamps: Stamps = {}
-        self._found = Authorities(0, ())
+        self._cached = Authorities(0, ())
 
     async def read(self) -> Authorities:
         """Returns the CA certificates with their blocking-query index. Raises ``Unavailable`` if there are none."""
         async with self._refresh_lock:
             if self._clock() >= self._refresh_at:
                 await on_disk(self._refresh)
-                self._refresh_at = self._clock() + KEEP_S
-        if not self._found.all:
+                self._refresh_at = self._clock() + CACHE_TTL_S
+        if not self._cached.all:
             raise Unavailable("this agent knows no authority yet: it has not received its certificate from a server")
-        return self._found
+        return self._cached
 
     def _refresh(self) -> None:
         directory = self._directory
@@ -47,28 +47,28 @@ class AuthorityFiles:
         if stamps == self._stamps:
             return
         try:
-            own = directory.certificate.read_bytes() if directory.certificate in stamps else b""
-            found = _parsed([file.read_bytes() for file in stamps if file != directory.certificate], own)
+            own_certificate = directory.certificate.read_bytes() if directory.certificate in stamps else b""
+            found = _parse_authorities([file.read_bytes() for file in stamps if file != directory.certificate], own_certificate)
         except (OSError, ValueError) as error:
             raise Unavailable(f"the authorities of this agent cannot be read: {type(error).__name__}") from None
         self._stamps = stamps
-        if found != self._found.all:  # the index is the files' modification time, so that it does not go back after a restart
+        if found != self._cached.all:  # the index is the files' modification time, so that it does not go back after a restart
             written_ms = max((modified_ns for _, _, modified_ns, _ in stamps.values()), default=0) // 10**6
-            self._found = Authorities(max(written_ms, self._found.index + 1), found)
+            self._cached = Authorities(max(written_ms, self._cached.index + 1), found)
 
 
-def _parsed(files: list[bytes], own: bytes) -> tuple[Authority, ...]:
-    """Parses the CA certificates in ``files``. The active CA, which issued the node's certificate ``own``, comes first.
+def _parse_authorities(files: list[bytes], own_certificate: bytes) -> tuple[Authority, ...]:
+    """Parses the CA certificates in ``files``. The active CA, which issued the node's certificate ``own_certificate``, comes first.
 
-    On a server with ``auto_encrypt``, ``own`` is empty. The active CA is then the one that the server signs with.
+    On a server with ``auto_encrypt``, ``own_certificate`` is empty. The active CA is then the one that the server signs with.
     """
     from cryptography import x509
     from cryptography.hazmat.primitives.hashes import SHA1
     from cryptography.hazmat.primitives.serialization import Encoding
 
     found = list(dict.fromkeys(each for data in files for each in x509.load_pem_x509_certificates(data)))
-    if own:
-        issuer = x509.load_pem_x509_certificate(own).issuer
+    if own_certificate:
+        issuer = x509.load_pem_x509_certificate(own_certificate).issuer
         found.sort(key=lambda each: each.subject != issuer)
     return tuple(
         Authority(

@@ -14,12 +14,12 @@ from ipaddress import ip_address
 
 from cryptography import x509
 
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew, Request, ShowAuthority
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.outcomes import NOT_RENEWED, RENEWALS, Failures, note_renewal
-from rostra.agent.admission.report_times import ReportTimes
+from rostra.agent.admission.outcomes import NOT_RENEWED, RENEWALS, FailureLog, record_renewal
+from rostra.agent.admission.report_schedule import ReportSchedule
 from rostra.agent.admission.servers import first_response
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import Certificates
@@ -48,7 +48,7 @@ class AutoEncrypt:
         token: Callable[[], str],
         view: GossipView,
         load: Callable[[], Awaitable[None]],
-        environment: Environment = REAL,
+        environment: Environment = REAL_ENVIRONMENT,
     ) -> None:
         self._settings = settings
         self._identity = identity
@@ -59,8 +59,8 @@ class AutoEncrypt:
         self._environment = environment
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
-        self._times = ReportTimes(random.Random())
-        self._failures = Failures(NOT_RENEWED)
+        self._schedule = ReportSchedule(random.Random())
+        self._failures = FailureLog(NOT_RENEWED)
         self._issued_by = self._keys.authority_name()
         """The short fingerprint of the CA that issued this node's certificate."""
         self._trusted = {self._issued_by}
@@ -71,22 +71,22 @@ class AutoEncrypt:
     async def step(self) -> bool:
         """Renews the certificate and fetches unknown CAs, if that is due. Returns whether work remains."""
         clock = asyncio.get_running_loop().time
-        self._times.see_living({each.name for each in self._view.living}, clock())
-        if self._times.is_due(clock(), has_need=self._has_need(), has_news=False):
+        self._schedule.update_live_servers({each.name for each in self._view.live_servers}, clock())
+        if self._schedule.is_due(clock(), needs_report=self._has_work(), sees_newer_epoch=False):
             try:
                 if self._needs_certificate():
                     await self._renew()
                 await self._store_authorities()
             except (RostraError, OSError) as error:
                 RENEWALS.labels("failed").inc()
-                self._failures.note(error)
-                self._times.failed(clock())
+                self._failures.record(error)
+                self._schedule.on_failure(clock())
             else:
-                self._failures.end()
-                self._times.on_success(clock(), has_learned=False)
-        return self._has_need()
+                self._failures.reset()
+                self._schedule.on_success(clock(), has_new_epoch=False)
+        return self._has_work()
 
-    def _has_need(self) -> bool:
+    def _has_work(self) -> bool:
         return self._needs_certificate() or bool(self._unknown_issuers())
 
     def _needs_certificate(self) -> bool:
@@ -96,16 +96,16 @@ class AutoEncrypt:
         """
         if not self._own.settings.renews_itself:
             return False
-        living = {issuer.authority for issuer in self._view.issuers}
-        is_orphan = not self._issued_by or (bool(living) and self._issued_by not in living)
+        live_authorities = {issuer.authority for issuer in self._view.issuers}
+        is_orphan = not self._issued_by or (bool(live_authorities) and self._issued_by not in live_authorities)
         return is_orphan or self._has_old_names or self._own.material.lifetimes[0].is_due(self._environment.date())
 
     def _has_configured_names(self) -> bool:
         admission = self._settings.admission
         certificate = x509.load_pem_x509_certificate(self._own.material.chain)
-        present = {each.value for each in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value}
+        names_in_certificate = {each.value for each in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value}
         addresses = (ip_address(each.partition("%")[0]) for each in ("127.0.0.1", "::1", *admission.ip_san))
-        return present == {self._names.client, "localhost", *admission.dns_san, *addresses}
+        return names_in_certificate == {self._names.client, "localhost", *admission.dns_san, *addresses}
 
     def _unknown_issuers(self) -> list[Issuer]:
         return [issuer for issuer in self._view.issuers if issuer.authority not in self._trusted]
@@ -124,11 +124,11 @@ class AutoEncrypt:
             with suppress(RostraError):  # a refusal can persist, and applications still need the CAs of new servers
                 await self._store_authorities()
             raise
-        await on_disk(self._keys.keep_certificate, response.certificate, response.authority)
+        await on_disk(self._keys.store_certificate, response.certificate, response.authority)
         self._issued_by = await on_disk(self._keys.authority_name)
         self._has_old_names = False
         await self._load()
-        note_renewal(self._own, self._environment.date())
+        record_renewal(self._own, self._environment.date())
 
     async def _send(self, address: str, request: Request) -> AdmissionResponse:
         """Sends a request to an admission port, and verifies the server in the same way as a connection to its server port."""

@@ -11,7 +11,7 @@ import logging
 from typing import Final
 
 from rostra.agent.admission.gossip_view import GossipView
-from rostra.agent.admission.joining_node import TRY_AGAIN_S
+from rostra.agent.admission.joining_node import RETRY_DELAY_S
 from rostra.agent.admission.reporter import Reporter
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.peer_check import check_peer
@@ -32,7 +32,7 @@ class CatchUp:
         own = settings.identity
         identity = Identity(name=own.node_name, id=own.node_id, datacenter=own.datacenter, address="", wan_address="", server=True)
         self._own = certificates.internal_rpc
-        self._listener = settings.roles.gossip[0]
+        self._gossip_address = settings.roles.gossip[0]
         self._reporter = Reporter(settings, identity, self._own, gossip, GossipView(own.datacenter), certificates.follow)
         self._has_warned = False
 
@@ -41,8 +41,8 @@ class CatchUp:
 
         The secrets are fetched only then, because that needs a leader, and there is none while a whole cluster is starting.
         """
-        await self._reporter.keep_files()
-        if not (reason := (await check_peer(self._listener, self._own.material)).reason):
+        await self._reporter.maintain_files()
+        if not (reason := (await check_peer(self._gossip_address, self._own.material)).reason):
             return
         before = self._reporter.epoch
         await self._reporter.report()
@@ -51,4 +51,4 @@ class CatchUp:
         if not self._has_warned:
             log.warning("gossip has other secrets, and no server has sent newer ones", extra={"reason": reason, "advice": ADVICE})
             self._has_warned = True
-        await asyncio.sleep(TRY_AGAIN_S)
+        await asyncio.sleep(RETRY_DELAY_S)

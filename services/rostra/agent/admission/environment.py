@@ -21,4 +21,4 @@ class Environment(NamedTuple):
     """Sends one request to an admission port, and returns the response."""
 
 
-REAL: Final = Environment()
+REAL_ENVIRONMENT: Final = Environment()

@@ -21,10 +21,10 @@ from rostra.connecting.streams import open_streams, write_if_open
 from rostra.errors import PermissionDenied, Unavailable
 
 MAX_LINE_BYTES: Final = 16 * 1024
-CONNECT_S: Final = 3.0
-RESPONSE_S: Final = 20.0
+CONNECT_TIMEOUT_S: Final = 3.0
+RESPONSE_TIMEOUT_S: Final = 20.0
 """Exceeds ``rpc_hold_timeout``, for which a server may wait for a leader."""
-MAX_REFERRED: Final = 5
+MAX_REFERRALS: Final = 5
 
 
 class Referred(Unavailable):
@@ -32,7 +32,7 @@ class Referred(Unavailable):
 
     def __init__(self, address: str, ports: Sequence[str]) -> None:
         super().__init__(f"{address}: its catalog runs on another host")
-        self.ports = [each for each in ports[:MAX_REFERRED] if re.fullmatch(r"[0-9a-fA-F.:\[\]]{1,47}:[0-9]{1,5}", each)]
+        self.ports = [each for each in ports[:MAX_REFERRALS] if re.fullmatch(r"[0-9a-fA-F.:\[\]]{1,47}:[0-9]{1,5}", each)]
 
 
 CONNECTED: Final = "connected"
@@ -40,21 +40,21 @@ DISCONNECTED: Final = "disconnected"
 STOPPED: Final = "stopped"
 
 
-class _Secret(Struct, frozen=True, kw_only=True):
+class _RedactedMessage(Struct, frozen=True, kw_only=True):
     """A message whose ``repr`` omits the fields, because they may contain secrets."""
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}()"
 
 
-class ShowAuthority(_Secret, frozen=True, tag="authority"):
+class ShowAuthority(_RedactedMessage, frozen=True, tag="authority"):
     """A request for the certificates of the current and former CAs, which are public."""
 
     needs_port: bool = False
     """Whether the caller is a catalog on the same host that needs a ``Referral`` listener to release the port."""
 
 
-class Admit(_Secret, frozen=True, tag="admit"):
+class Admit(_RedactedMessage, frozen=True, tag="admit"):
     """A request to admit a node. ``key`` is its public key in PEM, and ``token`` the secret that it has chosen for its token."""
 
     invitation: str
@@ -67,7 +67,7 @@ class Admit(_Secret, frozen=True, tag="admit"):
     """Proves that the caller holds the private key. Empty before version 0.12."""
 
 
-class AdmitLink(_Secret, frozen=True, tag="link"):
+class AdmitLink(_RedactedMessage, frozen=True, tag="link"):
     """A request to admit another cluster as a link. The stored invitation determines the name."""
 
     invitation: str
@@ -78,7 +78,7 @@ class AdmitLink(_Secret, frozen=True, tag="link"):
     effect."""
 
 
-class Renew(_Secret, frozen=True, tag="renew"):
+class Renew(_RedactedMessage, frozen=True, tag="renew"):
     """The report of an admitted node. ``epoch`` is the epoch of the secrets that it holds, or None before version 0.4.
 
     With ``auto_encrypt``, this is a request for a client certificate with the additional ``names`` and ``addresses``.
@@ -103,7 +103,7 @@ class Renew(_Secret, frozen=True, tag="renew"):
 Request: TypeAlias = ShowAuthority | Admit | AdmitLink | Renew
 
 
-class AdmissionResponse(_Secret, frozen=True, omit_defaults=True):
+class AdmissionResponse(_RedactedMessage, frozen=True, omit_defaults=True):
     """The response to any request.
 
     On failure, ``error`` is set, and ``is_final`` means that every other server would refuse too. An error with ``issuers`` is a redirect.
@@ -153,12 +153,12 @@ async def send_request(
     """
     host, _, port = address.rpartition(":")
     try:
-        async with asyncio.timeout(CONNECT_S):
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await open_streams(host.strip("[]"), int(port), ssl=context, server_hostname=name, limit=MAX_LINE_BYTES)
         try:
             if callable(request):
                 request = request(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 write_if_open(writer, msgspec.json.encode(request) + b"\n")
                 response = msgspec.json.decode(await reader.readuntil(), type=AdmissionResponse)
         finally:
@@ -169,10 +169,10 @@ async def send_request(
         raise Unavailable(f"{address}: {error.strerror or 'no answer'}") from None
     except (EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
         raise Unavailable(f"{address}: no answer of an admission port") from None
-    return checked(address, request, response)
+    return raise_for_error(address, request, response)
 
 
-def checked(address: str, request: Request, response: AdmissionResponse) -> AdmissionResponse:
+def raise_for_error(address: str, request: Request, response: AdmissionResponse) -> AdmissionResponse:
     """Returns the response if it has no error. Otherwise raises ``PermissionDenied`` (final refusal), ``Referred`` or ``Unavailable``."""
     if response.error and response.issuers:
         raise Referred(address, response.issuers)

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.admission.one_directory import has_catalogs_directory
+from rostra.agent.admission.shared_directory import shares_directory_with_catalog
 from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
@@ -28,7 +28,7 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-COPY: Final = "init-from.snap"
+COPY_NAME: Final = "init-from.snap"
 PROGRESS_EVERY_S: Final = 5.0
 
 
@@ -37,15 +37,15 @@ def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     from rostra.common.backup.sources import open_backup  # imported here, because no other start needs it
 
     admission = loaded.settings.admission
-    copy = _copy_of(loaded.settings)
-    keeps_copy = has_catalogs_directory(loaded.settings)
+    copy = _copy_path(loaded.settings)
+    keeps_copy = shares_directory_with_catalog(loaded.settings)
     draft = copy.with_suffix(".new")
     make_directory(copy.parent)
     try:
         with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
             log.info("reading the backup", extra={"file": name})
             meta = _store(parts, draft) if keeps_copy else _verify(parts, lambda data: None)
-        cluster_secrets = _checked(meta, loaded)
+        cluster_secrets = _validated_secrets(meta, loaded)
         if keeps_copy:
             with changing_directory(copy.parent):
                 draft.replace(copy)
@@ -61,15 +61,15 @@ def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
     return cluster_secrets, meta.datacenter, meta.saved
 
 
-def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
+def pending_backup(settings: Settings) -> tuple[Path, str] | None:
     """Returns the path of the copy that the catalog has yet to restore, and the ID of its cluster; or None if there is no such copy.
 
     Deletes a copy that a failed start left behind, if the server was later started in another way.
     """
-    copy, credentials = _copy_of(settings), AdmissionDirectory(settings.server.data_dir).read_credentials()
+    copy, credentials = _copy_path(settings), AdmissionDirectory(settings.server.data_dir).read_credentials()
     if credentials is None or not copy.exists():
         return None
-    meta = _description(copy)
+    meta = _read_meta(copy)
     saved = meta.heritage
     if credentials.is_first and isinstance(saved, ClusterSecrets) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
         return copy, meta.cluster
@@ -77,8 +77,8 @@ def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
     return None
 
 
-def _copy_of(settings: Settings) -> Path:
-    return AdmissionDirectory(settings.server.data_dir).path / COPY
+def _copy_path(settings: Settings) -> Path:
+    return AdmissionDirectory(settings.server.data_dir).path / COPY_NAME
 
 
 def _store(parts: Iterator[bytes], path: Path) -> Meta:
@@ -105,7 +105,7 @@ def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
     return reader.finish()[0]
 
 
-def _checked(meta: Meta, loaded: Loaded) -> ClusterSecrets:
+def _validated_secrets(meta: Meta, loaded: Loaded) -> ClusterSecrets:
     if not isinstance(meta.heritage, ClusterSecrets):
         raise RostraError(
             "the backup has no authority. If its cluster encrypts its backups, use an encrypted one. Otherwise bootstrap a new cluster, "
@@ -117,7 +117,7 @@ def _checked(meta: Meta, loaded: Loaded) -> ClusterSecrets:
     return meta.heritage
 
 
-def _description(path: Path) -> Meta:
+def _read_meta(path: Path) -> Meta:
     try:
         with path.open("rb") as file:
             return description_in(iter(lambda: file.read(1 << 12), b""))

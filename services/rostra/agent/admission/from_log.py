@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, Protocol, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.log_rules import Known, node_id_of_name, require_unused, secrets_for
+from rostra.agent.admission.log_rules import ClusterEvidence, node_id_of_name, require_unused, secrets_for
 from rostra.catalog.driver.replay import Replayed, replay
 from rostra.catalog.store.store import fold
 from rostra.common.admission.directory import NodeCredentials
@@ -33,10 +33,10 @@ log = logging.getLogger("rostra.agent")
 Result = TypeVar("Result")
 
 REQUEST_TIMEOUT_S: Final = 3.0
-TRY_AGAIN_S: Final = 0.5
+RETRY_DELAY_S: Final = 0.5
 
 
-class OutsideLog(Protocol):
+class ExternalLog(Protocol):
     """A log that can be read while no server runs. ``rostra.consensus.etcd.visitor`` describes the methods."""
 
     prefix: str
@@ -68,36 +68,36 @@ class LogReader:
     All methods except ``check`` keep retrying while etcd is unreachable.
     """
 
-    def __init__(self, outside: OutsideLog) -> None:
-        self._log = outside
-        self._logged = ""
+    def __init__(self, external_log: ExternalLog) -> None:
+        self._log = external_log
+        self._last_logged_error = ""
 
     async def has_log(self) -> bool:
         """Whether the log exists. It may be empty."""
-        return bool(await self._patiently(lambda: self._log.cluster_id(REQUEST_TIMEOUT_S)))
+        return bool(await self._retrying(lambda: self._log.cluster_id(REQUEST_TIMEOUT_S)))
 
-    async def assignment_for(self, name: str, invite: Invite, *, first_secrets: ClusterSecrets | None) -> ServerAssignment:
+    async def assignment_for(self, name: str, invite: Invite, *, initial_secrets: ClusterSecrets | None) -> ServerAssignment:
         """Returns the secrets and IDs for a new server, once no other server with this name holds a lease in etcd.
 
-        An empty log is initialized with ``first_secrets``. If that is None, the log must already exist.
+        An empty log is initialized with ``initial_secrets``. If that is None, the log must already exist.
         """
 
         async def find() -> ServerAssignment:
             while True:
-                store = (await self._read(first_secrets)).state.store
-                secrets, node_id = secrets_for(store, Known((invite.fingerprint,), invite.secret)), node_id_of_name(store, name)
+                store = (await self._read(initial_secrets)).state.store
+                secrets, node_id = secrets_for(store, ClusterEvidence((invite.fingerprint,), invite.secret)), node_id_of_name(store, name)
                 if not self._has_lease(name):
                     return ServerAssignment(secrets, node_id, await self._log.cluster_id(REQUEST_TIMEOUT_S))
                 log.warning("a server with this name has a lease in etcd: waiting for its end", extra={"node": name})
                 while self._has_lease(name):  # noqa: ASYNC110
-                    await asyncio.sleep(TRY_AGAIN_S)
+                    await asyncio.sleep(RETRY_DELAY_S)
 
-        if first_secrets is None and not await self.has_log():
+        if initial_secrets is None and not await self.has_log():
             raise RostraError(
                 f"etcd has no log at {self._log.prefix}, but the cluster has begun: check the endpoints and the prefix. If etcd has lost "
                 "the log, save a running server's copy with rostra snapshot save -stale FILE, stop all servers, and restore from a backup"
             )
-        return await self._following(find)
+        return await self._while_following(find)
 
     async def initialize_with(self, saved: ClusterSecrets) -> None:
         """Initializes an empty log with the secrets of a backup."""
@@ -105,7 +105,7 @@ class LogReader:
         async def initialize() -> None:
             require_unused((await self._read(saved)).state.store, saved)
 
-        await self._following(initialize)
+        await self._while_following(initialize)
 
     async def check(self, credentials: NodeCredentials) -> None:
         """Raises ``RostraError`` if the settings of an admitted server now point to the log of another cluster.
@@ -123,32 +123,33 @@ class LogReader:
         """Returns the current secrets for an admitted server, or None if the log is missing or empty."""
 
         async def find() -> ClusterSecrets | None:
-            found, known = await self._read(None), Known((credentials.fingerprint, *credentials.authorities), credentials.token)
+            found, known = await self._read(None), ClusterEvidence((credentials.fingerprint, *credentials.authorities), credentials.token)
             return None if found.is_empty else secrets_for(found.state.store, known)
 
-        return await self._following(find) if await self.has_log() else None
+        return await self._while_following(find) if await self.has_log() else None
 
     def _has_lease(self, name: str) -> bool:
         return fold(name) in map(fold, self._log.server_names)
 
-    async def _read(self, first_secrets: ClusterSecrets | None) -> Replayed:
-        """Replays the log, after appending ``first_secrets`` if it is empty. If several servers race, one append wins, and all read it."""
-        while (found := await replay(self._log.read(REQUEST_TIMEOUT_S))).is_empty and first_secrets is not None:
-            command = encode_command(SetSecrets(replace(first_secrets, epoch=first_secrets.epoch + 1)), uuid.uuid4().bytes)
+    async def _read(self, initial_secrets: ClusterSecrets | None) -> Replayed:
+        """Replays the log, after appending ``initial_secrets`` if it is empty. If several servers race, one append wins, and all read
+        it."""
+        while (found := await replay(self._log.read(REQUEST_TIMEOUT_S))).is_empty and initial_secrets is not None:
+            command = encode_command(SetSecrets(replace(initial_secrets, epoch=initial_secrets.epoch + 1)), uuid.uuid4().bytes)
             await self._log.append(command.data, level=command.level, after_index=found.state.log_index)
         return found
 
-    async def _following(self, work: Callable[[], Awaitable[Result]]) -> Result:
+    async def _while_following(self, work: Callable[[], Awaitable[Result]]) -> Result:
         """Follows the log in the background while ``work`` runs, and returns the result of ``work``."""
         results: list[Result] = []
 
         async def do() -> None:
-            results.append(await self._patiently(work))
+            results.append(await self._retrying(work))
 
         await run_until_first_ends(follow=self._log.run(), read=do())
         return results[0]
 
-    async def _patiently(self, work: Callable[[], Awaitable[Result]]) -> Result:
+    async def _retrying(self, work: Callable[[], Awaitable[Result]]) -> Result:
         """Returns the result of ``work``, and retries it after each error that may be temporary."""
         while True:
             try:
@@ -156,10 +157,10 @@ class LogReader:
             except (Conflict, Unsupported) as error:
                 raise RostraError(f"etcd at {self._log.prefix}: {error}") from None
             except RostraError as error:
-                if str(error) != self._logged:
-                    self._logged = str(error)
-                    log.warning("this server waits for the secrets in etcd", extra={"reason": self._logged})
-            await asyncio.sleep(TRY_AGAIN_S)
+                if str(error) != self._last_logged_error:
+                    self._last_logged_error = str(error)
+                    log.warning("this server waits for the secrets in etcd", extra={"reason": self._last_logged_error})
+            await asyncio.sleep(RETRY_DELAY_S)
 
 
 class OpenLog(Protocol):

@@ -28,32 +28,32 @@ class GossipView:
         self._datacenter = datacenter
 
     @property
-    def living(self) -> list[Member]:
+    def live_servers(self) -> list[Member]:
         """The servers that are alive."""
         return [each for each in self.servers.values() if each.status is MemberStatus.ALIVE]
 
     @property
-    def failed(self) -> int:
+    def failed_count(self) -> int:
         """The number of servers that have failed."""
         return sum(each.status is MemberStatus.FAILED for each in self.servers.values())
 
     @property
     def issuers(self) -> list[Issuer]:
         """The live servers that issue certificates."""
-        return [issuer for each in self.living if (issuer := issuer_of(each))]
+        return [issuer for each in self.live_servers if (issuer := issuer_of(each))]
 
     async def follow(self, gossip: GossipClient) -> None:
         """Watches the members until cancelled, and reconnects after errors."""
         while True:
             with suppress(RostraError):  # gossip is starting or stopping, or its process is unreachable
                 async for event in gossip.watch_members():
-                    self.see(event)
+                    self.apply(event)
             if self.servers and not self.is_lost:
                 self.changed.set()
             self.is_lost = True
             await asyncio.sleep(FILE_POLL_INTERVAL_S)
 
-    def see(self, event: MemberEvent) -> None:
+    def apply(self, event: MemberEvent) -> None:
         if isinstance(event, Members):
             self.is_lost = False
             self.members = {each.name for each in event.members}

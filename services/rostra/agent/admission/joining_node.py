@@ -18,11 +18,11 @@ from typing import Final, TypeAlias
 
 from cryptography.x509 import InvalidVersion
 
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Admit, Renew, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.proof import signed
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_catalog_ports
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import fingerprint, first_certificate, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
@@ -35,10 +35,10 @@ from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")
 
-TRY_AGAIN_S: Final = 2.0
-START_ANEW: Final = "start this server with that file and an empty data directory"
+RETRY_DELAY_S: Final = 2.0
+RESTART_ADVICE: Final = "start this server with that file and an empty data directory"
 
-AdmitFor: TypeAlias = Callable[[bytes], Admit]
+AdmitRequestFactory: TypeAlias = Callable[[bytes], Admit]
 """A function that takes a server's certificate, and returns the admission request signed for that server."""
 
 
@@ -52,7 +52,7 @@ class JoiningNode:
     The invitation's secret is sent only to a server whose certificate is verified by the invitation's CA.
     """
 
-    def __init__(self, settings: Settings, invite: Invite, environment: Environment = REAL) -> None:
+    def __init__(self, settings: Settings, invite: Invite, environment: Environment = REAL_ENVIRONMENT) -> None:
         self._settings = settings
         self._invite = invite
         self._environment = environment
@@ -60,26 +60,26 @@ class JoiningNode:
         self._flag = "-invite" if settings.admission.invite else "-init-from"
         self._source = "the invitation" if settings.admission.invite else "this cluster.json"
         self._advice = "rostra invite makes a new one" if settings.admission.invite else "rostra secrets export writes a present one"
-        self._logged = ""
-        self._has_met_founder = False
+        self._last_logged_error = ""
+        self._saw_bootstrapping_server = False
 
-    async def admitted(self, request: AdmitFor) -> AdmissionResponse:
+    async def request_admission(self, request: AdmitRequestFactory) -> AdmissionResponse:
         """Retries until a server admits this node, and returns its response. Raises ``RostraError`` if the node is refused."""
         while (response := await self.try_once(request)) is None:  # noqa: ASYNC110
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         return response
 
-    async def admitted_unless_new(self, request: AdmitFor) -> AdmissionResponse | None:
-        """Like ``admitted``, but returns None if the only servers that respond are still waiting for their bootstrap."""
+    async def request_unless_bootstrapping(self, request: AdmitRequestFactory) -> AdmissionResponse | None:
+        """Like ``request_admission``, but returns None if the only servers that respond are still waiting for their bootstrap."""
         while (response := await self.try_once(request)) is None:
             with suppress(OtherAuthority):
-                if self._has_met_founder and not await self.finds_cluster():
+                if self._saw_bootstrapping_server and not await self.finds_cluster():
                     return None
-            self._has_met_founder = False
-            await asyncio.sleep(TRY_AGAIN_S)
+            self._saw_bootstrapping_server = False
+            await asyncio.sleep(RETRY_DELAY_S)
         return response
 
-    async def try_once(self, request: AdmitFor) -> AdmissionResponse | None:
+    async def try_once(self, request: AdmitRequestFactory) -> AdmissionResponse | None:
         """Tries each server once. Returns None if none can decide now, and raises ``RostraError`` if the node is refused."""
         addresses = await self._addresses()
         try:
@@ -88,10 +88,10 @@ class JoiningNode:
             advice = "" if self._settings.admission.invite else f". If {self._source} is outdated, {self._advice}"
             raise RostraError(f"{self._flag}: {error}{advice}") from None
         except NoAnswer as failure:
-            self._end_if_hopeless(failure)
-            if str(failure) != self._logged:
-                self._logged = str(failure)
-                about = {"reason": self._explained(self._logged)}
+            self._raise_if_hopeless(failure)
+            if str(failure) != self._last_logged_error:
+                self._last_logged_error = str(failure)
+                about = {"reason": self._with_key_hint(self._last_logged_error)}
                 log.warning("no server has admitted this node yet: trying again", extra=about | self._advice_to_bootstrap())
         return None
 
@@ -101,12 +101,17 @@ class JoiningNode:
         Servers that all start from ``cluster.json`` without that flag would wait for each other forever.
         """
         settings = self._settings
-        if settings.admission.cluster_file is None or settings.server.voters_expected or settings.etcd.is_on or self._has_met_founder:
+        if (
+            settings.admission.cluster_file is None
+            or settings.server.voters_expected
+            or settings.etcd.is_on
+            or self._saw_bootstrapping_server
+        ):
             return {}
         count = len(self._invite.addresses) if len(self._invite.addresses) > 1 else "COUNT"
         return {"advice": f"This server only joins an existing cluster. For a new one, restart the servers with -bootstrap-expect {count}"}
 
-    def _explained(self, reason: str) -> str:
+    def _with_key_hint(self, reason: str) -> str:
         """Adds advice on ``-node-key-file`` to a name conflict. To a server, a wrong node key is indistinguishable from another node."""
         node = self._settings.identity.node_name
         if self._settings.admission.node_key and f"rostra node remove {node}" in reason:
@@ -123,7 +128,7 @@ class JoiningNode:
 
         async def is_bootstrapped(address: str) -> bool:
             try:
-                await first_response([address], self._authority_at)
+                await first_response([address], self._fetch_authority)
             except NoAnswer as failure:
                 others.extend(each for each in failure.reasons if isinstance(each, OtherAuthority))
                 return False
@@ -134,14 +139,14 @@ class JoiningNode:
             raise OtherAuthority(f"{self._flag}: {others[0]}")
         return is_found
 
-    async def recognised(self, epoch: int) -> AdmissionResponse | None:
+    async def fetch_by_node_key(self, epoch: int) -> AdmissionResponse | None:
         """Fetches the secrets from a cluster that already has a server with the key in ``-node-key-file``. Returns None if there is none.
 
         ``epoch`` is the generation number of the secrets that the caller already has.
         """
 
         async def report(address: str) -> AdmissionResponse | None:
-            return await self._report(address, client_context(authorities=await self._authority_at(address)), epoch)
+            return await self._fetch_as_known_server(address, client_context(authorities=await self._fetch_authority(address)), epoch)
 
         for address in await self._addresses():
             with suppress(Unavailable):
@@ -151,9 +156,9 @@ class JoiningNode:
 
     async def _addresses(self) -> list[str]:
         known = (*self._invite.addresses, *self._settings.admission.known_ports)
-        return list(dict.fromkeys([*await admission_addresses(self._settings, known), *await own_ports(self._settings)]))
+        return list(dict.fromkeys([*await admission_addresses(self._settings, known), *await own_catalog_ports(self._settings)]))
 
-    async def _report(self, address: str, context: SSLContext, epoch: int = 0) -> AdmissionResponse | None:
+    async def _fetch_as_known_server(self, address: str, context: SSLContext, epoch: int = 0) -> AdmissionResponse | None:
         """Fetches the secrets with the node key, which needs no invitation. Returns None without a key, or if no server has that key."""
         key, node = self._settings.admission.node_key, self._settings.identity.node_name
         if not key:
@@ -165,23 +170,26 @@ class JoiningNode:
             return None
         return response if response.heritage is not None else None
 
-    async def _request_at(self, address: str, request: AdmitFor) -> AdmissionResponse:
-        context = client_context(authorities=await self._authority_at(address))
+    async def _request_at(self, address: str, request: AdmitRequestFactory) -> AdmissionResponse:
+        context = client_context(authorities=await self._fetch_authority(address))
         try:
-            return await self._report(address, context) or await self._environment.send(address, context, self._name, request)
+            return await self._fetch_as_known_server(address, context) or await self._environment.send(
+                address, context, self._name, request
+            )
         except PermissionDenied:
-            if response := await self._report(address, context):  # another process of this server has just used up the invitation
+            # another process of this server has just used up the invitation
+            if response := await self._fetch_as_known_server(address, context):
                 return response
             raise
 
-    async def _authority_at(self, address: str) -> str:
+    async def _fetch_authority(self, address: str) -> str:
         """Fetches the server's CA certificates, and returns the one with the invitation's fingerprint.
 
         The server is not verified yet. A forged response can only make this node try the next server, or keep it from bootstrapping a
         cluster.
         """
         response = await self._environment.send(address, client_context(is_verified=False), self._name, ShowAuthority())
-        shown = shown_authorities(response)
+        shown = authorities_in(response)
         if not shown:
             raise Unavailable(f"{address}: it shows no authority")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
@@ -189,13 +197,13 @@ class JoiningNode:
             outdated = f"{self._source} is outdated: that server does not know its CA. {self._advice}"
             raise OtherAuthority(f"{address} is a server of another cluster, or {outdated}")
         if response.is_new:
-            self._has_met_founder = True
+            self._saw_bootstrapping_server = True
             raise Unavailable(f"{address}: its cluster has not begun yet")
         if self._settings.roles.is_replica and not response.knows_edges:
             raise Unavailable(f"{address}: replicas need version 0.6 on all servers")
         return authority.decode()
 
-    def _end_if_hopeless(self, failure: NoAnswer) -> None:
+    def _raise_if_hopeless(self, failure: NoAnswer) -> None:
         """Raises ``RostraError`` if retrying is pointless: the invitation has expired, or all servers have another CA.
 
         The second case does not apply with ``-retry-join``, because the next round may find other servers.
@@ -203,8 +211,8 @@ class JoiningNode:
         if not self._settings.join.retry_join and failure.reasons and all(isinstance(each, OtherAuthority) for each in failure.reasons):
             raise RostraError(f"{self._flag}: {failure}")
         if 0 < self._invite.expires_s < self._environment.date().timestamp():
-            ended = f"{datetime.fromtimestamp(self._invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
-            raise RostraError(f"{self._flag}: the invitation expired on {ended}, and no server answers: {failure}")
+            expired_at = f"{datetime.fromtimestamp(self._invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
+            raise RostraError(f"{self._flag}: the invitation expired on {expired_at}, and no server answers: {failure}")
 
 
 class LateAdmission(Part):
@@ -216,7 +224,7 @@ class LateAdmission(Part):
 
     name = "admission"
 
-    def __init__(self, settings: Settings, has_log: Callable[[], bool], environment: Environment = REAL) -> None:
+    def __init__(self, settings: Settings, has_log: Callable[[], bool], environment: Environment = REAL_ENVIRONMENT) -> None:
         keys = NodeKeys(settings)
         credentials = keys.directory.read_credentials()
         assert credentials is not None, "the roles start after the admission"
@@ -237,15 +245,15 @@ class LateAdmission(Part):
                     break
             except OtherAuthority as error:
                 if not has_warned:
-                    log.warning("this server cannot join the cluster that it has found", extra={"reason": error, "advice": START_ANEW})
+                    log.warning("this server cannot join the cluster that it has found", extra={"reason": error, "advice": RESTART_ADVICE})
                 has_warned = True
             except RostraError as error:
-                raise RostraError(f"{error}: {START_ANEW}") from None
-            await asyncio.sleep(TRY_AGAIN_S)
+                raise RostraError(f"{error}: {RESTART_ADVICE}") from None
+            await asyncio.sleep(RETRY_DELAY_S)
         await asyncio.Event().wait()
 
 
-def shown_authorities(response: AdmissionResponse) -> list[bytes]:
+def authorities_in(response: AdmissionResponse) -> list[bytes]:
     """Returns the CA certificates in the response to ``ShowAuthority``, in PEM. Returns an empty list if any of them is invalid."""
     try:
         return [first_certificate((each + PEM_FOOTER).encode()) for each in response.authority.split(PEM_FOOTER)[:-1]]
@@ -253,7 +261,7 @@ def shown_authorities(response: AdmissionResponse) -> list[bytes]:
         return []
 
 
-async def any_server(settings: Settings, environment: Environment) -> str:
+async def find_any_server(settings: Settings, environment: Environment) -> str:
     """Returns the admission port of another server, of any cluster, at the ``-retry-join`` hosts. Empty if none responds."""
 
     async def probe(address: str) -> str:
@@ -270,7 +278,7 @@ async def any_server(settings: Settings, environment: Environment) -> str:
         except RostraError:
             return ""
 
-    own = await own_ports(settings)
+    own = await own_catalog_ports(settings)
     if settings.admission.node_key:  # containers share their machine's address, where the catalog's port is published
         own.append(host_port(settings.addresses.advertise, settings.ports.admission))
     return next(filter(None, await asyncio.gather(*map(address_if_responding, await admission_addresses(settings)))), "")

@@ -23,7 +23,7 @@ from rostra.agent.tls.authority import (
     bridge,
     certify,
     fingerprint,
-    has_same_terms,
+    is_equivalent_chain,
     make_authority,
     make_key,
     public_part,
@@ -62,7 +62,7 @@ def with_new_authority(secrets: ClusterSecrets) -> ClusterSecrets:
     )
 
 
-def is_servers_name(name: str, names: CertificateNames) -> bool:
+def is_server_name(name: str, names: CertificateNames) -> bool:
     """Whether a certificate with this name could be mistaken for a server's certificate, in any datacenter."""
     return bool(re.fullmatch(rf"(.*\.)?(server|\*)\.[^.]+\.{re.escape(names.server.split('.', 2)[2])}\.?", name.lower()))
 
@@ -76,15 +76,15 @@ def certify_member(
     address: str,
     lifetime: timedelta,
     now: datetime,
-    further_names: Sequence[str] = (),
+    extra_names: Sequence[str] = (),
 ) -> bytes:
     """Issues the certificate of an admitted node for the public ``key``, and returns it followed by the bridges.
 
     ``kind`` is ``server`` or ``client``. The certificate is also used for HTTPS.
     """
     own = f"{node.lower()}.node.{names.server.split('.', 2)[2]}"
-    hosts = [names.server if kind == "server" else names.client, "localhost", *([] if is_servers_name(own, names) else [own])]
-    hosts += further_names
+    hosts = [names.server if kind == "server" else names.client, "localhost", *([] if is_server_name(own, names) else [own])]
+    hosts += extra_names
     addresses = dict.fromkeys(("127.0.0.1", "::1"))
     with suppress(ValueError):
         addresses[str(ipaddress.ip_address(address.partition("%")[0]))] = None
@@ -124,7 +124,7 @@ class NodeKeys:
         """Returns the CA certificate and key from this server's files. With ``auto_encrypt``, this CA signs client certificates."""
         return KeyPair(self.directory.authority.read_bytes(), self.directory.authority_key.read_bytes())
 
-    def keep_authority(self, authority: KeyPair) -> None:
+    def store_authority(self, authority: KeyPair) -> None:
         make_directory(self.directory.path)
         replace_file(self.directory.authority_key, authority.key)
         replace_file(self.directory.authority, authority.certificate)
@@ -136,11 +136,11 @@ class NodeKeys:
         except (FileNotFoundError, ValueError):
             return ""
 
-    def keep_cluster_secrets(self, secrets: ClusterSecrets, names: CertificateNames, address: str = "") -> None:
-        """Stores a server's secrets, and the CA files and certificate derived from them. ``keep_gossip_keys`` writes the gossip
+    def store_cluster_secrets(self, secrets: ClusterSecrets, names: CertificateNames, address: str = "") -> None:
+        """Stores a server's secrets, and the CA files and certificate derived from them. ``store_gossip_keys`` writes the gossip
         keyrings."""
         make_directory(self.directory.path)
-        _keep(self.directory.secrets, msgspec.json.encode(secrets))
+        _write_if_changed(self.directory.secrets, msgspec.json.encode(secrets))
         self.certify_server(names, address, is_due=False)
 
     def certify_server(self, names: CertificateNames, address: str = "", *, is_due: bool = True) -> bool:
@@ -148,24 +148,24 @@ class NodeKeys:
 
         No other server is needed, so a cluster can start after all its certificates have expired.
         """
-        secrets, file = self._stored(), self.directory.certificate
-        _keep(self.directory.authority_key, secrets.authority_key.encode())
-        _keep(self.directory.authority, "".join(secrets.trusted).encode())
+        secrets, file = self._read_secrets(), self.directory.certificate
+        _write_if_changed(self.directory.authority_key, secrets.authority_key.encode())
+        _write_if_changed(self.directory.authority, "".join(secrets.trusted).encode())
         node = self._settings.identity.node_name
-        further_names = self._settings.admission.certificate_names
-        chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date(), further_names)
-        if not is_due and file.exists() and has_same_terms(file.read_bytes(), chain):
+        extra_names = self._settings.admission.certificate_names
+        chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date(), extra_names)
+        if not is_due and file.exists() and is_equivalent_chain(file.read_bytes(), chain):
             return False
         replace_file(file, chain)
         return True
 
-    def keep_response(self, certificate: str, authorities: str) -> None:
+    def store_renewal(self, certificate: str, authorities: str) -> None:
         """Stores the CAs that an admitted client trusts, and its new certificate unless that is empty."""
-        _keep(self.directory.authority, authorities.encode())
+        _write_if_changed(self.directory.authority, authorities.encode())
         if certificate:
             replace_file(self.directory.certificate, certificate.encode())
 
-    def keep_certificate(self, certificate: str, authority: str) -> None:
+    def store_certificate(self, certificate: str, authority: str) -> None:
         """Stores a client's certificate, and the CA that issued it."""
         replace_file(self.directory.certificate, certificate.encode())
         replace_file(self.directory.authority, authority.encode())
@@ -185,7 +185,7 @@ class NodeKeys:
             raise RostraError(f"{self.directory.data}/gossip/{pool}.keyring is missing: copy it from a server")
         return keys
 
-    def keep_gossip_keys(self, keys: Sequence[bytes], *, is_server: bool) -> None:
+    def store_gossip_keys(self, keys: Sequence[bytes], *, is_server: bool) -> None:
         if self._settings.admission.is_apart:
             return
         for pool in ("lan", "wan") if is_server else ("lan",):
@@ -197,12 +197,12 @@ class NodeKeys:
         Raises ``RostraError`` instead of ``OSError`` if they cannot be read. A backup without the secrets could not bring the clients back.
         """
         try:
-            stored = self._stored()
+            stored = self._read_secrets()
             return stored if self._settings.admission.is_apart else replace(stored, gossip_keys=self.gossip_keys())
         except OSError as error:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
 
-    def _stored(self) -> ClusterSecrets:
+    def _read_secrets(self) -> ClusterSecrets:
         """Reads the secrets file. A server admitted by version 0.3 initially lacks it, so the CA files serve as a fallback."""
         try:
             return msgspec.json.decode(self.directory.secrets.read_bytes(), type=ClusterSecrets)
@@ -217,6 +217,6 @@ def _signer(secrets: ClusterSecrets) -> KeyPair:
     return KeyPair(secrets.authority.encode(), secrets.authority_key.encode())
 
 
-def _keep(file: Path, content: bytes) -> None:
+def _write_if_changed(file: Path, content: bytes) -> None:
     if not file.exists() or file.read_bytes() != content:
         replace_file(file, content)

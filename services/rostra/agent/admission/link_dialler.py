@@ -14,9 +14,9 @@ from ssl import SSLContext
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
-from rostra.agent.admission.joining_node import shown_authorities
+from rostra.agent.admission.joining_node import authorities_in
 from rostra.agent.admission.link_session import INVALID_PEM, ProviderSession, send_to_any, updated_by, valid_addresses
 from rostra.agent.tls.authority import fingerprint, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
@@ -32,7 +32,7 @@ from rostra.errors import BadRequest, Conflict, PermissionDenied, Unavailable
 class LinkDialler:
     """Implements ``rostra.catalog.links.dialling.Dialler``."""
 
-    def __init__(self, environment: Environment = REAL) -> None:
+    def __init__(self, environment: Environment = REAL_ENVIRONMENT) -> None:
         self._environment = environment
 
     def is_keyword(self, name: str) -> bool:
@@ -51,7 +51,7 @@ class LinkDialler:
         try:
             await provider.send(replace(request, is_dry_run=True))
         except Unavailable as error:
-            raise Conflict(f"cannot link to the provider: {error}. {self._state_of_unused(invite)}") from None
+            raise Conflict(f"cannot link to the provider: {error}. {self._describe_unused(invite)}") from None
         await before_use()
         try:
             response = await provider.send(request)
@@ -61,7 +61,7 @@ class LinkDialler:
         except Unavailable as error:
             raise Conflict(f"the link was not stored: {error}. The invitation may be spent: try again, or request a new one") from None
 
-    def _state_of_unused(self, invite: LinkInvite) -> str:
+    def _describe_unused(self, invite: LinkInvite) -> str:
         if 0 < invite.expires_s < self._environment.date().timestamp():
             return f"The invitation expired on {datetime.fromtimestamp(invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC: request a new one"
         return "The invitation was not used"
@@ -108,7 +108,7 @@ class _InvitingProvider:
 
     async def _invited_context(self, address: str) -> SSLContext:
         response = await self._send(address, client_context(is_verified=False), self._name, ShowAuthority())
-        authority = next((each for each in shown_authorities(response) if fingerprint(each) == self._fingerprint), None)
+        authority = next((each for each in authorities_in(response) if fingerprint(each) == self._fingerprint), None)
         if authority is None:
             raise Unavailable(f"{address}: it does not have the invitation's CA")
         if not response.knows_links:
@@ -124,12 +124,12 @@ class _InvitingProvider:
             return b""
         seen = []
 
-        def note(certificate: bytes) -> Request:
+        def capture_certificate(certificate: bytes) -> Request:
             seen.append(certificate)
             return ShowAuthority()
 
         try:
-            await self._send(address, client_context(authorities="".join(replaced.authorities)), replaced.server_name, note)
+            await self._send(address, client_context(authorities="".join(replaced.authorities)), replaced.server_name, capture_certificate)
         except (Unavailable, *INVALID_PEM):
             advice = f"use another -name, or first run rostra link remove {replaced.name}"
             raise Unavailable(f"the link {replaced.name} exists, and its CA does not verify this provider: {advice}") from None

@@ -21,8 +21,8 @@ from msgspec.structs import replace
 from rostra.agent.admission import servers
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew
-from rostra.agent.admission.joining_node import shown_authorities
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.joining_node import authorities_in
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import public_part, read_public_key
 from rostra.agent.tls.channel import RenewableChannel
 from rostra.agent.tls.lifetimes import BACKDATED
@@ -34,9 +34,9 @@ from rostra.common.rpc.first_response import first_response
 from rostra.common.rpc.targets import host_name
 from rostra.errors import NoPath, PermissionDenied, RostraError, Unavailable
 
-NEXT_SERVER_S: Final = 1.5
+NEXT_SERVER_DELAY_S: Final = 1.5
 """How long to wait for a response before also trying the next server. A report takes three round trips."""
-ROUND_S: Final = 8.0
+REQUEST_TIMEOUT_S: Final = 8.0
 """The time limit for trying all servers. It exceeds ``rpc_hold_timeout``, after which a server responds that it has no leader."""
 INVALID_PEM: Final = (ValueError, OSError, UnsupportedAlgorithm, x509.InvalidVersion)
 
@@ -79,7 +79,7 @@ class ProviderSession:
 
         addresses = sorted(at_hosts(link.issuers, link.hosts), key=lambda address: address != self._last_address)
         credentials = _credentials_in(await send_to_any(addresses, send_to), link)
-        self._take(credentials)
+        self._adopt_credentials(credentials)
         return credentials.link
 
     def connect(self, address: str) -> aio.Channel:
@@ -89,7 +89,7 @@ class ProviderSession:
         self._channels.add(channel)
         return channel
 
-    def _take(self, new: _Credentials) -> None:
+    def _adopt_credentials(self, new: _Credentials) -> None:
         """Switches to the new credentials if the current ones are outdated, and reconnects the channels that need it.
 
         Each report returns a new certificate, but switching requires new connections. A certificate is therefore used for half its
@@ -130,9 +130,11 @@ async def send_to_any(
             reasons[address] = str(error)
             raise
 
-    next_after_s = ROUND_S if is_sequential else min(NEXT_SERVER_S, ROUND_S / (len(addresses) + 2))
+    next_after_s = REQUEST_TIMEOUT_S if is_sequential else min(NEXT_SERVER_DELAY_S, REQUEST_TIMEOUT_S / (len(addresses) + 2))
     try:
-        result = await first_response([partial(try_address, each) for each in addresses], next_after_s=next_after_s, within_s=ROUND_S)
+        result = await first_response(
+            [partial(try_address, each) for each in addresses], next_after_s=next_after_s, within_s=REQUEST_TIMEOUT_S
+        )
     except RostraError:
         raise Unavailable(printable("; ".join(sorted(set(reasons.values()))) or "no address of the provider is known")) from None
     if isinstance(result, PermissionDenied):
@@ -143,7 +145,7 @@ async def send_to_any(
 def updated_by(response: AdmissionResponse, link: ClusterLink) -> ClusterLink:
     """Returns the link with the CAs and addresses of a response. Host names from the invitation are kept, because they can outlive
     all announced IP addresses. Raises ``Unavailable``."""
-    authorities = tuple(each.decode() for each in shown_authorities(response))
+    authorities = tuple(each.decode() for each in authorities_in(response))
     if not authorities:
         raise Unavailable("the provider's response has no valid CA certificate")
     issuers = valid_addresses(response.issuers)

@@ -17,7 +17,7 @@ from rostra.common.model.catalog import SERF_HEALTH
 from rostra.errors import Conflict
 
 
-class Known(NamedTuple):
+class ClusterEvidence(NamedTuple):
     """The values by which a server recognises the log of its own cluster."""
 
     fingerprints: Collection[bytes]
@@ -26,7 +26,7 @@ class Known(NamedTuple):
     """The secret of the server's invitation or token. The log keeps only the latest CAs, so this identifies a server with older files."""
 
 
-def secrets_for(store: Store, known: Known) -> ClusterSecrets:
+def secrets_for(store: Store, known: ClusterEvidence) -> ClusterSecrets:
     """Returns the cluster secrets in a non-empty log. Raises ``Conflict`` unless the log belongs to the server's own cluster."""
     secrets = store.access.cluster_secrets
     if secrets is None:

@@ -14,40 +14,40 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-WARN_AGAIN_S: Final = 600.0
-PATIENCE_S: Final = 10.0
+WARNING_INTERVAL_S: Final = 600.0
+FAILURE_GRACE_S: Final = 10.0
 """How long failures must last before they are logged. Servers are unknown at startup, and busy during an election."""
 NOT_RENEWED: Final = "the certificates of this node cannot be renewed"
 
 RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node to renew its certificate", ["outcome"])
 
 
-class Failures:
-    """Logs the warning ``event`` when failures persist, and repeats it at most every ``WARN_AGAIN_S``."""
+class FailureLog:
+    """Logs the warning ``event`` when failures persist, and repeats it at most every ``WARNING_INTERVAL_S``."""
 
     def __init__(self, event: str) -> None:
         self._event = event
         self._warn_at: float | None = None
 
-    def note(self, error: Exception) -> bool:
+    def record(self, error: Exception) -> bool:
         """Records a failure, and returns whether it was logged."""
         now = asyncio.get_running_loop().time()
         if self._warn_at is None:
-            self._warn_at = now + PATIENCE_S
+            self._warn_at = now + FAILURE_GRACE_S
         if now < self._warn_at:
             return False
-        self._warn_at = now + WARN_AGAIN_S
+        self._warn_at = now + WARNING_INTERVAL_S
         log.warning(self._event, extra={"reason": error})
         return True
 
-    def end(self) -> None:
+    def reset(self) -> None:
         self._warn_at = None
 
 
-def note_renewal(own: Certificates, date: datetime) -> None:
+def record_renewal(own: Certificates, date: datetime) -> None:
     """Counts and logs a new certificate. Raises ``RostraError`` if it is already due for renewal, which indicates a wrong clock."""
     lifetime = own.material.lifetimes[0]
     if lifetime.is_due(date):
         raise RostraError("the new certificate is due already: this machine's clock differs from that of the servers")
     RENEWALS.labels("renewed").inc()
-    log.info("renewed the certificate", extra={"until": f"{lifetime.ends:%Y-%m-%d %H:%M:%S} UTC"})
+    log.info("renewed the certificate", extra={"until": f"{lifetime.expires_at:%Y-%m-%d %H:%M:%S} UTC"})

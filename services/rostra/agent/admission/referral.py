@@ -26,7 +26,7 @@ from rostra.v1.processes_pb2 import NodeProcess
 
 log = logging.getLogger("rostra.agent")
 
-RELEASE_S: Final = 5.0
+RELEASE_WINDOW_S: Final = 5.0
 """How long a catalog keeps trying to bind the port, and how long a ``Referral`` leaves it free."""
 RETRY_S: Final = 0.2
 
@@ -35,14 +35,14 @@ class CatalogPort(AdmissionPort):
     """The admission port of a catalog. It takes precedence over a ``Referral`` on its host, which may belong to another server."""
 
     def __init__(
-        self, bind: str, port: int, tls: ssl.SSLContext, response: Callable[[Request, str], Awaitable[AdmissionResponse]], own_host: str
+        self, bind: str, port: int, tls: ssl.SSLContext, handle: Callable[[Request, str], Awaitable[AdmissionResponse]], own_host: str
     ) -> None:
-        super().__init__(bind, port, tls, response)
+        super().__init__(bind, port, tls, handle)
         self._local_hosts = ("127.0.0.1", own_host) if is_unspecified(bind) else (bind,)
 
     async def start(self) -> None:
         clock = asyncio.get_running_loop().time
-        deadline = clock() + RELEASE_S
+        deadline = clock() + RELEASE_WINDOW_S
         while clock() < deadline:
             with suppress(AddressTaken):
                 return await super().start()
@@ -52,7 +52,7 @@ class CatalogPort(AdmissionPort):
 
     async def _request_release(self, host: str) -> None:
         with suppress(RostraError, TimeoutError):
-            async with asyncio.timeout(RELEASE_S / 2):
+            async with asyncio.timeout(RELEASE_WINDOW_S / 2):
                 await send_request(host_port(host, self._port), client_context(is_verified=False), "server", ShowAuthority(needs_port=True))
 
 
@@ -75,11 +75,11 @@ class Referral(Part):
 
     async def run(self) -> None:
         while True:
-            if self._catalogs():
+            if self._remote_catalog_ports():
                 await self._serve()
             if self._is_port_needed:
                 self._is_port_needed = False
-                await asyncio.sleep(RELEASE_S)
+                await asyncio.sleep(RELEASE_WINDOW_S)
             await next_round()
 
     async def _serve(self) -> None:
@@ -91,13 +91,13 @@ class Referral(Part):
         try:
             async with asyncio.TaskGroup() as tasks:
                 serving = tasks.create_task(self._listener.run(), name=self.name)
-                while self._catalogs() and not self._is_port_needed:
+                while self._remote_catalog_ports() and not self._is_port_needed:
                     await next_round(self._wake)
                 serving.cancel()
         finally:
             await self._listener.stop()
 
-    def _catalogs(self) -> tuple[str, ...]:
+    def _remote_catalog_ports(self) -> tuple[str, ...]:
         running = (each for each in self._processes() if "catalog" in each.roles and each.has_started and ProcessState(each.state).is_up)
         hosts = [host for each in running if (host := reachable_ip(each.advertise_address))]
         if any(same_host(host, self._own_host) for host in hosts):
@@ -109,4 +109,4 @@ class Referral(Part):
         if is_claim and any(same_host(host, each.address) for each in this_machine(reads_masks=False).addresses):
             self._is_port_needed = True
             self._wake.set()
-        return AdmissionResponse(error="the catalog of this server runs on another host", issuers=self._catalogs())
+        return AdmissionResponse(error="the catalog of this server runs on another host", issuers=self._remote_catalog_ports())

@@ -14,15 +14,15 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from rostra.agent.admission.auto_encrypt import AutoEncrypt
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S
-from rostra.agent.admission.one_directory import only_writer
 from rostra.agent.admission.replica_reporter import ReplicaReporter
-from rostra.agent.admission.reporter import REFUSED, Reporter
+from rostra.agent.admission.reporter import REFUSED_TROUBLE, Reporter
+from rostra.agent.admission.shared_directory import writer_lock
 from rostra.agent.admission.siblings import Siblings
 from rostra.agent.file_watch import Stamps, stamps_of
-from rostra.agent.housekeeping import ROUND_S, next_round
+from rostra.agent.housekeeping import ROUND_INTERVAL_S, next_round
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.files.disk_threads import on_disk
@@ -56,7 +56,7 @@ class Renewal(Part):
         gossip: GossipClient | None,
         token: Callable[[], str],
         open_log: OpenLog | None = None,
-        environment: Environment = REAL,
+        environment: Environment = REAL_ENVIRONMENT,
         siblings: Siblings | None = None,
     ) -> None:
         assert certificates.internal_rpc is not None
@@ -74,9 +74,11 @@ class Renewal(Part):
         """The object that renews the files, or None if another process does that."""
         if gossip is not None and settings.admission.is_on:
             reporter = ReplicaReporter if settings.roles.is_replica else Reporter
-            self._writer = reporter(settings, identity, self._own, gossip, self._view, self._follow_files, open_log, environment, siblings)
+            self._writer = reporter(
+                settings, identity, self._own, gossip, self._view, self._load_changed_files, open_log, environment, siblings
+            )
         elif gossip is not None:
-            self._writer = AutoEncrypt(settings, identity, self._own, token, self._view, self._follow_files, environment)
+            self._writer = AutoEncrypt(settings, identity, self._own, token, self._view, self._load_changed_files, environment)
 
     def epoch(self) -> int:
         """Returns the epoch (generation number) of the cluster secrets that this process has fetched, or 0 if it fetches none."""
@@ -85,11 +87,11 @@ class Renewal(Part):
     async def start(self) -> None:
         """Renews an admitted server's certificate, if necessary, before its ports open."""
         if isinstance(self._writer, Reporter):
-            await self._writer.keep_files()
+            await self._writer.maintain_files()
 
     async def run(self) -> None:
         with ExitStack() as locks:
-            await on_disk(locks.enter_context, only_writer(self._settings))
+            await on_disk(locks.enter_context, writer_lock(self._settings))
             await self._keep_renewing()
 
     async def sign_off(self) -> None:
@@ -103,11 +105,11 @@ class Renewal(Part):
                 if self._gossip is not None:
                     tasks.create_task(self._view.follow(self._gossip), name="renewal: servers")
                 while True:
-                    await self._follow_files()
+                    await self._load_changed_files()
                     has_more = self._writer is None or await self._writer.step()
                     await self._pause(is_short=has_more or self._is_due_soon())
         finally:
-            troubles.clear(REFUSED)
+            troubles.clear(REFUSED_TROUBLE)
 
     async def _pause(self, *, is_short: bool) -> None:
         """Sleeps until the next iteration, or until gossip reports a change of a server."""
@@ -120,9 +122,9 @@ class Renewal(Part):
         self._view.changed.clear()
 
     def _is_due_soon(self) -> bool:
-        return self._own.material.lifetimes[0].is_due(self._date() + timedelta(seconds=ROUND_S))
+        return self._own.material.lifetimes[0].is_due(self._date() + timedelta(seconds=ROUND_INTERVAL_S))
 
-    async def _follow_files(self) -> None:
+    async def _load_changed_files(self) -> None:
         stamps = await on_disk(stamps_of, [self._directory.certificate, self._directory.authority, self._directory.client_authorities])
         if stamps != self._stamps:
             try:

@@ -21,10 +21,10 @@ from cryptography import x509
 
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew, ShowAuthority
-from rostra.agent.admission.joining_node import TRY_AGAIN_S, shown_authorities
+from rostra.agent.admission.joining_node import RETRY_DELAY_S, authorities_in
 from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S, NodeKeys
-from rostra.agent.admission.proof import signed
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_ports
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_response, own_catalog_ports
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import fingerprint, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
@@ -44,7 +44,7 @@ ADMIN_ADVICE: Final = (
 )
 
 
-class Repair:
+class FileRepair:
     """Finds and replaces the corrupt files of a node that has completed its first start. Methods may block, as nothing else runs yet."""
 
     def __init__(self, settings: Settings, keys: NodeKeys, environment: Environment) -> None:
@@ -53,30 +53,30 @@ class Repair:
         self._directory = keys.directory
         self._environment = environment
 
-    def corrupt(self) -> list[Path]:
+    def corrupt_files(self) -> list[Path]:
         """Returns the files that ``repair`` would replace. Raises ``RostraError`` for corruption that only the operator can repair."""
         directory, admission = self._directory, self._settings.admission
         if not admission.is_on:
-            return self._corrupt_of_auto_encrypt()
-        if not admission.node_key and not is_whole(directory.key, public_part):
+            return self._corrupt_auto_encrypt_files()
+        if not admission.node_key and not is_intact(directory.key, public_part):
             raise RostraError(f"{directory.key} holds no private key in PEM: {directory.way_back()}")
         readers: dict[Path, Callable[[bytes], object]] = {
             directory.key: public_part,
-            directory.certificate: _certificates,
-            directory.authority: _certificates,
+            directory.certificate: _parse_certificates,
+            directory.authority: _parse_certificates,
         }
         if self._settings.server.enabled:
             readers[directory.authority_key] = public_part
             if directory.secrets.exists():  # a server admitted by version 0.3 initially lacks this file
-                readers[directory.secrets] = _secrets
-        return [file for file, read in readers.items() if not is_whole(file, read)] + self._corrupt_keyrings()
+                readers[directory.secrets] = _parse_secrets
+        return [file for file, read in readers.items() if not is_intact(file, read)] + self._corrupt_keyrings()
 
     async def repair(self) -> None:
         """Replaces the corrupt files, and waits if that needs a server and none responds. Raises ``RostraError``.
 
         The caller must hold the lock of the data directory.
         """
-        corrupt = self.corrupt()
+        corrupt = self.corrupt_files()
         if not self._settings.admission.is_on:
             self._repair_auto_encrypt(corrupt)
         else:
@@ -91,11 +91,11 @@ class Repair:
 
     async def wait_for_writer(self) -> None:
         """Waits until another process has replaced the corrupt files. Called by a process that only reads them."""
-        if not (corrupt := self.corrupt()):
+        if not (corrupt := self.corrupt_files()):
             return
         advice = "start or restart the gossip process to replace the file"
         log.warning("a file is damaged: waiting for a new one", extra={"file": corrupt[0], "advice": advice})
-        while self.corrupt():  # noqa: ASYNC110
+        while self.corrupt_files():  # noqa: ASYNC110
             await asyncio.sleep(FILE_POLL_INTERVAL_S)
 
     def check_admin_env(self) -> None:
@@ -123,33 +123,33 @@ class Repair:
 
     async def _repair_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> None:
         """Rewrites the files from a server's own secrets, or from a server's response. The running node fetches newer secrets later."""
-        secrets = self._own_secrets(credentials, corrupt) if credentials.is_server else None
+        secrets = self._secrets_from_own_files(credentials, corrupt) if credentials.is_server else None
         if secrets is None:
             response = await self._fetch(credentials, corrupt)
             secrets, gossip_keys = response.heritage, response.gossip_keys
             if secrets is None:
-                self._keys.keep_certificate(response.certificate, response.authority)
+                self._keys.store_certificate(response.certificate, response.authority)
         if secrets is not None:
             gossip_keys = secrets.gossip_keys
             if self._directory.certificate in corrupt:
                 self._directory.certificate.unlink(missing_ok=True)
-            self._keys.keep_cluster_secrets(
+            self._keys.store_cluster_secrets(
                 secrets, CertificateNames.of(credentials.datacenter, credentials.domain), self._settings.addresses.advertise
             )
         for file in self._corrupt_keyrings():
             PoolStorage(file.parent, file.stem).save_keys(gossip_keys)
 
-    def _own_secrets(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> ClusterSecrets | None:
+    def _secrets_from_own_files(self, credentials: NodeCredentials, corrupt: Sequence[Path]) -> ClusterSecrets | None:
         """Rebuilds a server's secrets from its intact files, or returns None if they do not suffice. A lone server has no other source."""
         directory = self._directory
         has_keyring = "gossip" in self._settings.roles.run and directory.data / "gossip" / "lan.keyring" not in corrupt
         if directory.secrets.exists() and directory.secrets not in corrupt:
-            secrets = _secrets(directory.secrets.read_bytes())
+            secrets = _parse_secrets(directory.secrets.read_bytes())
         elif directory.authority in corrupt or directory.authority_key in corrupt:
             return None
         else:
-            authority, *former = _certificates(directory.authority.read_bytes())
-            bridges = () if directory.certificate in corrupt else tuple(_certificates(directory.certificate.read_bytes())[1:])
+            authority, *former = _parse_certificates(directory.authority.read_bytes())
+            bridges = () if directory.certificate in corrupt else tuple(_parse_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
             secrets = ClusterSecrets(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))
         if not secrets.epoch and has_keyring:  # the keyring is authoritative until the log has the secrets
@@ -161,7 +161,7 @@ class Repair:
         files = ", ".join(map(str, corrupt))
         known = credentials.issuers or [f"{each.rpartition(':')[0]}:{settings.ports.admission}" for each in credentials.servers]
         while True:
-            addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_ports(settings)]
+            addresses = [*known, *await admission_addresses(settings, settings.admission.known_ports), *await own_catalog_ports(settings)]
             try:
                 return await first_response(addresses, partial(self._fetch_from, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
@@ -172,11 +172,11 @@ class Repair:
                     advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._directory.way_back()}"
                     extra = {"file": files, "reason": logged, "advice": advice}
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def _fetch_from(self, credentials: NodeCredentials, has_authority: bool, address: str) -> AdmissionResponse:
         name, key = CertificateNames.of(credentials.datacenter, credentials.domain).server, self._directory.key.read_bytes()
-        trusted = self._directory.authority.read_text() if has_authority else await self._authority_at(credentials, address, name)
+        trusted = self._directory.authority.read_text() if has_authority else await self._fetch_authority(credentials, address, name)
         advertised = self._settings.addresses.advertise
         report = Renew(
             credentials.node, public_part(key).decode(), credentials.token, epoch=credentials.epoch, advertised=advertised, quiet=True
@@ -188,21 +188,24 @@ class Repair:
             raise Unavailable(f"{address}: its answer lacks the secrets")
         return response
 
-    async def _authority_at(self, credentials: NodeCredentials, address: str, name: str) -> str:
+    async def _fetch_authority(self, credentials: NodeCredentials, address: str, name: str) -> str:
         """Fetches the server's CA certificates, and returns the newest CA that this node knows. An older one may have been compromised."""
         newest = credentials.authorities[0] if credentials.authorities else credentials.fingerprint
         response = await self._environment.send(address, client_context(is_verified=False), name, ShowAuthority())
-        for each in shown_authorities(response):
+        for each in authorities_in(response):
             if fingerprint(each) == newest:
                 return each.decode()
         raise Unavailable(f"{address}: it does not know the CA of this node")
 
-    def _corrupt_of_auto_encrypt(self) -> list[Path]:
+    def _corrupt_auto_encrypt_files(self) -> list[Path]:
         directory = self._directory
-        readers: dict[Path, Callable[[bytes], object]] = {directory.client_authorities: _certificates, directory.authority: _certificates}
+        readers: dict[Path, Callable[[bytes], object]] = {
+            directory.client_authorities: _parse_certificates,
+            directory.authority: _parse_certificates,
+        }
         readers |= {directory.authority_key: public_part} if self._settings.admission.issues else {directory.key: public_part}
-        readers |= {} if self._settings.admission.issues else {directory.certificate: _certificates}
-        corrupt = [file for file, read in readers.items() if file.exists() and not is_whole(file, read)]
+        readers |= {} if self._settings.admission.issues else {directory.certificate: _parse_certificates}
+        corrupt = [file for file, read in readers.items() if file.exists() and not is_intact(file, read)]
         if self._settings.admission.issues and (lost := [file for file in corrupt if file != directory.client_authorities]):
             raise RostraError(
                 f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new "
@@ -224,7 +227,7 @@ class Repair:
             file.unlink(missing_ok=True)
 
 
-def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
+def is_intact(file: Path, read: Callable[[bytes], object]) -> bool:
     """Whether the file exists and ``read`` accepts its content. Raises ``OSError`` if the file cannot be read."""
     try:
         read(file.read_bytes())
@@ -233,7 +236,7 @@ def is_whole(file: Path, read: Callable[[bytes], object]) -> bool:
     return True
 
 
-def _certificates(data: bytes) -> list[str]:
+def _parse_certificates(data: bytes) -> list[str]:
     """Splits PEM data into certificates. Raises ``ValueError`` if any is invalid, or if the last is truncated, which libraries ignore."""
     *blocks, rest = data.decode().split(PEM_FOOTER)
     if rest.strip() or not blocks:
@@ -244,5 +247,5 @@ def _certificates(data: bytes) -> list[str]:
     return found
 
 
-def _secrets(data: bytes) -> ClusterSecrets:
+def _parse_secrets(data: bytes) -> ClusterSecrets:
     return msgspec.json.decode(data, type=ClusterSecrets)

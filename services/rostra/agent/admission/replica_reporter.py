@@ -12,14 +12,14 @@ import math
 from typing import Final
 
 from rostra.agent.admission.exchange import CONNECTED, DISCONNECTED, STOPPED, AdmissionResponse
-from rostra.agent.admission.outcomes import PATIENCE_S
+from rostra.agent.admission.outcomes import FAILURE_GRACE_S
 from rostra.agent.admission.reporter import Reporter
 from rostra.common.model.admission import CLUSTER_RECREATED, EDGE_REPORT_S, HEARTBEAT_S
 from rostra.errors import PermissionDenied, RostraError
 
 log = logging.getLogger("rostra.agent")
 
-SIGN_OFF_S: Final = 4.0
+SIGN_OFF_TIMEOUT_S: Final = 4.0
 """Long enough to skip one unreachable server. Together with the drain time, it stays below the 10 s that Docker allows for a stop."""
 ADVICE: Final = (
     "The record of a replica also expires after an hour without a report, and may be missing in a restored cluster. "
@@ -44,7 +44,7 @@ class ReplicaReporter(Reporter):
         now = asyncio.get_running_loop().time()
         self._lost_at = min(self._lost_at, now) if self._view.is_lost else math.inf
         before = self._state
-        self._state = DISCONNECTED if now - self._lost_at >= PATIENCE_S else CONNECTED
+        self._state = DISCONNECTED if now - self._lost_at >= FAILURE_GRACE_S else CONNECTED
         if now < self._next_report_at and (now >= self._next_heartbeat_at or self._state != before):
             await self._send_heartbeat(now)
         return await super().step()
@@ -53,7 +53,7 @@ class ReplicaReporter(Reporter):
         """Asks the cluster to remove the record of this replica. A failure is only logged."""
         self._state = STOPPED
         try:
-            async with asyncio.timeout(SIGN_OFF_S):
+            async with asyncio.timeout(SIGN_OFF_TIMEOUT_S):
                 await self._send_report(is_heartbeat=True)
         except (RostraError, OSError) as error:
             log.warning("this replica could not sign off; its record expires after an hour", extra={"reason": str(error) or "timeout"})
@@ -68,10 +68,10 @@ class ReplicaReporter(Reporter):
     def _replica_state(self) -> str:
         return self._state
 
-    def _has_need(self) -> bool:
+    def _needs_report(self) -> bool:
         return self._view.is_lost or self._is_certificate_due() or asyncio.get_running_loop().time() >= self._next_report_at
 
-    def _gives_way(self) -> bool:
+    def _spreads_reports(self) -> bool:
         """Returns False. A CA rotation does not wait for replicas, so they must report as promptly as servers."""
         return False
 
@@ -81,7 +81,7 @@ class ReplicaReporter(Reporter):
         self._next_report_at = now + EDGE_REPORT_S
         self._next_heartbeat_at = now + HEARTBEAT_S
 
-    async def _failed(self, error: Exception) -> None:
+    async def _on_failure(self, error: Exception) -> None:
         if isinstance(error, PermissionDenied) and CLUSTER_RECREATED not in str(error):
             raise RostraError(f"{error}. {ADVICE}") from None
-        await super()._failed(error)
+        await super()._on_failure(error)

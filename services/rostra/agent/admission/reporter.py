@@ -20,16 +20,16 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Renew
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.keys import FILE_POLL_INTERVAL_S, NodeKeys
-from rostra.agent.admission.outcomes import NOT_RENEWED, PATIENCE_S, RENEWALS, Failures, note_renewal
-from rostra.agent.admission.proof import signed
-from rostra.agent.admission.report_times import ReportTimes
-from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_response, first_response, own_ports
+from rostra.agent.admission.outcomes import FAILURE_GRACE_S, NOT_RENEWED, RENEWALS, FailureLog, record_renewal
+from rostra.agent.admission.report_schedule import ReportSchedule
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, fastest_response, first_response, own_catalog_ports
 from rostra.agent.admission.siblings import Siblings
-from rostra.agent.tls.authority import has_same_terms
+from rostra.agent.admission.signatures import signed
+from rostra.agent.tls.authority import is_equivalent_chain
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.directory import NodeCredentials
@@ -52,11 +52,11 @@ log = logging.getLogger("rostra.agent")
 
 Result = TypeVar("Result")
 
-MAX_SERVERS: Final = 7
+MAX_SAVED_SERVERS: Final = 7
 """How many server addresses ``node.json`` stores."""
-REFUSED: Final = "no_member"
-NEW_CLUSTER: Final = "new_cluster"
-UNKNOWN_FILE: Final = (
+REFUSED_TROUBLE: Final = "no_member"
+NEW_CLUSTER_TROUBLE: Final = "new_cluster"
+UNKNOWN_CA_WARNING: Final = (
     "the invitation or cluster.json is of another cluster, or outdated: this node stays in the cluster recorded in its data directory"
 )
 
@@ -77,7 +77,7 @@ class Reporter:
         view: GossipView,
         load: Callable[[], Awaitable[None]],
         open_log: OpenLog | None = None,
-        environment: Environment = REAL,
+        environment: Environment = REAL_ENVIRONMENT,
         siblings: Siblings | None = None,
     ) -> None:
         self._settings = settings
@@ -96,7 +96,7 @@ class Reporter:
         """Whether the last report was quiet, because another process of this node did not have the epoch yet."""
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
-        self._times = ReportTimes(random.Random())
+        self._schedule = ReportSchedule(random.Random())
         credentials = self._credentials()
         self._epoch = credentials.epoch
         """The epoch of the secrets that have been written to all files."""
@@ -105,19 +105,19 @@ class Reporter:
         """Whether to join the servers explicitly. After their addresses or the gossip keys change, gossip may not find them soon."""
         self._is_searching = False
         """Whether this client sees no server, and its last report reached no server of its cluster."""
-        self._has_checked = False
+        self._has_checked_certificate = False
         """Whether this server has compared its certificate with its secrets and its address."""
-        self._noted_servers: dict[str, MemberStatus] = {}
+        self._saved_servers: dict[str, MemberStatus] = {}
         """The status of the other servers, by gossip address, when they were last written to ``node.json``."""
-        self._noted_issuers: dict[str, str] = {}
+        self._saved_issuers: dict[str, str] = {}
         """The admission ports of those servers, by gossip address."""
         self._refused_since: float | None = None
         """The time of the first refusal since the last response."""
         self._unknown_authority = settings.admission.unknown_authority
         """The CA fingerprint in the invitation or ``cluster.json``, until a report shows whether it belongs to this cluster."""
-        self._quiet_until = _now() + FIRST_START_S
-        self._report_failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
-        self._file_failures = Failures(NOT_RENEWED)
+        self._bootstrap_grace_until = _now() + FIRST_START_S
+        self._report_failures = FailureLog("this node cannot fetch its certificate and the secrets of the cluster")
+        self._file_failures = FailureLog(NOT_RENEWED)
 
     @property
     def epoch(self) -> int:
@@ -126,125 +126,125 @@ class Reporter:
 
     async def step(self) -> bool:
         """Maintains the files, and sends a report if one is due. Returns whether a report is needed now or soon."""
-        await self.keep_files()
-        view, times = self._view, self._times
-        times.members = len(view.members) if self._gives_way() else 0
-        times.see_living({each.name for each in view.living}, _now())
-        times.see_servers(len(view.living), view.failed, _now())
-        times.is_owed |= self._is_unconfirmed and not self._siblings.are_behind(self._epoch)
-        if times.is_due(_now(), has_need=self._has_need(), has_news=self._has_news()):
+        await self.maintain_files()
+        view, schedule = self._view, self._schedule
+        schedule.members = len(view.members) if self._spreads_reports() else 0
+        schedule.update_live_servers({each.name for each in view.live_servers}, _now())
+        schedule.update_server_counts(len(view.live_servers), view.failed_count, _now())
+        schedule.is_report_pending |= self._is_unconfirmed and not self._siblings.are_behind(self._epoch)
+        if schedule.is_due(_now(), needs_report=self._needs_report(), sees_newer_epoch=self._sees_newer_secrets()):
             await self.report()
-        return self._has_need() or self._has_news() or times.is_owed or self._is_unconfirmed
+        return self._needs_report() or self._sees_newer_secrets() or schedule.is_report_pending or self._is_unconfirmed
 
-    async def keep_files(self) -> None:
+    async def maintain_files(self) -> None:
         """Does the upkeep that needs no other server: a server renews its own certificate, and every node saves the servers' addresses."""
         try:
             if self._identity.server:
-                await self._certify_itself()
-            await self._note_servers()
+                await self._renew_own_certificate()
+            await self._save_servers()
         except (RostraError, OSError) as error:
             RENEWALS.labels("failed").inc()
-            self._file_failures.note(error)
+            self._file_failures.record(error)
         else:
-            self._file_failures.end()
+            self._file_failures.reset()
 
     async def report(self) -> None:
         """Sends a report now, and another one to confirm each new epoch. Failures are logged if they persist."""
-        while await self._attempt():
+        while await self._report_once():
             pass
 
-    def _gives_way(self) -> bool:
+    def _spreads_reports(self) -> bool:
         """Whether this node delays its reports by a random time that grows with the size of the cluster."""
         return not self._identity.server
 
-    def _has_need(self) -> bool:
-        if self._is_apart and self._siblings.lack_gossip:
+    def _needs_report(self) -> bool:
+        if self._is_apart and self._siblings.is_gossip_unreachable:
             return True
         if self._identity.server:  # it may be the only server, so seeing no others is not enough
-            return not self._sees_others() and self._view.failed > 0
-        return not self._sees_others() or self._is_certificate_due()
+            return not self._sees_other_servers() and self._view.failed_count > 0
+        return not self._sees_other_servers() or self._is_certificate_due()
 
-    def _has_news(self) -> bool:
-        return any(epoch_of(each) > self._epoch for each in self._view.living) or self._sees_new_cluster()
+    def _sees_newer_secrets(self) -> bool:
+        return any(epoch_of(each) > self._epoch for each in self._view.live_servers) or self._sees_new_cluster()
 
     def _sees_new_cluster(self) -> bool:
         """Whether the live servers in gossip belong to another cluster than the one that last responded to a report."""
-        clusters = {tag for each in self._view.living if (tag := each.tags.get(CLUSTER_TAG))}
+        clusters = {tag for each in self._view.live_servers if (tag := each.tags.get(CLUSTER_TAG))}
         return bool(self._member_of and clusters) and self._member_of not in clusters
 
-    def _sees_others(self) -> bool:
-        return any(each.name != self._identity.name for each in self._view.living)
+    def _sees_other_servers(self) -> bool:
+        return any(each.name != self._identity.name for each in self._view.live_servers)
 
-    async def _certify_itself(self) -> None:
+    async def _renew_own_certificate(self) -> None:
         is_due = self._is_certificate_due()
-        if is_due or not self._has_checked:
+        if is_due or not self._has_checked_certificate:
             is_new = await on_disk(self._keys.certify_server, self._names, self._address, is_due=is_due)
-            self._has_checked = self._times.is_owed = True
+            self._has_checked_certificate = self._schedule.is_report_pending = True
             await self._load()
             if is_new:
-                note_renewal(self._own, self._environment.date())
+                record_renewal(self._own, self._environment.date())
 
-    async def _note_servers(self) -> None:
+    async def _save_servers(self) -> None:
         """Saves the other servers' addresses for the next start. If gossip shows none, it may not have found them yet, so the old ones
         stay."""
         servers = self._view.servers.values()
         others = {host_port(each.address, each.port): each.status for each in servers if each.name != self._identity.name}
         ports = {host_port(each.address, each.port): issuer.address for each in servers if (issuer := issuer_of(each))}
-        if others == self._noted_servers and ports == self._noted_issuers:
+        if others == self._saved_servers and ports == self._saved_issuers:
             return
         credentials = await on_disk(self._credentials)
-        present = sorted((each for each in others if others[each] is not MemberStatus.LEFT), key=lambda each: (others[each].value, each))
-        kept = present[:MAX_SERVERS] or [each for each in credentials.servers if each not in others]
-        issuers = tuple(ports[each] for each in kept if each in ports) or (credentials.issuers if kept else ())
-        if set(kept) != set(credentials.servers) or set(issuers) != set(credentials.issuers):
-            await on_disk(self._keys.directory.write_credentials, replace(credentials, servers=tuple(kept), issuers=issuers))
-        self._noted_servers = others
-        self._noted_issuers = ports
+        current = sorted((each for each in others if others[each] is not MemberStatus.LEFT), key=lambda each: (others[each].value, each))
+        to_save = current[:MAX_SAVED_SERVERS] or [each for each in credentials.servers if each not in others]
+        issuers = tuple(ports[each] for each in to_save if each in ports) or (credentials.issuers if to_save else ())
+        if set(to_save) != set(credentials.servers) or set(issuers) != set(credentials.issuers):
+            await on_disk(self._keys.directory.write_credentials, replace(credentials, servers=tuple(to_save), issuers=issuers))
+        self._saved_servers = others
+        self._saved_issuers = ports
 
-    async def _keeping_files(self, work: Coroutine[Any, Any, Result]) -> Result:
-        """Awaits ``work``, and calls ``keep_files`` meanwhile. ``work`` must not write files.
+    async def _while_maintaining_files(self, work: Coroutine[Any, Any, Result]) -> Result:
+        """Awaits ``work``, and calls ``maintain_files`` meanwhile. ``work`` must not write files.
 
         ``work`` may wait for other machines for longer than a server's certificate remains valid.
         """
         task = asyncio.create_task(work, name="renewal: report")
         try:
             while not (await asyncio.wait([task], timeout=FILE_POLL_INTERVAL_S))[0]:
-                await self.keep_files()
+                await self.maintain_files()
             return task.result()
         finally:
             task.cancel()
             await asyncio.gather(task, return_exceptions=True)
 
-    async def _attempt(self) -> bool:
+    async def _report_once(self) -> bool:
         """Sends one report, and stores the response. Returns whether there is a new epoch to confirm."""
         before = self._epoch
         self._is_unconfirmed = not self._is_apart and self._siblings.are_behind(before)
         try:
-            response, chain = await self._keeping_files(self._send_report()), self._own.material.chain
+            response, chain = await self._while_maintaining_files(self._send_report()), self._own.material.chain
             await self._store(response)
             if self._own.material.chain != chain:
-                note_renewal(self._own, self._environment.date())
+                record_renewal(self._own, self._environment.date())
         except (RostraError, OSError) as error:
-            await self._failed(error)
-            if isinstance(error, PermissionDenied) and self._is_refused_for_long() and not self._sees_others():
-                await self._take_from_log()
+            await self._on_failure(error)
+            if isinstance(error, PermissionDenied) and self._is_persistently_refused() and not self._sees_other_servers():
+                await self._fetch_secrets_from_log()
             return False
         self._open_log = None
-        self._report_failures.end()
-        await self._judge_file()
+        self._report_failures.reset()
+        await self._warn_about_unknown_ca()
         self._refused_since = None
-        troubles.clear(REFUSED)
-        troubles.clear(NEW_CLUSTER)
-        self._must_join |= self._is_searching and self._times.is_chosen_to_join()
-        self._must_join &= self._times.may_be_cut_off or not self._sees_others()
+        troubles.clear(REFUSED_TROUBLE)
+        troubles.clear(NEW_CLUSTER_TROUBLE)
+        self._must_join |= self._is_searching and self._schedule.is_chosen_to_join()
+        self._must_join &= self._schedule.may_be_partitioned or not self._sees_other_servers()
         self._is_searching = False
         if self._must_join:
             with suppress(RostraError):  # the next report tries again
-                await self._keeping_files(self._gossip.join(response.servers))
-        self._times.on_success(_now(), has_learned=self._epoch != before)
+                await self._while_maintaining_files(self._gossip.join(response.servers))
+        self._schedule.on_success(_now(), has_new_epoch=self._epoch != before)
         return self._epoch != before
 
-    async def _take_from_log(self) -> None:
+    async def _fetch_secrets_from_log(self) -> None:
         """Reads newer secrets directly from the log in etcd, as a last resort for a server that is refused.
 
         A server without a member record gets no secrets at the admission port. With outdated secrets it cannot store its record either,
@@ -258,62 +258,62 @@ class Reporter:
         if self._open_log is None:
             return
         try:
-            secrets = await self._keeping_files(read(self._open_log))
+            secrets = await self._while_maintaining_files(read(self._open_log))
             if secrets is not None and secrets.epoch > self._epoch:
                 await self._store(AdmissionResponse(heritage=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
         except (RostraError, OSError) as error:
             log.warning("the secrets cannot be taken from the log", extra={"reason": error})
 
-    def _is_refused_for_long(self) -> bool:
+    def _is_persistently_refused(self) -> bool:
         """Whether refusals have outlasted the grace period. Brief refusals are normal: a new server is refused until its record is
         stored."""
-        return self._refused_since is not None and _now() - self._refused_since > PATIENCE_S
+        return self._refused_since is not None and _now() - self._refused_since > FAILURE_GRACE_S
 
-    async def _failed(self, error: Exception) -> None:
+    async def _on_failure(self, error: Exception) -> None:
         now = _now()
         is_removed = isinstance(error, PermissionDenied) and CLUSTER_RECREATED not in str(error)
-        self._is_searching = self._gives_way() and not self._sees_others() and not is_removed
+        self._is_searching = self._spreads_reports() and not self._sees_other_servers() and not is_removed
         if self._is_searching:
-            self._times.found_no_cluster(now)
+            self._schedule.on_search_failure(now)
         else:
-            self._times.failed(now)
+            self._schedule.on_failure(now)
         if isinstance(error, PermissionDenied):
             self._refused_since = self._refused_since or now
-            if not self._identity.server or self._is_refused_for_long():
+            if not self._identity.server or self._is_persistently_refused():
                 self._report_refusal(error)
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()
-        if self._is_founding(error):
-            self._report_failures.end()
-        elif self._report_failures.note(error):
-            await self._judge_file()
+        if self._is_bootstrapping(error):
+            self._report_failures.reset()
+        elif self._report_failures.record(error):
+            await self._warn_about_unknown_ca()
 
-    def _is_founding(self, error: Exception) -> bool:
+    def _is_bootstrapping(self, error: Exception) -> bool:
         """Whether this is a new server that waits for the bootstrap, or for its own record."""
         if self._epoch or not self._identity.server:
             return False
         if isinstance(error, PermissionDenied):
-            return not self._is_refused_for_long()
-        if _now() >= self._quiet_until:
+            return not self._is_persistently_refused()
+        if _now() >= self._bootstrap_grace_until:
             return False
-        servers = [each.tags for each in self._view.living]
+        servers = [each.tags for each in self._view.live_servers]
         return any(EXPECT_TAG in tags for tags in servers) and not any(tags.get(CLUSTER_TAG) for tags in servers)
 
     def _report_refusal(self, refusal: PermissionDenied) -> None:
         if CLUSTER_RECREATED in str(refusal):
-            troubles.clear(REFUSED)
-            troubles.report(NEW_CLUSTER, "")
+            troubles.clear(REFUSED_TROUBLE)
+            troubles.report(NEW_CLUSTER_TROUBLE, "")
         else:
-            troubles.clear(NEW_CLUSTER)
-            troubles.report(REFUSED, f"The directory is {self._keys.directory.path}.")
+            troubles.clear(NEW_CLUSTER_TROUBLE)
+            troubles.report(REFUSED_TROUBLE, f"The directory is {self._keys.directory.path}.")
 
-    async def _judge_file(self) -> None:
+    async def _warn_about_unknown_ca(self) -> None:
         """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
         fingerprint, self._unknown_authority = self._unknown_authority, b""
         with suppress(RostraError):  # the reports say that node.json is missing
             if fingerprint and not (await on_disk(self._credentials)).knows(fingerprint):
                 advice = "rostra secrets export writes up-to-date files. To move this node to another cluster, use an empty data directory"
-                log.warning(UNKNOWN_FILE, extra={"folder": self._keys.directory.data, "advice": advice})
+                log.warning(UNKNOWN_CA_WARNING, extra={"folder": self._keys.directory.data, "advice": advice})
 
     def _is_certificate_due(self) -> bool:
         return self._own.material.lifetimes[0].is_due(self._environment.date())
@@ -345,7 +345,7 @@ class Reporter:
                 raise Unavailable(f"{address}: the server is older than version 0.7, or does not reach the leader")
             return response
 
-        if self._is_searching and not self._sees_others():
+        if self._is_searching and not self._sees_other_servers():
             return await fastest_response([each async for group in self._addresses(credentials) for each in group], send_to)
         async for addresses in self._addresses(credentials):
             try:
@@ -357,11 +357,11 @@ class Reporter:
     async def _addresses(self, credentials: NodeCredentials) -> AsyncIterator[Sequence[str]]:
         """Yields groups of admission ports, the best first. On a partitioned node, the servers that gossip shows cannot help, so come
         last."""
-        if self._sees_others() and not self._times.may_be_cut_off:
+        if self._sees_other_servers() and not self._schedule.may_be_partitioned:
             yield [each.address for each in self._view.issuers]
         yield credentials.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in credentials.servers]
         yield await admission_addresses(self._settings, self._settings.admission.known_ports)
-        yield await own_ports(self._settings)
+        yield await own_catalog_ports(self._settings)
         yield [each.address for each in self._view.issuers]
 
     async def _store(self, response: AdmissionResponse) -> None:
@@ -373,10 +373,10 @@ class Reporter:
         if self._identity.server and 0 < response.epoch < self._epoch:
             raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")
         if not self._identity.server:
-            takes = is_due or (response.epoch > 0 and not has_same_terms(before.chain, response.certificate.encode()))
-            await on_disk(self._keys.keep_response, response.certificate if takes else "", response.authority)
+            replaces_certificate = is_due or (response.epoch > 0 and not is_equivalent_chain(before.chain, response.certificate.encode()))
+            await on_disk(self._keys.store_renewal, response.certificate if replaces_certificate else "", response.authority)
         elif response.heritage is not None:
-            await on_disk(self._keys.keep_cluster_secrets, response.heritage, self._names, self._address)
+            await on_disk(self._keys.store_cluster_secrets, response.heritage, self._names, self._address)
         elif response.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
         await self._load()

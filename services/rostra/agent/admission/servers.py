@@ -41,17 +41,17 @@ async def first_response(addresses: Iterable[str], send_to: Callable[[str], Awai
     """
     reasons: list[Unavailable] = []
     given = list(addresses)
-    waiting = given[::-1]
+    remaining = given[::-1]
     tried: set[str] = set()
-    while waiting:
-        if (address := waiting.pop()) in tried:
+    while remaining:
+        if (address := remaining.pop()) in tried:
             continue
         tried.add(address)
         try:
             return await send_to(address)
         except Unavailable as error:
             if isinstance(error, Referred) and error.ports and address in given:
-                waiting += error.ports
+                remaining += error.ports
             else:
                 reasons.append(error)
     raise NoAnswer(reasons)
@@ -85,28 +85,28 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
     """
     port = settings.ports.admission
     groups = (settings.roles.servers, known, (*settings.join.start_join, *settings.join.retry_join))
-    servers, first, joined = await asyncio.gather(*(_all_of(entries, port) for entries in groups))
+    servers, first, joined = await asyncio.gather(*(_resolve_all(entries, port) for entries in groups))
     ports = sorted({each.port for each in first}) or [port]
     named = [host_port(each.host, number) for each in servers for number in ports]
     return list(dict.fromkeys([*named, *map(str, first), *(host_port(each.host, port) for each in joined)]))
 
 
-async def own_ports(settings: Settings) -> list[str]:
+async def own_catalog_ports(settings: Settings) -> list[str]:
     """Returns the admission ports of this server's own catalog, if that runs on another host."""
     listeners = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
     port = settings.ports.admission
-    return [host_port(each.host, port) for each in await _all_of(listeners, port)]
+    return [host_port(each.host, port) for each in await _resolve_all(listeners, port)]
 
 
-async def _all_of(entries: Sequence[str], port: int) -> list[Address]:
-    return list(chain.from_iterable(await asyncio.gather(*(_addresses(entry, port) for entry in entries))))
+async def _resolve_all(entries: Sequence[str], port: int) -> list[Address]:
+    return list(chain.from_iterable(await asyncio.gather(*(_resolve(entry, port) for entry in entries))))
 
 
-async def _addresses(entry: str, port: int) -> list[Address]:
+async def _resolve(entry: str, port: int) -> list[Address]:
     try:
         if isinstance(entry, LookUp):
             found = await Finder(entry, "lan").find()
-            return await _all_of(random.sample(found, min(len(found), FOUND_JOINS)), port)
+            return await _resolve_all(random.sample(found, min(len(found), FOUND_JOINS)), port)
         return await resolve(entry, port)
     except (BadRequest, Unavailable):
         return []

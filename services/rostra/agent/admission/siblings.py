@@ -15,19 +15,19 @@ _UP = (ProcessState.RUNNING.value, ProcessState.WAITING.value)
 
 
 class Siblings:
-    """The other processes of this node. ``listed`` returns the node's current process list."""
+    """The other processes of this node. ``list_processes`` returns the node's current process list."""
 
-    def __init__(self, listed: Callable[[], Sequence[NodeProcess]] = tuple) -> None:
-        self._listed = listed
+    def __init__(self, list_processes: Callable[[], Sequence[NodeProcess]] = tuple) -> None:
+        self._list_processes = list_processes
 
     def are_behind(self, epoch: int) -> bool:
         """Whether a running process with its own directory may lack this epoch. One that is down fetches the secrets when it returns."""
         return any(
             each.state == ProcessState.UNKNOWN.value or (each.state in _UP and each.keeps_secrets and each.secrets_epoch < epoch)
-            for each in self._listed()
+            for each in self._list_processes()
         )
 
     @property
-    def lack_gossip(self) -> bool:
+    def is_gossip_unreachable(self) -> bool:
         """Whether the gossip process is not responding. It may have stopped trusting the certificate of this process."""
-        return any("gossip" in each.roles and each.state not in _UP for each in self._listed())
+        return any("gossip" in each.roles and each.state not in _UP for each in self._list_processes())

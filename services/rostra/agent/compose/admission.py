@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rostra.agent.admission.handler import AdmissionHandler
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
-from rostra.agent.admission.office import Office
 from rostra.agent.admission.referral import CatalogPort
 from rostra.agent.context import ProcessContext
 from rostra.agent.tls.authority import key_digest, read_public_key
@@ -20,10 +20,10 @@ from rostra.config.network import announced_host, host_for_agents
 def build_admission_port(process: ProcessContext, catalog: CatalogRole) -> CatalogPort:
     settings, own = process.settings, process.wiring.certificates.internal_rpc
     assert own is not None, "a server that issues certificates has one"
-    office = Office(catalog, NodeKeys(settings), CertificateNames.of(process.identity.datacenter, settings.dns.domain))
+    handler = AdmissionHandler(catalog, NodeKeys(settings), CertificateNames.of(process.identity.datacenter, settings.dns.domain))
     tls = server_context(own, protocols=(), ask_clients=False)
     host = host_for_agents(settings.addresses.bind, settings, process.identity)
-    return CatalogPort(host, settings.ports.admission, tls, office.handle, announced_host(settings, process.identity))
+    return CatalogPort(host, settings.ports.admission, tls, handler.handle, announced_host(settings, process.identity))
 
 
 def secrets_settings(settings: Settings) -> SecretsSettings:

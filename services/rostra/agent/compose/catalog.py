@@ -43,7 +43,7 @@ HEARTBEAT_S: Final = 0.1
 def build(process: ProcessContext, members: GossipClient, consensus: Consensus | None) -> Service[CatalogRole]:
     log = ConsensusClient(process.wiring.channel("consensus"), in_process_log=consensus.in_process_log if consensus else None)
     role = CatalogRole(
-        process.identity, log, members, _settings(process), process.wiring.connect_elsewhere, hint=process.hint_of("consensus")
+        process.identity, log, members, _settings(process), process.wiring.connect_to_datacenter, hint=process.hint_of("consensus")
     )
     process.reloader.register(_agentless_settings, apply=partial(setattr, role.agentless, "settings"))
     process.reloader.register(_value_bytes)  # needs no callback, because each write reads the current value
@@ -114,10 +114,10 @@ def _first_backup(process: ProcessContext) -> FirstBackup | None:
     """Returns the backup of ``-init-from`` if the catalog has yet to restore it, and otherwise None."""
     if not process.settings.admission.is_on or process.settings.roles.observer:
         return None
-    from rostra.agent.admission.from_backup import waiting_backup
+    from rostra.agent.admission.from_backup import pending_backup
 
-    waiting = waiting_backup(process.settings)
-    return None if waiting is None else FirstBackup(*waiting)
+    pending = pending_backup(process.settings)
+    return None if pending is None else FirstBackup(*pending)
 
 
 def _access_settings(process: ProcessContext) -> AccessSettings | None:

@@ -20,7 +20,7 @@ from rostra.agent.control import Control
 from rostra.agent.listeners.listeners import build_listeners
 from rostra.agent.process import Listener, Role
 
-LATE: Final = {
+LAZY_MODULES: Final = {
     "": ("re2",),
     "gateway": (
         *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "links", "raft", "secrets", "snapshot")),
@@ -39,7 +39,7 @@ def compose(process: ProcessContext) -> Composition:
     consensus = builders.consensus.build(process, members) if runs("consensus") else None
     catalog = builders.catalog.build(process, members, consensus) if runs("catalog") else None
     views = builders.views.build(process, members, catalog) if runs("local") or runs("dns") or runs("gateway") else None
-    control = Control(process, members, node.node, views.judge.authorize if views else None)
+    control = Control(process, members, node.node, views.authorizer.authorize if views else None)
     replica = builders.replica.build(process, views, control) if views and process.is_nodeless else None
     local = builders.local.build(process, members, views, control) if views and runs("local") else None
     dns = builders.dns.build(process, members, views) if views and (runs("dns") or runs("gateway")) else None
@@ -75,7 +75,7 @@ def compose(process: ProcessContext) -> Composition:
     node.node.own.attach([*roles, *helpers], services.parts)
     node.node.own.dns = dns.role.lookups if dns and runs("dns") else None
     if consensus or catalog:  # an import blocks the event loop, and Raft must not wait for one
-        load_early(process.settings.roles.run)
+        import_lazy_modules(process.settings.roles.run)
     public = gateway.listeners if gateway else ()
     return Composition(
         services=services,
@@ -108,7 +108,7 @@ class Composition(Struct, frozen=True, kw_only=True):
     """Removes the record of a replica after a clean stop. Never raises."""
 
 
-def load_early(roles: Sequence[str]) -> None:
-    """Imports the ``LATE`` modules of these services now, rather than at first use."""
-    for module in (module for role in ("", *roles) for module in LATE.get(role, ())):
+def import_lazy_modules(roles: Sequence[str]) -> None:
+    """Imports the ``LAZY_MODULES`` modules of these services now, rather than at first use."""
+    for module in (module for role in ("", *roles) for module in LAZY_MODULES.get(role, ())):
         import_module(module)

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("rostra.agent")
 
 GUIDE: Final = "docs/guides/operate/etcd.md"
-FORMER: Final = "consensus.before-etcd"
+FORMER_LOG_DIRECTORY: Final = "consensus.before-etcd"
 """The new name of a former Raft log. Under its old name, a later switch back to Raft would resume the outdated log."""
 
 
@@ -66,7 +66,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
     role = ServerOnEtcd(identity, role_settings, members, gossip, process.wiring.connector, process.rng)
     files.on_reconnect = role.consensus.watch_anew
     if process.path is not None:
-        role.former = FormerLog(process.path, members, role_settings.prefix, may_create_log=etcd.first_index > 0)
+        role.former_log = FormerLog(process.path, members, role_settings.prefix, may_create_log=etcd.first_index > 0)
     return role, files
 
 
@@ -102,7 +102,7 @@ class EtcdFiles:
         """Rereads the files for a reload, and returns a function that applies them. That function returns ``["etcd"]`` if they changed."""
         password, pems, lifetimes = _read_password(self._etcd.password_file), _read_pems(self._etcd), etcd_lifetimes(self._etcd, utc_now())
 
-        def take() -> Sequence[str]:
+        def apply() -> Sequence[str]:
             changed = [] if (password, pems) == (self._login.password, self._pems) else ["etcd"]
             if pems != self._pems:
                 self.members.reconnect(_connector(pems))
@@ -110,17 +110,17 @@ class EtcdFiles:
             self._login.password, self._pems, self.lifetimes = password, pems, lifetimes
             return changed
 
-        return take
+        return apply
 
 
 class ServerOnEtcd(EtcdRole):
     """The consensus role on etcd, which first sets aside the node's former Raft log, if there is one."""
 
-    former: FormerLog | None = None
+    former_log: FormerLog | None = None
 
     async def start(self) -> None:
-        if self.former is not None:
-            await self.former.put_aside()
+        if self.former_log is not None:
+            await self.former_log.set_aside()
 
 
 class FormerLog:
@@ -133,7 +133,7 @@ class FormerLog:
         self._prefix = prefix
         self._may_create_log = may_create_log
 
-    async def put_aside(self) -> None:
+    async def set_aside(self) -> None:
         """Renames the Raft log's directory, if there is one.
 
         Raises ``ConfigError`` if etcd has no log yet and the operator has not asked for a new one. A wrong prefix or a wrong etcd cluster
@@ -148,12 +148,12 @@ class FormerLog:
         if not self._may_create_log and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
             problem = f"{former} has a Raft log, and etcd has no log at {self._prefix}: check the endpoints and the prefix"
             raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
-        kept = self._directory / FORMER
-        if kept.exists():
-            raise RostraError(f"{kept} is there already: move it out of the data directory")
-        former.rename(kept)
+        renamed = self._directory / FORMER_LOG_DIRECTORY
+        if renamed.exists():
+            raise RostraError(f"{renamed} is there already: move it out of the data directory")
+        former.rename(renamed)
         sync_directory(self._directory)
-        log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": kept})
+        log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": renamed})
 
 
 def _prefix(etcd: Etcd, datacenter: str) -> str:

@@ -130,8 +130,8 @@ def build_http(
         links=LinkClient(servers),
         sessions=SessionClient(servers),
         queries=views.queries,
-        console=_late_client("console", "ConsoleClient", servers),
-        snapshots=_late_client("snapshot", "SnapshotClient", servers),
+        console=_lazy_client("console", "ConsoleClient", servers),
+        snapshots=_lazy_client("snapshot", "SnapshotClient", servers),
         acl=AccessClient(servers) if process.tokens is not None else None,
         server_roles=partial(ServerRoles(identity, control.node.listed).fetch, wiring.connector),
         election=Elections(process).survey,
@@ -144,7 +144,7 @@ def build_http(
         tokens=process.tokens,
         replica=replica,
         unreached=lambda: "" if hub.upstream else str(hub.no_leader_error()),
-        authorize=views.judge.authorize,
+        authorize=views.authorizer.authorize,
         default_token=lambda: process.tokens.for_requests if process.tokens is not None else "",
     )
     https = wiring.certificates.https
@@ -211,5 +211,5 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
     return by_gossip
 
 
-def _late_client(module: str, name: str, servers: Servers) -> Any:
+def _lazy_client(module: str, name: str, servers: Servers) -> Any:
     return made_at_first_use(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))

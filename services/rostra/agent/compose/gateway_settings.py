@@ -11,7 +11,7 @@ from rostra.common.rpc.hold_time import call_limit_s
 from rostra.config import Settings
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, GrpcSettings, Limits
 
-TRANSLATES: Final = "X-Consul-Translate-Addresses"
+TRANSLATE_HEADER: Final = "X-Consul-Translate-Addresses"
 
 
 def grpc_settings(settings: Settings) -> GrpcSettings:
@@ -51,7 +51,7 @@ def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
         discovery_max_stale_s=settings.queries.discovery_max_stale_s,
         unknown_check_is_404=settings.http.unknown_check_is_404,
         client_address_header=settings.agentless.client_address.lower(),
-        response_headers=settings.http.response_headers | ({TRANSLATES: "true"} if settings.addresses.translate_wan else {}),
+        response_headers=settings.http.response_headers | ({TRANSLATE_HEADER: "true"} if settings.addresses.translate_wan else {}),
         block_endpoints=settings.http.blocked_paths,
         allow_write_http_from=settings.http.allow_write_http_from,
         web_origins=settings.http.web_origins,

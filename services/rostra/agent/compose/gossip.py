@@ -134,7 +134,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         tags=gossip_tags(settings, identity) | _first_backup_tag(settings, identity),
         timing=_timing(DEV if settings.dev else LAN, gossip.lan, join.reconnect_timeout_s),
         keys=(decode_key(gossip.encrypt),) if gossip.encrypt else (),
-        has_private_keys=_has_secrets_of_log(settings),
+        has_private_keys=_has_secrets_from_log(settings),
         verify_incoming=gossip.encrypt_verify_incoming,
         verify_outgoing=gossip.encrypt_verify_outgoing,
         admit=every(same_datacenter(identity.datacenter), from_networks(networks)),
@@ -181,7 +181,7 @@ def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
     return {TAG: BackupReport(round(settings.backups.interval_s), mark=OUTDATED).tag_value}
 
 
-def _has_secrets_of_log(settings: Settings) -> bool:
+def _has_secrets_from_log(settings: Settings) -> bool:
     """Whether the node has received the cluster secrets from the replicated log, which an epoch (generation number) above 0 shows.
 
     Only a verified server can send an epoch, so a holder of the gossip key cannot change the result.

@@ -18,7 +18,7 @@ from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
-from rostra.agent.node.sole_roles import take_node_id
+from rostra.agent.node.sole_roles import adopt_node_id
 from rostra.agent.process import Role
 from rostra.agent.vitals import Measure, Vitals
 from rostra.agent.workers import WORKER_VARIABLE
@@ -88,7 +88,7 @@ def _build_relay(process: ProcessContext, own: OwnProcess, members: GossipClient
         has_services=partial(_has_services, process),
         has_full_gateway=settings.roles.full_gateway,
         awaits_cluster=awaits_cluster(process),
-        take_node_id=partial(take_node_id, process),
+        take_node_id=partial(adopt_node_id, process),
     )
 
 
@@ -210,7 +210,7 @@ def build_vitals(process: ProcessContext, measures: Mapping[str, Measure]) -> li
     from rostra.agent.first_start import BootstrapWait
 
     wait = BootstrapWait(process)
-    return [wait, Vitals(wait.excusing(measures))]
+    return [wait, Vitals(wait.with_grace_period(measures))]
 
 
 def _build_referral(process: ProcessContext, node: Node) -> Role:

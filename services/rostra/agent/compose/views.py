@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rostra.agent.context import Component, ProcessContext, Service
 from rostra.agent.upstream.datacenters import DatacenterViews
-from rostra.agent.upstream.judge import CatalogJudge
+from rostra.agent.upstream.gossip_authorizer import GossipAuthorizer
 from rostra.agent.upstream.members import ServersByGossip
 from rostra.agent.upstream.own_catalog import OwnCatalogFirst
 from rostra.agent.upstream.wan_addresses import translating_queries
@@ -68,7 +68,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         lambda name: make_hub(datacenter=name, translate=translate, expects_tokens=hub.callers.is_on),
         lambda name: LinkHub(hub, upstreams, identity, datacenter=name, translate=translate, **shared),
     )
-    hub.follow_datacenters(datacenters.take)
+    hub.follow_datacenters(datacenters.update)
     if (tokens := process.tokens) is not None:
         hub.callers.set_recovery(tokens.recovery, identity.name)
         tokens.listen(lambda: hub.callers.set_recovery(tokens.recovery, identity.name))
@@ -82,7 +82,7 @@ def build(process: ProcessContext, members: GossipClient, catalog: Service[Catal
         own_first=own_first,
         servers=servers,
         queries=(translating_queries(identity.datacenter) if translate else QueryClient)(servers),
-        judge=CatalogJudge(servers, hub.callers),
+        authorizer=GossipAuthorizer(servers, hub.callers),
     )
 
 
@@ -97,7 +97,7 @@ class Views(Component, frozen=True, kw_only=True):
     servers: Servers
     """Sends requests that no view can serve to the catalog that the hub is connected to."""
     queries: QueryClient
-    judge: CatalogJudge
+    authorizer: GossipAuthorizer
 
     @property
     def discovered(self) -> ServersByGossip | None:

@@ -37,7 +37,9 @@ _THRESHOLDS: Final = {
     "failures_before_critical": "FailuresBeforeCritical",
 }
 """Maps rostra's names to Consul's. Like ``H2PingUseTLS``, these fields are in ``ChkType``, but not in a snapshot's check definition."""
-_NEWER: Final = frozenset({"H2PING", "UDP", "OSService", "TCPUseTLS", "TLSServerName", "DisableRedirects", "FailuresBeforeWarning"})
+_FIELDS_AFTER_1_8: Final = frozenset(
+    {"H2PING", "UDP", "OSService", "TCPUseTLS", "TLSServerName", "DisableRedirects", "FailuresBeforeWarning"}
+)
 _CORRUPT: Final = "it is damaged, or has an unknown format"
 
 
@@ -112,7 +114,7 @@ def write_check(check: Check, token: str, service_name: str) -> bytes:
 
 def newer_fields(check: Check) -> list[str]:
     """Returns the fields of the check's definition that Consul 1.8.7 does not know. Any of them makes it ignore the whole check."""
-    return sorted(_written_definition(check.definition).keys() & _NEWER)
+    return sorted(_written_definition(check.definition).keys() & _FIELDS_AFTER_1_8)
 
 
 def read_heartbeat(content: bytes) -> TtlState:
@@ -158,7 +160,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
         raise ValueError(_CORRUPT) from None
 
 
-def living_members(journal: Path) -> dict[str, str]:
+def live_members(journal: Path) -> dict[str, str]:
     """Returns the addresses of the members last seen alive, by name, from Serf's event journal. After a leave, there are none."""
     addresses: dict[str, str] = {}
     for line in journal.read_text(errors="replace").splitlines() if journal.exists() else ():

@@ -32,7 +32,7 @@ ORIGINALS: Final = "consul-before"
 _PARTS: Final = (files.SERVICES, files.CHECKS, files.HEARTBEATS)
 
 
-class GivenBack(NamedTuple):
+class RollbackResult(NamedTuple):
     """The numbers of services and checks written, and the new path of rostra's directory.
 
     ``newer`` lists, by check ID, the fields that Consul 1.8.7 does not know.
@@ -44,7 +44,7 @@ class GivenBack(NamedTuple):
     newer: dict[str, list[str]]
 
 
-def give_back(directory: Path) -> GivenBack:
+def give_back(directory: Path) -> RollbackResult:
     """Performs the rollback. Raises ``RostraError`` if an agent is using the directory, or if Consul's registrations are newer."""
     own = directory / OWN
     if not is_in_consuls(own) or not (own / RECEIPT).exists():
@@ -59,7 +59,7 @@ def give_back(directory: Path) -> GivenBack:
         with contextlib.closing(LocalStore(own / "local")) as store:
             records = list(store.open().values())
         wanted = _as_files(records, TtlStates(own / "local" / "ttl"))
-        _keep_originals(directory, own / ORIGINALS)
+        _back_up_originals(directory, own / ORIGINALS)
         _replace_registrations(directory, wanted, read_receipt(own).left)
         if (own / TOKENS).exists():
             _write(directory, TOKENS, (own / TOKENS).read_bytes())
@@ -70,7 +70,7 @@ def give_back(directory: Path) -> GivenBack:
         locked.release()
     checks = [record.entry for record in records if isinstance(record.entry, Check)]
     newer = {check.check_id: fields for check in checks if (fields := files.newer_fields(check))}
-    return GivenBack(len(records) - len(checks), len(checks), kept_at, newer)
+    return RollbackResult(len(records) - len(checks), len(checks), kept_at, newer)
 
 
 def _as_files(records: list[Registered], heartbeats: TtlStates) -> dict[str, bytes]:
@@ -85,13 +85,13 @@ def _as_files(records: list[Registered], heartbeats: TtlStates) -> dict[str, byt
                 content = files.write_check(check, record.token, names.get(check.service_id, ""))
                 wanted[f"{files.CHECKS}/{files.file_name(check.check_id)}"] = content
     now = time.time()
-    for check_id, status, output, left_s in heartbeats.load(now):
-        state = TtlState(check_id, status.value, output, now + left_s)
+    for check_id, status, output, remaining_s in heartbeats.load(now):
+        state = TtlState(check_id, status.value, output, now + remaining_s)
         wanted[f"{files.HEARTBEATS}/{files.file_name(check_id)}"] = files.write_heartbeat(state)
     return wanted
 
 
-def _keep_originals(directory: Path, originals: Path) -> None:
+def _back_up_originals(directory: Path, originals: Path) -> None:
     if originals.exists():
         return
     new = originals.with_name(f"{ORIGINALS}.new")
@@ -104,13 +104,13 @@ def _keep_originals(directory: Path, originals: Path) -> None:
         new.rename(originals)
 
 
-def _replace_registrations(directory: Path, wanted: dict[str, bytes], left: list[str]) -> None:
+def _replace_registrations(directory: Path, wanted: dict[str, bytes], skipped: list[str]) -> None:
     """Writes the ``wanted`` files, and deletes all other registrations except those that the takeover skipped."""
     for name, content in wanted.items():
         _write(directory, name, content)
     for part in _PARTS:
         for path in files.files_in(directory, part):
-            if (name := f"{part}/{path.name}") not in wanted and name not in left:
+            if (name := f"{part}/{path.name}") not in wanted and name not in skipped:
                 with changing_directory(path.parent):
                     path.unlink()
 

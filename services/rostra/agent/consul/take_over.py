@@ -42,7 +42,8 @@ POOLS: Final = {"lan": "local", "wan": "remote"}
 
 
 class Receipt(Struct):
-    """The record of a takeover. ``digests`` has the SHA-256 of each of Consul's files, by relative path. ``left`` lists skipped files."""
+    """The record of a takeover. ``digests`` has the SHA-256 of each of Consul's files, by relative path. ``skipped`` lists skipped
+    files."""
 
     digests: dict[str, str] = {}
     left: list[str] = []
@@ -56,7 +57,7 @@ def take_over(settings: Settings) -> None:
     """
     own = Path(settings.server.data_dir)
     try:
-        with _alone_in(own.parent):
+        with _exclusive_lock(own.parent):
             require_stopped(own.parent)
             _require_first_index(settings, own)
             if own.exists():
@@ -93,7 +94,7 @@ def read_receipt(own: Path) -> Receipt:
 
 
 @contextlib.contextmanager
-def _alone_in(directory: Path) -> Iterator[None]:
+def _exclusive_lock(directory: Path) -> Iterator[None]:
     """Excludes the other processes of this node. The lock is on the directory itself, so that no lock file is added to it."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -146,20 +147,20 @@ def _build(own: Path) -> None:
         shutil.rmtree(new)
     make_directory(new)
     digests = _digests(directory)
-    _take_identity(directory, new)
-    _take_gossip(directory, new / "gossip")
+    _import_identity(directory, new)
+    _import_gossip(directory, new / "gossip")
     found = Registrations(directory)
-    for path, reason in found.left.items():
+    for path, reason in found.skipped.items():
         log.warning("not taken over from Consul", extra={"file": path, "reason": reason})
     _store(found, new / "local")
-    replace_file(new / RECEIPT, msgspec.json.encode(Receipt(digests, [str(path.relative_to(directory)) for path in found.left])))
+    replace_file(new / RECEIPT, msgspec.json.encode(Receipt(digests, [str(path.relative_to(directory)) for path in found.skipped])))
     with changing_directory(directory):
         new.rename(own)
-    counts = {"services": len(found.services), "checks": len(found.checks), "not_taken": len(found.left)}
+    counts = {"services": len(found.services), "checks": len(found.checks), "not_taken": len(found.skipped)}
     log.info("took over Consul's data folder, and left its files as they are", extra={"own_folder": own, **counts})
 
 
-def _take_identity(directory: Path, new: Path) -> None:
+def _import_identity(directory: Path, new: Path) -> None:
     if (file := directory / "node-id").exists():
         try:
             node_id = uuid.UUID(file.read_text().strip())
@@ -170,13 +171,13 @@ def _take_identity(directory: Path, new: Path) -> None:
         replace_file(new / TOKENS, (directory / TOKENS).read_bytes())
 
 
-def _take_gossip(directory: Path, new: Path) -> None:
+def _import_gossip(directory: Path, new: Path) -> None:
     """Imports the keyrings and the known peers. With these peers, an agent without ``retry_join`` finds its cluster, as Consul would."""
     make_directory(new)
     for pool, theirs in POOLS.items():
         if (keyring := directory / "serf" / f"{theirs}.keyring").exists():
             replace_file(new / f"{pool}.keyring", keyring.read_bytes())
-        if members := files.living_members(directory / "serf" / f"{theirs}.snapshot"):
+        if members := files.live_members(directory / "serf" / f"{theirs}.snapshot"):
             PoolStorage(new, pool).save_peers(KnownPeers(addresses=tuple(members.values())))
 
 

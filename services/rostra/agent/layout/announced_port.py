@@ -35,11 +35,11 @@ from rostra.errors import FOR_CLIENTS, RostraError
 from rostra.v1.catalog_stream_pb2 import GetBarrierRequest
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
-READ_S: Final = 6.0
+READ_INTERVAL_S: Final = 6.0
 """The interval between reads while they succeed, which is every third round of the housekeeping timer."""
-AGAIN_S: Final = 0.5
-RESPONSE_S: Final = 3.0
-FORWARDING_S: Final = 5.0
+RETRY_DELAY_S: Final = 0.5
+RESPONSE_TIMEOUT_S: Final = 3.0
+FORWARDING_GRACE_S: Final = 5.0
 """How long after startup a port forward from gossip's address to this process may take to work."""
 
 
@@ -64,10 +64,10 @@ class AnnouncedPort(Part):
         self._channels: dict[str, aio.Channel] = {}
         self._lag: Lag | None = None
         self._has_read = False
-        self._is_apart = not _listens_at(self._settings.addresses.bind, self._identity.address)
+        self._is_on_other_host = not _listens_at(self._settings.addresses.bind, self._identity.address)
         """Whether this process does not listen at gossip's address, and so is reachable there only through a port forward."""
-        has_far_gossip = any(not each.startswith(UNIX) for each in self._settings.roles.gossip)
-        self._lacks_advertise = self._is_apart and has_far_gossip and not self._settings.addresses.advertise
+        has_remote_gossip = any(not each.startswith(UNIX) for each in self._settings.roles.gossip)
+        self._lacks_advertise = self._is_on_other_host and has_remote_gossip and not self._settings.addresses.advertise
 
     def lag(self) -> Lag | None:
         """Returns since when the reads have been failing, or None. ``rostra.agent.vitals`` reports it."""
@@ -82,9 +82,9 @@ class AnnouncedPort(Part):
         while True:
             await self._refuse_older_servers()
             await self._follow_gossip()
-            fault = await self._fault()
-            if fault and clock() - started_at >= FORWARDING_S:
-                self._refuse_address_of_gossip(fault)
+            fault = await self._try_read()
+            if fault and clock() - started_at >= FORWARDING_GRACE_S:
+                self._refuse_missing_advertise(fault)
             self._has_read |= not fault
             if fault and self._is_catalog_expected():
                 self._lag = Lag(clock() if self._lag is None else self._lag.since, f"{fault}.")
@@ -93,7 +93,7 @@ class AnnouncedPort(Part):
             self._engine.state_machines.link_faults[self.name] = {} if self._lag is None else {ANNOUNCED_PORT: None}
             is_waiting = self._lag is not None and not self._has_read
             self._node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""
-            await next_beat(AGAIN_S if fault or self._is_moving() else READ_S)
+            await next_beat(RETRY_DELAY_S if fault or self._is_moving() else READ_INTERVAL_S)
 
     async def stop(self) -> None:
         while self._channels:
@@ -102,12 +102,12 @@ class AnnouncedPort(Part):
     async def _follow_gossip(self) -> None:
         """Updates the address that gossip announces for this server. While gossip is down, the other nodes also keep the last one."""
         with contextlib.suppress(RostraError):
-            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_S, name=self._identity.name)
+            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_TIMEOUT_S, name=self._identity.name)
             for member in members:
                 if member.name == self._identity.name and is_server(member.tags, self._identity.datacenter):
                     self._announced = server_address(member)
 
-    async def _fault(self) -> str:
+    async def _try_read(self) -> str:
         """Reads once. Returns an empty string on success, and otherwise the reason for the failure and the flag to check."""
         wiring, address = self._process.wiring, self._announced
         if not self._identity.server:
@@ -115,7 +115,7 @@ class AnnouncedPort(Part):
         if address not in self._channels:
             await self.stop()
             self._channels[address] = wiring.connector.connect(address)
-        if not (error := await _error_of_read(self._channels[address])):
+        if not (error := await _read_error(self._channels[address])):
             return ""
         path = (address,) if wiring.is_here("catalog") else (address, *wiring.addresses("catalog")[:1])
         if await is_only_busy(error, wiring.connector.connect, *path):
@@ -124,8 +124,8 @@ class AnnouncedPort(Part):
             if address.rpartition(":")[2] != str(self._settings.ports.server):
                 return f"{error}: start gossip and consensus with the same -server-port"
             return f"{error}: {'give consensus -advertise with its own address' if self._lacks_advertise else 'check -advertise and -bind'}"
-        if of_catalog := await _error_of_read(wiring.channel("catalog")):
-            return f"{address} reaches no catalog ({of_catalog}): check -catalog of consensus, and -grpc-addr of the catalog"
+        if catalog_error := await _read_error(wiring.channel("catalog")):
+            return f"{address} reaches no catalog ({catalog_error}): check -catalog of consensus, and -grpc-addr of the catalog"
         return f"{address}: {error}" if self._channels[address].get_state() is grpc.ChannelConnectivity.READY else ""
 
     async def _do_others_connect(self) -> bool:
@@ -144,12 +144,12 @@ class AnnouncedPort(Part):
     def _is_catalog_expected(self) -> bool:
         """Whether a catalog should be running. False if the node's process list shows none, because that list then explains the failure."""
         catalogs = [each for each in self._node.listed() if "catalog" in each.roles]
-        ended = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
-        return not catalogs or any(each.has_started and each.state not in ended for each in catalogs)
+        exited_states = (ProcessState.DOWN.value, ProcessState.STOPPED.value)
+        return not catalogs or any(each.has_started and each.state not in exited_states for each in catalogs)
 
     def _is_moving(self) -> bool:
         """Whether this process runs on another host than gossip, and the Raft configuration does not have that address yet."""
-        if not self._is_apart or self._host == self._identity.address:
+        if not self._is_on_other_host or self._host == self._identity.address:
             return False
         member = self._engine.view.configuration.by_id.get(self._engine.view.id)
         return member is None or member.address != self._own_address
@@ -163,7 +163,7 @@ class AnnouncedPort(Part):
         if not self._is_moving():
             return
         try:
-            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_S)
+            members, _ = await self._gossip.list_members(timeout_s=RESPONSE_TIMEOUT_S)
         except RostraError:
             return
         servers = [each for each in members if is_server(each.tags, self._identity.datacenter) and each.status is not MemberStatus.LEFT]
@@ -173,7 +173,7 @@ class AnnouncedPort(Part):
                 f"{self._identity.address}. First upgrade or remove {', '.join(older)}"
             )
 
-    def _refuse_address_of_gossip(self, fault: str) -> None:
+    def _refuse_missing_advertise(self, fault: str) -> None:
         """Raises ``RostraError`` if the server can never join a cluster, because it lacks ``-advertise``.
 
         A server that has a cluster, or bootstraps one alone, keeps running, because it can still serve its own node.
@@ -187,13 +187,13 @@ class AnnouncedPort(Part):
             )
 
 
-async def _error_of_read(channel: aio.Channel) -> str:
+async def _read_error(channel: aio.Channel) -> str:
     """Requests a read barrier from the catalog, as an agent does for a default read. Returns the error, or an empty string.
 
     That call needs neither a token nor a leader, and neither the rate limits nor the audit log count it.
     """
     try:
-        await response_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
+        await response_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_TIMEOUT_S))
     except RostraError as error:
         return str(error).removeprefix(FOR_CLIENTS) or "no answer"
     return ""

@@ -31,7 +31,7 @@ def open_dev_directory(settings: Settings, cleanup: ExitStack) -> DataDirectory 
     path = Path(settings.roles.dev_dir)
     try:
         with ExitStack() as attempt:
-            attempt.enter_context(_shared(path))
+            attempt.enter_context(_in_use(path))
             directory = DataDirectory(path, settings.roles.run)
             if settings.acl.enabled and not settings.acl.report_only:
                 with suppress(FileExistsError):
@@ -46,9 +46,9 @@ def open_dev_directory(settings: Settings, cleanup: ExitStack) -> DataDirectory 
 
 
 @contextmanager
-def _shared(path: Path) -> Iterator[None]:
+def _in_use(path: Path) -> Iterator[None]:
     """Holds a shared lock on the directory itself, which also keeps systemd-tmpfiles from cleaning it."""
-    with _joined(path) as descriptor:
+    with _locked_descriptor(path) as descriptor:
         try:
             yield
         finally:
@@ -59,7 +59,7 @@ def _shared(path: Path) -> Iterator[None]:
 
 
 @contextmanager
-def _joined(path: Path) -> Iterator[int]:
+def _locked_descriptor(path: Path) -> Iterator[int]:
     """Creates the directory if necessary, and yields the descriptor that holds the lock."""
     while True:
         with suppress(FileExistsError):

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout import identity_rules as rules
 from rostra.agent.layout.identity_rules import Decision, NodeFacts
-from rostra.agent.layout.identity_search import AGAIN_S, TO_ACCEPT_LOG, IdentitySearch, described
+from rostra.agent.layout.identity_search import RETRY_DELAY_S, TO_ACCEPT_LOG, IdentitySearch, describe_facts
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.common.files.disk_threads import on_disk
@@ -95,7 +95,7 @@ class NodeIdentity(Part):
             await self._store()
             if self.has_changed:
                 return
-            await (next_round() if self.search.is_confirmed else asyncio.sleep(AGAIN_S))
+            await (next_round() if self.search.is_confirmed else asyncio.sleep(RETRY_DELAY_S))
 
     async def stop(self) -> None:
         if self._control.is_leaving:
@@ -111,17 +111,19 @@ class NodeIdentity(Part):
     async def _compare_with_gossip(self) -> None:
         search, known, failures = self.search, self._facts, self._own.link_failures
         if search.is_confirmed:
-            reported = rules.with_id_of_log(search.setup, known, replace(await search.facts_of_gossip(), enforces=known.enforces))
+            reported = rules.with_log_node_id(search.setup, known, replace(await search.fetch_facts(), enforces=known.enforces))
         else:
             reported, _ = await search.fetch_and_decide()
-        survey = await search.survey(known, reported)
+        evidence = await search.collect_evidence(known, reported)
         log_id = next((each.log_node_id for each in self._control.node.listed() if each.log_node_id), "")
-        wrong_for_s = search.wrong.elapsed_s or 0
-        decision = rules.while_running(search.setup, known, reported, wrong_for_s, survey, is_confirmed=search.is_confirmed, log_id=log_id)
+        wrong_for_s = search.wrong_node_timer.elapsed_s or 0
+        decision = rules.decide_while_running(
+            search.setup, known, reported, wrong_for_s, evidence, is_confirmed=search.is_confirmed, log_id=log_id
+        )
         if decision is Decision.ASK_AGAIN:
-            search.wrong.start()
+            search.wrong_node_timer.start()
         elif decision is Decision.ACCEPT:
-            search.wrong.reset()
+            search.wrong_node_timer.reset()
             search.is_confirmed = True
             self._facts = replace(
                 known, cluster=reported.cluster or known.cluster, joined_cluster=reported.joined_cluster or known.joined_cluster
@@ -133,7 +135,7 @@ class NodeIdentity(Part):
             self.has_changed = True
             if search.is_confirmed:  # the next start then need not wait for a stale name again
                 self._facts = replace(known, identity=reported.identity, cluster=reported.cluster or known.cluster)
-            if rules.was_rebuilt(search.setup, survey):
+            if rules.was_rebuilt(search.setup, evidence):
                 log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": reported.cluster})
             else:
                 log.warning("gossip is back, and describes the node differently: this process starts again")
@@ -141,16 +143,16 @@ class NodeIdentity(Part):
     def _check_log(self) -> None:
         if (engine := self._sources[2]) is None or self._is_on_etcd:
             return
-        held, pinned = cluster_tag(engine.view.cluster_id), self._facts.cluster
-        if rules.clusters_differ(held, pinned):
-            problem = f"the Raft log belongs to cluster {held}, but gossip is {described(self._facts)}"
+        log_cluster, pinned = cluster_tag(engine.view.cluster_id), self._facts.cluster
+        if rules.clusters_differ(log_cluster, pinned):
+            problem = f"the Raft log belongs to cluster {log_cluster}, but gossip is {describe_facts(self._facts)}"
             raise RostraError(f"{problem}. {OWN_DIRECTORY}. {TO_ACCEPT_LOG}")
-        if pinned and not held:
+        if pinned and not log_cluster:
             troubles.report("log_lost", f"The cluster is {pinned}.")
         else:
             troubles.clear("log_lost")
-        self._facts = replace(self._facts, has_log=bool(held))
-        self._own.log_node_id = self._facts.identity.id if held else ""
+        self._facts = replace(self._facts, has_log=bool(log_cluster))
+        self._own.log_node_id = self._facts.identity.id if log_cluster else ""
 
     async def _store(self) -> None:
         tokens, servers, _ = self._sources
@@ -159,7 +161,7 @@ class NodeIdentity(Part):
                 self._facts,
                 token_slots=() if tokens is None else tuple(sorted(tokens.set_by_api)),
                 # The local role stores no servers, because only gossip can detect that its directory is a copy of a live node's.
-                servers=() if servers is None or self._wiring.is_here("local") else servers.living(),
+                servers=() if servers is None or self._wiring.is_here("local") else servers.live_servers(),
                 writer_id=self._own.id,
             )
             if self._file is not None and self.search.is_confirmed and facts != self._stored:

@@ -19,16 +19,16 @@ from msgspec.structs import replace
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member
 
-WAIT_S: Final = 3.0
+GOSSIP_WAIT_S: Final = 3.0
 """How long to wait for gossip before starting without it. If the node has a new address, an earlier start would need a restart."""
 STALE_NAME_S: Final = 15.0
 """How long a DNS name may lead to the wrong process, because hosts that restart together can swap addresses.
 
 A running process waits equally long before it adopts a new node ID, because consensus may restore gossip's former ID.
 """
-FORGOTTEN_S: Final = 30.0
+FORGOTTEN_AFTER_S: Final = 30.0
 """After waiting this long for its role, a consensus process with an older log is probably a forgotten one rather than a rollback."""
-RESTART_S: Final = 60.0
+RESTART_GRACE_S: Final = 60.0
 """How long such a process waits before taking a free role, so that the process with the current log can restart."""
 _TOKEN_SLOTS: Final = {
     "dns": ("default", "dns"),
@@ -61,7 +61,7 @@ class NodeFacts(Struct, frozen=True):
     """Whether gossip adopts the node ID from the Raft log, as it does since version 0.12."""
 
 
-class Address(enum.Enum):
+class AddressKind(enum.Enum):
     """The kind of address in ``-gossip``."""
 
     SOCKET = enum.auto()
@@ -69,10 +69,10 @@ class Address(enum.Enum):
     NAME = enum.auto()
 
 
-class Setup(Struct, frozen=True, kw_only=True):
+class ProcessSetup(Struct, frozen=True, kw_only=True):
     """The settings that the rules depend on."""
 
-    gossip: Address
+    gossip: AddressKind
     roles: frozenset[str]
     """The roles of this process, as they appear in the node's process list."""
     configured: Mapping[str, str] = {}
@@ -81,7 +81,7 @@ class Setup(Struct, frozen=True, kw_only=True):
     has_log_in_memory: bool = False
 
 
-class Survey(Struct, frozen=True):
+class RebuildEvidence(Struct, frozen=True):
     """The evidence that a process collects when gossip reports another cluster than the stored one. ``was_rebuilt`` evaluates it."""
 
     taken_roles: frozenset[str]
@@ -112,7 +112,7 @@ class Decision(enum.Enum):
     REFUSE = enum.auto()
 
 
-def relation(setup: Setup, known: NodeFacts, reported: NodeFacts) -> Relation:
+def compare_nodes(setup: ProcessSetup, known: NodeFacts, reported: NodeFacts) -> Relation:
     """Compares the stored node with the reported one. They are the same node if they have the same ID or the same name.
 
     With a node key, the clusters are not compared, because only the server's own gossip process can respond.
@@ -125,36 +125,38 @@ def relation(setup: Setup, known: NodeFacts, reported: NodeFacts) -> Relation:
     return Relation.SAME if was.id == now.id else Relation.NEW_ID
 
 
-def with_id_of_log(setup: Setup, known: NodeFacts | None, reported: NodeFacts) -> NodeFacts:
+def with_log_node_id(setup: ProcessSetup, known: NodeFacts | None, reported: NodeFacts) -> NodeFacts:
     """Returns gossip's facts, but with the stored node ID if this process has a Raft log and gossip has a new ID.
 
     Raft identifies a server by its ID, so the process keeps it, and gossip adopts it from the process's report.
     """
-    if known is None or not (known.has_log and reported.takes_log_id) or relation(setup, known, reported) is not Relation.NEW_ID:
+    if known is None or not (known.has_log and reported.takes_log_id) or compare_nodes(setup, known, reported) is not Relation.NEW_ID:
         return reported
     return replace(reported, identity=replace(reported.identity, id=setup.configured.get("node_id", known.identity.id)))
 
 
-def at_start(setup: Setup, last: NodeFacts | None, reported: NodeFacts, wrong_for_s: float, survey: Survey | None = None) -> Decision:
+def decide_at_start(
+    setup: ProcessSetup, last: NodeFacts | None, reported: NodeFacts, wrong_for_s: float, evidence: RebuildEvidence | None = None
+) -> Decision:
     """Returns the decision for a starting process.
 
     ``last`` has the facts of the previous run. ``wrong_for_s`` is the time since gossip first reported an unexpected node.
     """
-    found = relation(setup, last or reported, reported)
-    is_contradicted = bool(contradicted_key(setup, with_id_of_log(setup, last, reported).identity))
-    if (is_contradicted or found is not Relation.SAME) and setup.gossip is Address.NAME and wrong_for_s < STALE_NAME_S:
+    found = compare_nodes(setup, last or reported, reported)
+    is_contradicted = bool(contradicted_key(setup, with_log_node_id(setup, last, reported).identity))
+    if (is_contradicted or found is not Relation.SAME) and setup.gossip is AddressKind.NAME and wrong_for_s < STALE_NAME_S:
         return Decision.ASK_AGAIN
-    is_other_copy = found is Relation.OTHER_CLUSTER and not was_rebuilt(setup, survey)
+    is_other_copy = found is Relation.OTHER_CLUSTER and not was_rebuilt(setup, evidence)
     has_foreign_data = found is Relation.OTHER_NODE and last is not None and _is_bound_to_node(setup, last, reported)
     return Decision.REFUSE if is_contradicted or is_other_copy or has_foreign_data else Decision.ACCEPT
 
 
-def while_running(
-    setup: Setup,
+def decide_while_running(
+    setup: ProcessSetup,
     known: NodeFacts,
     reported: NodeFacts,
     wrong_for_s: float,
-    survey: Survey | None = None,
+    evidence: RebuildEvidence | None = None,
     *,
     is_confirmed: bool,
     log_id: str = "",
@@ -168,14 +170,14 @@ def while_running(
         return Decision.ACCEPT
     if not is_confirmed:
         return Decision.RESTART
-    match relation(setup, known, reported):
+    match compare_nodes(setup, known, reported):
         case Relation.SAME:
             follows = True
         case Relation.NEW_ID:
-            is_final = (reported.identity.id == log_id and setup.gossip is not Address.NAME) or wrong_for_s >= STALE_NAME_S
+            is_final = (reported.identity.id == log_id and setup.gossip is not AddressKind.NAME) or wrong_for_s >= STALE_NAME_S
             follows = is_final and (reported.takes_log_id or not known.identity.server)
         case Relation.OTHER_CLUSTER:
-            follows = at_start(setup, known, reported, wrong_for_s, survey) is Decision.ACCEPT
+            follows = decide_at_start(setup, known, reported, wrong_for_s, evidence) is Decision.ACCEPT
         case Relation.OTHER_NODE:
             follows = False
     return Decision.RESTART if follows and not setup.has_log_in_memory else Decision.ASK_AGAIN
@@ -188,10 +190,10 @@ def may_start_without_gossip(waited_s: float, wrong_for_s: float | None, *, was_
     this one's sole role.
     """
     is_name_suspect = wrong_for_s is not None and wrong_for_s < 2 * STALE_NAME_S
-    return waited_s >= WAIT_S and not is_name_suspect and not was_refused
+    return waited_s >= GOSSIP_WAIT_S and not is_name_suspect and not was_refused
 
 
-def lacks_token(setup: Setup, last: NodeFacts | None, stored_slots: Collection[str]) -> bool:
+def lacks_token(setup: ProcessSetup, last: NodeFacts | None, stored_slots: Collection[str]) -> bool:
     """Whether the API has replaced a token that the process uses, and only gossip has the new one."""
     used = {slot for role in setup.roles for slot in _TOKEN_SLOTS.get(role, ())}
     return last is not None and bool(used.intersection(last.token_slots).difference(stored_slots))
@@ -216,29 +218,29 @@ def may_take_free_role(refused_for_s: float, free_for_s: float, *, has_older_log
 
     ``refused_for_s`` is how long another process had the role, and ``free_for_s`` how long it has been free since.
     """
-    may_be_forgotten = has_older_log and refused_for_s >= FORGOTTEN_S
-    return not may_be_forgotten or free_for_s >= RESTART_S
+    may_be_forgotten = has_older_log and refused_for_s >= FORGOTTEN_AFTER_S
+    return not may_be_forgotten or free_for_s >= RESTART_GRACE_S
 
 
-def awaits_cluster(setup: Setup, known: NodeFacts, reported: NodeFacts) -> bool:
+def awaits_cluster(setup: ProcessSetup, known: NodeFacts, reported: NodeFacts) -> bool:
     """Whether gossip must be queried again, because it has not yet reported the cluster that this process must store."""
     named = reported.cluster if known.identity.server else reported.joined_cluster
-    return not named and (setup.gossip is not Address.SOCKET or bool(known.cluster))
+    return not named and (setup.gossip is not AddressKind.SOCKET or bool(known.cluster))
 
 
-def was_rebuilt(setup: Setup, survey: Survey | None) -> bool:
+def was_rebuilt(setup: ProcessSetup, evidence: RebuildEvidence | None) -> bool:
     """Whether gossip reports another cluster because the server was rebuilt, so that this process should follow it.
 
     The alternatives are another copy of the deployment, and a node that this directory does not belong to. These were already running
     alongside the stored cluster, or have their own processes for these roles.
     """
-    if survey is None or not setup.roles.isdisjoint({"consensus", "catalog"}):
+    if evidence is None or not setup.roles.isdisjoint({"consensus", "catalog"}):
         return False
     roles = setup.roles - {"local"} or setup.roles  # gossip never drops the local role from its list
-    return survey.is_newer and survey.is_source_in_cluster and survey.taken_roles.isdisjoint(roles)
+    return evidence.is_newer and evidence.is_source_in_cluster and evidence.taken_roles.isdisjoint(roles)
 
 
-def contradicted_key(setup: Setup, identity: Identity) -> str:
+def contradicted_key(setup: ProcessSetup, identity: Identity) -> str:
     """Returns the first setting that contradicts ``identity``, or an empty string."""
     actual = values_by_key(identity)
     return next((key for key, value in setup.configured.items() if value.lower() != actual[key].lower()), "")
@@ -252,11 +254,11 @@ def clusters_differ(one: str, other: str) -> bool:
     return bool(one and other) and one != other
 
 
-def _is_bound_to_node(setup: Setup, last: NodeFacts, reported: NodeFacts) -> bool:
+def _is_bound_to_node(setup: ProcessSetup, last: NodeFacts, reported: NodeFacts) -> bool:
     """Whether the process has data that belongs to its former node, and so must not switch to another node.
 
     A client's gossip process may have no persistent directory or name, so a client's registrations may follow it within the cluster.
     """
-    has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not Address.SOCKET
+    has_data = not setup.roles.isdisjoint({"consensus", "local"}) and setup.gossip is not AddressKind.SOCKET
     may_follow = not (last.identity.server or reported.identity.server or clusters_differ(last.joined_cluster, reported.joined_cluster))
     return has_data and not may_follow

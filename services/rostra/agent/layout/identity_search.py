@@ -22,8 +22,8 @@ import msgspec
 from msgspec.structs import replace
 
 from rostra.agent.layout import identity_rules as rules
-from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Relation, Setup, Survey
-from rostra.agent.layout.missing_flags import RESPONSE_S, WARN_S, advice_to_reach
+from rostra.agent.layout.identity_rules import AddressKind, Decision, NodeFacts, ProcessSetup, RebuildEvidence, Relation
+from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S, WARNING_INTERVAL_S, advice_to_reach
 from rostra.agent.node.roster import listed_roles
 from rostra.agent.node.sole_roles import SOLE_ROLES, SUCCESSOR, require_role
 from rostra.agent.tokens import AgentTokens
@@ -46,7 +46,7 @@ from rostra.version import VERSION, version_order
 
 log = logging.getLogger("rostra.agent")
 
-AGAIN_S: Final = 0.25
+RETRY_DELAY_S: Final = 0.25
 CHECK_NAME: Final = "check that this name is unique on the network"
 TO_ACCEPT_LOG: Final = f"To return to the cluster of this directory, {FORGET_CLUSTER}"
 
@@ -81,7 +81,7 @@ class IdentitySearch:
     def __init__(self, loaded: Loaded, wiring: Wiring, file: Path | None) -> None:
         self.setup = setup_of(loaded)
         self.gossip = GossipClient(wiring.unaddressed("gossip"))
-        self.wrong = Stopwatch()
+        self.wrong_node_timer = Stopwatch()
         """Runs from the time that ``-gossip`` first led to an unexpected node."""
         self.is_confirmed = False
         """Whether gossip has confirmed the facts that the roles are built with."""
@@ -93,9 +93,9 @@ class IdentitySearch:
         self._file = file
         self._last: NodeFacts | None = None
         """The facts of the previous run, if they are known."""
-        self._refused = Stopwatch()
+        self._refused_timer = Stopwatch()
         """Runs from the time that another process was first found to have the sole role."""
-        self._free = Stopwatch()
+        self._free_timer = Stopwatch()
         """Runs while no other process has the sole role."""
         self._has_older_log = False
         """The result of ``has_older_log`` at the first refusal."""
@@ -120,36 +120,38 @@ class IdentitySearch:
                 if decision is not Decision.ACCEPT or await self._is_role_free(reported):
                     break
                 self._wiring.reconnect("gossip")
-                await asyncio.sleep(RESPONSE_S)
+                await asyncio.sleep(RESPONSE_TIMEOUT_S)
                 continue
             except RostraError as error:
                 self._has_missed_gossip = True
-                self._free.reset()
+                self._free_timer.reset()
                 has_responded = isinstance(error, StaleName)
                 about = {"at": ", ".join(self._settings.roles.gossip), "reason": unquote(str(error))}
-            may_start = rules.may_start_without_gossip(clock() - started_at, self.wrong.elapsed_s, was_refused=self._was_refused)
-            if may_start and (found := await self._without_gossip(configured)) is not None:
+            may_start = rules.may_start_without_gossip(clock() - started_at, self.wrong_node_timer.elapsed_s, was_refused=self._was_refused)
+            if may_start and (found := await self._facts_without_gossip(configured)) is not None:
                 log.warning("gossip does not answer: this process starts without it", extra={**about, "node": found.identity.name})
                 return found
-            if catch_up is not None and clock() - started_at >= rules.WAIT_S:
+            if catch_up is not None and clock() - started_at >= rules.GOSSIP_WAIT_S:
                 await catch_up.after_failure()
-            if clock() - warned_at >= WARN_S:
+            if clock() - warned_at >= WARNING_INTERVAL_S:
                 warned_at = clock()
-                level = logging.INFO if warned_at - started_at < WARN_S else logging.WARNING  # gossip may only be slow to start
+                level = logging.INFO if warned_at - started_at < WARNING_INTERVAL_S else logging.WARNING  # gossip may only be slow to start
                 advice = CHECK_NAME if has_responded else advice_to_reach("gossip", self._loaded)
                 fields = {"advice": advice} if self._settings.roles.dev_dir else {**about, "advice": advice}
                 log.log(level, "waiting for gossip", extra=fields)
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         if decision is not Decision.ACCEPT:
-            raise RostraError(f"{self._refusal(reported)} (-gossip {self._settings.roles.gossip[0]} leads to {described(reported)})")
-        self.wrong.reset()
+            raise RostraError(
+                f"{self._refusal_message(reported)} (-gossip {self._settings.roles.gossip[0]} leads to {describe_facts(reported)})"
+            )
+        self.wrong_node_timer.reset()
         self.is_confirmed = True
         return reported
 
-    async def facts_of_gossip(self) -> NodeFacts:
+    async def fetch_facts(self) -> NodeFacts:
         """Returns the facts that gossip reports. Raises ``RostraError`` if gossip does not respond."""
         try:
-            status = await self.gossip.get_status(RESPONSE_S, without_pools=True)
+            status = await self.gossip.get_status(RESPONSE_TIMEOUT_S, without_pools=True)
         except Unsupported:  # the name leads to another role
             self._wiring.reconnect("gossip")
             raise
@@ -158,23 +160,26 @@ class IdentitySearch:
 
     async def fetch_and_decide(self) -> tuple[NodeFacts, Decision]:
         """Returns gossip's facts, and the decision on them. Raises ``RostraError`` if it does not respond, or its name may be stale."""
-        reported = await self.facts_of_gossip()
-        survey = None if self._last is None else await self.survey(self._last, reported)
-        decision = rules.at_start(self.setup, self._last, reported, self.wrong.elapsed_s or 0, survey)
+        reported = await self.fetch_facts()
+        evidence = None if self._last is None else await self.collect_evidence(self._last, reported)
+        decision = rules.decide_at_start(self.setup, self._last, reported, self.wrong_node_timer.elapsed_s or 0, evidence)
         if decision is Decision.ASK_AGAIN:
-            self.wrong.start()
+            self.wrong_node_timer.start()
             self._wiring.reconnect("gossip")
-            raise StaleName(f"the name leads to {described(reported)}")
-        reported = rules.with_id_of_log(self.setup, self._last, reported)
+            raise StaleName(f"the name leads to {describe_facts(reported)}")
+        reported = rules.with_log_node_id(self.setup, self._last, reported)
         return replace(reported, enforces=await self._does_only_gossip_enforce(reported.identity)), decision
 
-    async def survey(self, known: NodeFacts, reported: NodeFacts) -> Survey | None:
+    async def collect_evidence(self, known: NodeFacts, reported: NodeFacts) -> RebuildEvidence | None:
         """Collects evidence on whether the server was rebuilt. Returns None unless gossip reports another cluster, and lists its
         processes."""
-        if rules.relation(self.setup, known, reported) is not Relation.OTHER_CLUSTER or (listed := await self._list_processes()) is None:
+        if (
+            rules.compare_nodes(self.setup, known, reported) is not Relation.OTHER_CLUSTER
+            or (listed := await self._list_processes()) is None
+        ):
             return None
         unseen_for_s = time.time() - known.seen_at_s
-        return Survey(
+        return RebuildEvidence(
             taken_roles=frozenset(role for each in listed.processes if each.pinned_cluster != known.cluster for role in each.roles),
             is_source_in_cluster=await self._is_source_in(reported.cluster),
             is_newer=listed.HasField("new_for_ms") and listed.new_for_ms / 1000 < unseen_for_s,
@@ -184,7 +189,7 @@ class IdentitySearch:
         """Returns gossip's process list, or None if gossip is older than 0.11 or does not accept this process as part of its node."""
         stub = ProcessServiceStub(self._wiring.unaddressed("gossip"))
         try:
-            listed: GetListResponse = await response_of(stub.GetList(GetListRequest(), timeout=RESPONSE_S))
+            listed: GetListResponse = await response_of(stub.GetList(GetListRequest(), timeout=RESPONSE_TIMEOUT_S))
         except (Unsupported, PermissionDenied):
             return None
         return listed
@@ -194,13 +199,13 @@ class IdentitySearch:
         for address in self._wiring.addresses(source):
             channel = AddressedChannel(self._wiring.channel_at(source, address), lambda: cluster)
             with contextlib.suppress(RostraError):  # a service of another cluster refuses the call
-                await response_of(is_serving(channel, timeout_s=RESPONSE_S))
+                await response_of(is_serving(channel, timeout_s=RESPONSE_TIMEOUT_S))
                 return True
         return False
 
     @property
     def _was_refused(self) -> bool:
-        return self._refused.elapsed_s is not None
+        return self._refused_timer.elapsed_s is not None
 
     async def _does_only_gossip_enforce(self, identity: Identity) -> bool:
         if self._settings.acl.enabled:
@@ -214,8 +219,10 @@ class IdentitySearch:
     async def _is_role_free(self, reported: NodeFacts) -> bool:
         if not (roles := SOLE_ROLES.intersection(self._settings.roles.run)):
             return True
-        yields = rules.may_have_predecessor(self._last, reported, was_refused=self._was_refused, has_missed_gossip=self._has_missed_gossip)
-        process = NodeProcess(id=SUCCESSOR if yields else "first", roles=roles, version=VERSION, host=gethostname())
+        defers_to_predecessor = rules.may_have_predecessor(
+            self._last, reported, was_refused=self._was_refused, has_missed_gossip=self._has_missed_gossip
+        )
+        process = NodeProcess(id=SUCCESSOR if defers_to_predecessor else "first", roles=roles, version=VERSION, host=gethostname())
         try:
             await require_role(self._wiring.unaddressed("gossip"), process)
         except Conflict as error:
@@ -223,30 +230,32 @@ class IdentitySearch:
                 log.warning("waiting for the predecessor to stop", extra={"reason": error})
                 if (listed := await self._list_processes()) is not None:
                     self._has_older_log = rules.has_older_log(self._last, [each.id for each in listed.processes])
-            self._refused.start()
-            self._free.reset()
+            self._refused_timer.start()
+            self._free_timer.reset()
             return False
-        is_news = self._free.elapsed_s is None
-        self._free.start()
-        free_for_s = self._free.elapsed_s or 0
-        may_take = rules.may_take_free_role((self._refused.elapsed_s or 0) - free_for_s, free_for_s, has_older_log=self._has_older_log)
-        if is_news and not may_take:
-            about = {"seconds": rules.RESTART_S, "advice": "to take over now, restart this process"}
+        has_just_become_free = self._free_timer.elapsed_s is None
+        self._free_timer.start()
+        free_for_s = self._free_timer.elapsed_s or 0
+        may_take = rules.may_take_free_role(
+            (self._refused_timer.elapsed_s or 0) - free_for_s, free_for_s, has_older_log=self._has_older_log
+        )
+        if has_just_become_free and not may_take:
+            about = {"seconds": rules.RESTART_GRACE_S, "advice": "to take over now, restart this process"}
             log.warning("the other process has stopped: this one has older data, and waits for its return", extra=about)
         return may_take
 
-    def _refusal(self, reported: NodeFacts) -> str:
+    def _refusal_message(self, reported: NodeFacts) -> str:
         if not (key := rules.contradicted_key(self.setup, reported.identity)):
             assert self._last is not None
-            has_other_log = self._last.has_log and rules.relation(self.setup, self._last, reported) is Relation.OTHER_CLUSTER
-            way_out = TO_ACCEPT_LOG if has_other_log else f"To move the directory to that node, delete {self._file}"
-            return f"the data directory belongs to {described(self._last)}. {OWN_DIRECTORY}, and that -gossip is right. {way_out}"
+            has_other_log = self._last.has_log and rules.compare_nodes(self.setup, self._last, reported) is Relation.OTHER_CLUSTER
+            remedy = TO_ACCEPT_LOG if has_other_log else f"To move the directory to that node, delete {self._file}"
+            return f"the data directory belongs to {describe_facts(self._last)}. {OWN_DIRECTORY}, and that -gossip is right. {remedy}"
         if key == "node_id" and self.setup.has_node_key:
             return "gossip has another key: give each process of the server the same -node-key-file, and this one an empty directory"
         mine, theirs = self.setup.configured[key], rules.values_by_key(reported.identity)[key]
         return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
 
-    async def _without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
+    async def _facts_without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
         last, acl, roles = self._last, self._settings.acl, self._settings.roles.run
         if last is not None and self._file is not None:
             if acl.enabled and rules.lacks_token(self.setup, last, (await on_disk(AgentTokens, acl, self._file.parent)).set_by_api):
@@ -257,7 +266,7 @@ class IdentitySearch:
         has_token = not acl.enabled or acl.tokens.default or (acl.tokens.dns and roles == ("dns",))
         if WITHOUT_LISTENER.issuperset(roles) and "upstreams.catalog" in self._loaded.given and has_token:
             with contextlib.suppress(RostraError):
-                self.is_provisional = await response_of(is_serving(self._wiring.channel("catalog"), timeout_s=RESPONSE_S))
+                self.is_provisional = await response_of(is_serving(self._wiring.channel("catalog"), timeout_s=RESPONSE_TIMEOUT_S))
         return NodeFacts(configured(), enforces=not acl.enabled) if self.is_provisional else None
 
 
@@ -274,12 +283,12 @@ def stored_facts(file: Path, settings: Settings) -> NodeFacts | None:
     return replace(facts, has_log=facts.has_log and not settings.etcd.is_on and (directory / "consensus" / "log.mdb").exists())
 
 
-def setup_of(loaded: Loaded) -> Setup:
+def setup_of(loaded: Loaded) -> ProcessSetup:
     settings = loaded.settings
     gossip, own = settings.roles.gossip[0], settings.identity
     values = {"node_name": own.node_name, "node_id": own.node_id, "datacenter": own.datacenter}
-    return Setup(
-        gossip=Address.SOCKET if gossip.startswith(UNIX) else Address.NAME if host_name(gossip) else Address.IP,
+    return ProcessSetup(
+        gossip=AddressKind.SOCKET if gossip.startswith(UNIX) else AddressKind.NAME if host_name(gossip) else AddressKind.IP,
         roles=frozenset(listed_roles(settings.roles.run, is_observer=settings.roles.observer)),
         configured={key: value for key, value in values.items() if key in loaded.given},
         has_node_key=bool(settings.admission.node_key),
@@ -287,5 +296,5 @@ def setup_of(loaded: Loaded) -> Setup:
     )
 
 
-def described(facts: NodeFacts) -> str:
+def describe_facts(facts: NodeFacts) -> str:
     return describe_node(facts.identity, facts.cluster)

@@ -13,7 +13,7 @@ from rostra.agent.context import ProcessContext
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.node import Node
 from rostra.agent.node.roster import tcp_address
-from rostra.agent.vitals import PATIENCE_S
+from rostra.agent.vitals import LAG_THRESHOLD_S
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.processes import ProcessState
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-RESPONSE_S: Final = 1.0
-WARN_S: Final = 30.0
+RESPONSE_TIMEOUT_S: Final = 1.0
+WARNING_INTERVAL_S: Final = 30.0
 
 
 class MissingFlags(Part):
@@ -50,23 +50,23 @@ class MissingFlags(Part):
         called = {other for role in run for other in (*NEEDS[role], *WANTS.get(role, ()))} - {"gossip", *run}
         if not process.identity.server:
             called.discard("consensus")
-        self._sought = {role: "" for role in sorted(called) if process.wiring.addresses(role)}
+        self._unreached = {role: "" for role in sorted(called) if process.wiring.addresses(role)}
         """The roles that have not responded yet, each with the last error."""
 
     async def run(self) -> None:
         clock = asyncio.get_running_loop().time
-        warn_at, quiet_until = clock() + PATIENCE_S, clock() + FIRST_START_S
+        warn_at, quiet_until = clock() + LAG_THRESHOLD_S, clock() + FIRST_START_S
         if self._process.wiring.is_here("consensus") and not self._process.identity.server:
             log.warning("this node is not a server", extra={"advice": "start its gossip process with -server"})
         announced: set[str] = set()
-        while self._sought or self._lacks_cluster():
+        while self._unreached or self._lacks_cluster():
             for role in self._expected():
-                await self._seek(role)
-                if role in self._sought and role not in announced:
+                await self._probe(role)
+                if role in self._unreached and role not in announced:
                     announced.add(role)
-                    log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role), "reason": self._sought[role]})
+                    log.info("waiting for %s", role, extra={"advice": self._how_to_reach(role), "reason": self._unreached[role]})
             if clock() >= warn_at:
-                warn_at = clock() + WARN_S
+                warn_at = clock() + WARNING_INTERVAL_S
                 self._warn(is_early=clock() < quiet_until)
             await next_round()
         await asyncio.Event().wait()  # a part that returns stops the process
@@ -74,23 +74,23 @@ class MissingFlags(Part):
     def _expected(self) -> list[str]:
         """Returns the roles that have not responded yet, except a local role that is not deployed."""
         has_local = not self._process.settings.roles.may_lack_local or any("local" in each.roles for each in self._node.listed())
-        return [role for role in self._sought if role != "local" or has_local]
+        return [role for role in self._unreached if role != "local" or has_local]
 
     def _how_to_reach(self, role: str) -> str:
         other = _running(self._node.listed()).get(role)
         return advice_to_reach(role, self._process.reloader.loaded, other if other is not None and other.has_started else None)
 
-    async def _seek(self, role: str) -> None:
+    async def _probe(self, role: str) -> None:
         process = self._process
         try:
-            await response_of(is_serving(process.wiring.channel(role), timeout_s=RESPONSE_S))
+            await response_of(is_serving(process.wiring.channel(role), timeout_s=RESPONSE_TIMEOUT_S))
         except RostraError as error:
-            self._sought[role] = str(error)
+            self._unreached[role] = str(error)
         else:
-            del self._sought[role]
+            del self._unreached[role]
             return
         if role == "catalog" and self._hub is not None and self._hub.is_wired:  # reached at another of its addresses
-            del self._sought[role]
+            del self._unreached[role]
         elif f"upstreams.{role}" not in process.reloader.loaded.given and process.path is not None:
             processes = self._node.listed()
             other = _running(processes).get(role)
@@ -116,7 +116,7 @@ class MissingFlags(Part):
 
     def _warn(self, *, is_early: bool) -> None:
         for role in self._expected():
-            log.warning("waiting for %s", role, extra={"reason": self._sought[role], "advice": self._how_to_reach(role)})
+            log.warning("waiting for %s", role, extra={"reason": self._unreached[role], "advice": self._how_to_reach(role)})
         if self._lacks_cluster():
             advice = (
                 "Check -retry-join on the gossip process. For a new cluster, gossip and consensus both need -bootstrap-expect or -bootstrap"

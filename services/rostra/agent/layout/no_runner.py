@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Sequence
 
 from rostra.agent.housekeeping import next_round
-from rostra.agent.vitals import PATIENCE_S
+from rostra.agent.vitals import LAG_THRESHOLD_S
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
 from rostra.v1.processes_pb2 import NodeProcess
@@ -37,7 +37,7 @@ class NoRunner(Part):
         it."""
         while not any("gossip" in each.roles and each.state != ProcessState.UNKNOWN.value for each in self._listed()):
             await next_round()
-        await asyncio.sleep(PATIENCE_S)  # the processes of a node start in any order
+        await asyncio.sleep(LAG_THRESHOLD_S)  # the processes of a node start in any order
         return any("local" in each.roles for each in self._listed())
 
 

@@ -15,7 +15,7 @@ from grpc import aio
 
 from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
-from rostra.agent.housekeeping import ROUND_S
+from rostra.agent.housekeeping import ROUND_INTERVAL_S
 from rostra.agent.listeners.authorizer import call_catalog
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH
 from rostra.common.model.lag import Lag
@@ -29,7 +29,7 @@ from rostra.errors import PermissionDenied, RostraError
 from rostra.v1.catalog_pb2 import Check, ListNodeServicesRequest, ListNodeServicesResponse, RegisterRequest, Registration
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
-SYNC_S: Final = 60.0
+SYNC_INTERVAL_S: Final = 60.0
 """How often the record is checked, because a restore or an operator can remove it. An open cluster's leader uses the same interval."""
 
 
@@ -52,7 +52,7 @@ class NodeRecord(Part):
 
     async def run(self) -> None:
         tokens = self._process.tokens
-        await asyncio.sleep(ROUND_S)  # a local role may be starting too
+        await asyncio.sleep(ROUND_INTERVAL_S)  # a local role may be starting too
         while True:
             started = asyncio.get_running_loop().time()
             try:
@@ -64,7 +64,7 @@ class NodeRecord(Part):
             else:
                 self._lag = None
             with suppress(TimeoutError):
-                async with asyncio.timeout(ROUND_S if self._lag else SYNC_S):
+                async with asyncio.timeout(ROUND_INTERVAL_S if self._lag else SYNC_INTERVAL_S):
                     await self._reloaded.wait()
             self._reloaded.clear()
 

@@ -24,8 +24,8 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 if TYPE_CHECKING:
     from rostra.consensus.service.engine import Engine
 
-CHECK_S: Final = 1.0
-RESPONSE_S: Final = 2.0
+CHECK_INTERVAL_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 2.0
 
 
 class RoleLink(Part):
@@ -58,13 +58,13 @@ class RoleLink(Part):
             else:
                 self._lag = None
             self._publish()
-            await next_beat(CHECK_S)
+            await next_beat(CHECK_INTERVAL_S)
 
     async def _call(self) -> None:
         if self._role == "consensus":
-            await ConsensusClient(self._channel).get_status(RESPONSE_S)
+            await ConsensusClient(self._channel).get_status(RESPONSE_TIMEOUT_S)
         else:
-            await response_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_S))
+            await response_of(CatalogStreamServiceStub(self._channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_TIMEOUT_S))
 
     def _publish(self) -> None:
         """Reports the connection's state to consensus in this process.

@@ -14,7 +14,7 @@ from grpc import aio
 
 from rostra.agent.housekeeping import next_round
 from rostra.agent.layout.identity_rules import STALE_NAME_S
-from rostra.agent.layout.missing_flags import RESPONSE_S
+from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S
 from rostra.agent.wiring import Wiring
 from rostra.common.listener.addressee import AddressedChannel, Addressee, describe_node, reached_instead
 from rostra.common.model.identity import Identity
@@ -72,7 +72,7 @@ class WrongFlag(Part):
             await self._probe()
             if self._wrong_since is None or self._has_other_id:
                 return
-            await asyncio.sleep(RESPONSE_S)
+            await asyncio.sleep(RESPONSE_TIMEOUT_S)
 
     async def run(self) -> None:
         """Keeps probing the address. A TCP address is probed forever, because gRPC would otherwise stay connected to the wrong host."""
@@ -84,7 +84,7 @@ class WrongFlag(Part):
     async def _probe(self) -> None:
         cluster = self._wiring.cluster()
         try:
-            await is_serving(self._wiring.channel(self._role), timeout_s=RESPONSE_S)
+            await is_serving(self._wiring.channel(self._role), timeout_s=RESPONSE_TIMEOUT_S)
         except aio.AioRpcError as error:
             if reached := reached_instead(error):
                 self._has_other_id = await self._has_own_name()
@@ -99,7 +99,7 @@ class WrongFlag(Part):
         channel = AddressedChannel(self._wiring.unaddressed(self._role), self._wiring.cluster)
         channel.address_to(_by_name(self._role, self._identity))
         try:
-            await is_serving(channel, timeout_s=RESPONSE_S)
+            await is_serving(channel, timeout_s=RESPONSE_TIMEOUT_S)
         except aio.AioRpcError as error:
             return not reached_instead(error)  # it may be restarting
         return True

@@ -37,11 +37,11 @@ from rostra.views.servers import try_in_turn
 log = logging.getLogger("rostra.agent")
 
 POLL_INTERVAL_S: Final = 1.0
-REPORT_MS: Final = 10_000
+HEARTBEAT_INTERVAL_MS: Final = 10_000
 """The heartbeat interval of the stream to the catalog. No heartbeats are needed, but with a longer interval gRPC would send pings."""
-NOTE: Final = "catalog-has-acl"
+ACL_MARKER_FILE: Final = "catalog-has-acl"
 """A file that records that the catalog has ACLs, so that the ports are also protected between startup and the catalog's first response."""
-OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
+CATALOG_WITHOUT_ACLS: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
 async def call_catalog(process: ProcessContext, call: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
@@ -75,10 +75,10 @@ class ListenerAuthorizer:
         self._is_on = is_known_on or self._acl.enabled
         self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
         """Whether ``is_on`` depends on a catalog in another process, and so can change at run time."""
-        self._note = process.path / NOTE if process.path is not None else None
-        if self.may_change and self._note is not None:
-            self._is_on = self._note.exists()
-        self._has_note = self._is_on
+        self._marker = process.path / ACL_MARKER_FILE if process.path is not None else None
+        if self.may_change and self._marker is not None:
+            self._is_on = self._marker.exists()
+        self._has_marker = self._is_on
 
     @property
     def is_on(self) -> bool:
@@ -103,7 +103,7 @@ class ListenerAuthorizer:
             accessor_id, decisions = await call_catalog(self._process, lambda channel: AccessClient(channel).explain([check]))
         except Unsupported:
             if self.is_on:
-                raise PermissionDenied(OFF_THERE) from None
+                raise PermissionDenied(CATALOG_WITHOUT_ACLS) from None
             return
         except NoServers:
             if self.is_on:
@@ -136,9 +136,9 @@ class ListenerAuthorizer:
         """Holds the stream open. Returns if polling is needed: the catalog is too old to report its mode, or the marker was not written."""
         if stream.access is AccessMode.UNKNOWN:
             return
-        await stream.send(Pace(REPORT_MS))
+        await stream.send(Pace(HEARTBEAT_INTERVAL_MS))
         await self._switch(is_on=stream.access.has_tokens)
-        while self._note is None or self._has_note == self._is_on:
+        while self._marker is None or self._has_marker == self._is_on:
             await stream.receive()
 
     def _catalog(self) -> CatalogStreamClient:
@@ -161,9 +161,9 @@ class ListenerAuthorizer:
         has_changed = is_on != self.is_on
         if has_changed:
             self._is_on = is_on
-        if self._note is not None and self._has_note != self._is_on:
+        if self._marker is not None and self._has_marker != self._is_on:
             with contextlib.suppress(OSError):  # the next poll tries again
-                await on_disk(partial(replace_file, self._note, b"") if self._is_on else partial(self._note.unlink, missing_ok=True))
-                self._has_note = self._is_on
+                await on_disk(partial(replace_file, self._marker, b"") if self._is_on else partial(self._marker.unlink, missing_ok=True))
+                self._has_marker = self._is_on
         if has_changed and is_on:
             log.warning("the catalog has access control, and this process lacks the acl block")

@@ -21,16 +21,16 @@ READ_NODES: Final = Permission(Resource.NODE, Level.READ)
 MANAGE: Final = Permission(Resource.ACL, Level.WRITE)
 
 
-def dev_port_methods(process: ProcessContext, permissions: ListenerAuthorizer) -> Handlers:
-    """Returns the guarded methods. ``permissions`` also detects the ACLs of a cluster that this node has joined."""
+def dev_port_methods(process: ProcessContext, authorizer: ListenerAuthorizer) -> Handlers:
+    """Returns the guarded methods. ``authorizer`` also detects the ACLs of a cluster that this node has joined."""
     assert process.path is not None
     marker, handlers = process.path / ACL_MARKER, process.wiring.handlers
 
     async def standing(peer: Peer, context: Any) -> Standing:
-        return Standing.NO if permissions.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
+        return Standing.NO if authorizer.is_on or await on_disk(marker.exists) else Standing.FOR_NOW
 
-    rows = dict(offered(ListenerKind.ROLE_PORT))
+    rules = dict(offered(ListenerKind.ROLE_PORT))
     for path, handler in handlers.methods.items():
-        if isinstance(who := rows.get(path), Only) and who.or_token is None and not handler.stream_stream:
-            rows[path] = Only(who.peer, READ_NODES if who.peer is Peer.AGENT else MANAGE)
-    return guarded(handlers, ListenerKind.ROLE_PORT, Judges(standing, ListenerAuthorizer(process, is_known_on=True)), rows)
+        if isinstance(rule := rules.get(path), Only) and rule.or_token is None and not handler.stream_stream:
+            rules[path] = Only(rule.peer, READ_NODES if rule.peer is Peer.AGENT else MANAGE)
+    return guarded(handlers, ListenerKind.ROLE_PORT, Judges(standing, ListenerAuthorizer(process, is_known_on=True)), rules)

@@ -29,26 +29,26 @@ def forwarding_marks(channel: grpc.aio.Channel, limit_s: float) -> Handlers:
     return Handlers({path: methods[path] for path in LINK_METHODS})
 
 
-def taking_marks(for_links: Handlers, may_mark: Callable[[Any], bool]) -> Handlers:
+def accepting_marks(for_links: Handlers, may_mark: Callable[[Any], bool]) -> Handlers:
     """Returns the catalog's methods for forwarded link calls. ``may_mark`` decides from a call's context whether to trust its mark."""
-    return Handlers({path: _taking_mark(path, handler, may_mark) for path, handler in for_links.methods.items()})
+    return Handlers({path: _accepting_mark(path, handler, may_mark) for path, handler in for_links.methods.items()})
 
 
-def _taking_mark(path: str, handler: Any, may_mark: Callable[[Any], bool]) -> grpc.RpcMethodHandler[Any, Any]:
+def _accepting_mark(path: str, handler: Any, may_mark: Callable[[Any], bool]) -> grpc.RpcMethodHandler[Any, Any]:
     behaviour = behaviour_of(handler)
 
-    async def take_mark(context: Any) -> None:
+    async def accept_mark(context: Any) -> None:
         if not may_mark(context):
             await refuse(path, PermissionDenied("Permission denied: only a server may forward the call of a link"), context)
         member, _, key = next(value for name, value in context.invocation_metadata() if name == LINK_KEY).partition(" ")
         LINK.set(LinkMark(member, key))
 
     async def unary(request: Any, context: Any) -> Any:
-        await take_mark(context)
+        await accept_mark(context)
         return await behaviour(request, context)
 
     async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
-        await take_mark(context)
+        await accept_mark(context)
         async with aclosing(behaviour(request, context)) as responses:
             async for response in responses:
                 yield response

@@ -69,8 +69,8 @@ def build_listeners(
     link_methods = cache(partial(catalog.role.link_methods, catalog.handlers, settings.limits.max_link_calls)) if catalog else None
 
     def cluster() -> str:
-        held = consensus.role.consensus.view.cluster_id if consensus else catalog.role.driver.cluster_id if catalog else ""
-        return cluster_tag(held) or process.wiring.cluster()
+        cluster_id = consensus.role.consensus.view.cluster_id if consensus else catalog.role.driver.cluster_id if catalog else ""
+        return cluster_tag(cluster_id) or process.wiring.cluster()
 
     recipient = Recipient(process.identity, roles.run, roles.observer, cluster)
     if consensus or roles.dev_addr or roles.grpc_addr:
@@ -82,10 +82,10 @@ def build_listeners(
     if address := settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 
-        is_whole = roles.is_replica or all(map(process.wiring.is_here, ALL_ROLES if process.identity.server else CLIENT_ROLES))
+        runs_all_roles = roles.is_replica or all(map(process.wiring.is_here, ALL_ROLES if process.identity.server else CLIENT_ROLES))
         engine = consensus.role.consensus if consensus else None
         disconnection = partial(_disconnection, control, hub, engine)
-        yield MetricsPort(address, control.node.own.parts, control.node, engine, may_share=not is_whole, disconnection=disconnection)
+        yield MetricsPort(address, control.node.own.parts, control.node, engine, may_share=not runs_all_roles, disconnection=disconnection)
 
 
 def _tcp_listeners(
@@ -106,19 +106,21 @@ def _tcp_listeners(
     settings, roles, identity = process.settings, process.settings.roles, process.identity
     expected = CertificateNames.of(identity.datacenter, settings.dns.domain)
     names, own, members = PeerNames(process.wiring.certificates, expected), process.wiring.certificates.internal_rpc, None
-    yield (permissions := ListenerAuthorizer(process, lambda: bool(catalog and catalog.role.access.refusal)))
-    has_strangers = permissions.is_on and not (own is not None and own.settings.verify_incoming)
-    senders = CachedSenders(hub.callers) if hub else ResolvedSenders(permissions.resolve)
-    limits = partial(PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_strangers else None)
+    yield (authorizer := ListenerAuthorizer(process, lambda: bool(catalog and catalog.role.access.refusal)))
+    has_unauthenticated_callers = authorizer.is_on and not (own is not None and own.settings.verify_incoming)
+    senders = CachedSenders(hub.callers) if hub else ResolvedSenders(authorizer.resolve)
+    limits = partial(
+        PortLimits, handshake_timeout_s=settings.limits.rpc_handshake_timeout_s, senders=senders if has_unauthenticated_callers else None
+    )
     if settings.admission.is_on and own is not None:
         from rostra.agent.listeners.member_check import MemberCheck
 
         yield (members := MemberCheck(own, expected.server, partial(call_catalog, process)))
     if consensus and settings.ports.server > 0:
         address = host_port(host_for_agents(settings.addresses.bind, settings, identity), settings.ports.server)
-        served = _for_agents(process, _server_port(process, control, consensus.role, names, permissions))
+        served = _for_agents(process, _server_port(process, control, consensus.role, names, authorizer))
         if members is not None:
-            served = members.before(served, ListenerKind.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
+            served = members.guard(served, ListenerKind.SERVER_PORT, cache(partial(_for_links, process, link_methods)))
         server = Recipient(identity, ("gossip", "consensus", "catalog"), cluster=recipient.cluster)
         yield GrpcListener(
             ListenerKind.SERVER_PORT.value,
@@ -129,12 +131,12 @@ def _tcp_listeners(
             recipient=server,
             limits=limits("server"),
         )
-    role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, permissions)} if roles.grpc_addr else {}
+    role_ports = {roles.grpc_addr: _role_listener_on_tcp(process, names, authorizer)} if roles.grpc_addr else {}
     if has_dev_port := bool(roles.dev_addr) and process.directory is not None:
         from rostra.agent.listeners.dev_port import dev_port_methods
 
-        role_ports[roles.dev_addr] = dev_port_methods(process, permissions)
-    guard = partial(members.before, listener=ListenerKind.ROLE_PORT) if members else None
+        role_ports[roles.dev_addr] = dev_port_methods(process, authorizer)
+    guard = partial(members.guard, listener=ListenerKind.ROLE_PORT) if members else None
     for address, handlers in role_ports.items():
         yield GrpcListener(
             ROLE_API,
@@ -162,7 +164,7 @@ def _disconnection(control: Control, hub: Hub | None, engine: Engine | None) -> 
 
 
 def _server_port(
-    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, permissions: ListenerAuthorizer
+    process: ProcessContext, control: Control, consensus: ConsensusRole | EtcdRole, names: PeerNames, authorizer: ListenerAuthorizer
 ) -> Handlers:
     """Returns the methods of port 8300. Calls for a catalog in another process are forwarded, so every server offers one."""
     from rostra.agent.listeners.operators_servicer import OperatorsByCatalog
@@ -188,9 +190,9 @@ def _server_port(
     async def standing(peer: Peer, context: Any) -> Standing:
         if names.can_authenticate:
             return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
-        if permissions.is_on:
+        if authorizer.is_on:
             return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
-        return Standing.FOR_NOW if permissions.may_change else Standing.YES
+        return Standing.FOR_NOW if authorizer.may_change else Standing.YES
 
     if settings.acl.enabled and not names.can_authenticate:
         log.warning(
@@ -198,10 +200,10 @@ def _server_port(
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, permissions, for_tokens))
+    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, authorizer, for_tokens))
 
 
-def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions: ListenerAuthorizer) -> Handlers:
+def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer: ListenerAuthorizer) -> Handlers:
     """Returns the methods of ``-grpc-addr``. Its callers have no tickets, so only certificates can authenticate them."""
     address = process.settings.roles.grpc_addr
 
@@ -214,13 +216,18 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, permissions
         return Standing.YES if not names.can_authenticate or names.proves(peer, context.auth_context()) else Standing.NO
 
     host = address.rpartition(":")[0].strip("[]")
-    has_unjudged = process.wiring.is_here("consensus") or process.wiring.is_here("gossip")
-    if process.settings.acl.enabled and has_unjudged and not names.can_authenticate and (not is_local(host) or is_unspecified(host)):
+    has_roles_without_acls = process.wiring.is_here("consensus") or process.wiring.is_here("gossip")
+    if (
+        process.settings.acl.enabled
+        and has_roles_without_acls
+        and not names.can_authenticate
+        and (not is_local(host) or is_unspecified(host))
+    ):
         log.warning(
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Judges(standing, permissions))
+    return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Judges(standing, authorizer))
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
@@ -245,9 +252,9 @@ def _for_marks(
         return None
 
     def build() -> Handlers:
-        from rostra.agent.listeners.link_calls import taking_marks
+        from rostra.agent.listeners.link_calls import accepting_marks
 
-        return guard(taking_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
+        return guard(accepting_marks(with_rates(link_methods(), process.rates, for_clients=False), may_mark))
 
     return cache(build)
 

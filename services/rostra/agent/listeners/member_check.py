@@ -44,7 +44,7 @@ UNKNOWN: Final = "it is not known at present whether this node is a member of th
 CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
 
 
-class _Holder:
+class _CertificateHolder:
     """The caller that presents one certificate, and its open calls."""
 
     __slots__ = ("as_link", "as_server", "authorities", "calls", "claim", "index", "is_removed", "pem")
@@ -80,7 +80,7 @@ class MemberCheck:
         self._server_name = server_name
         self._call_catalog = call_catalog
         self._poll_interval_s = poll_interval_s
-        self._holders: dict[bytes, _Holder] = {}
+        self._holders: dict[bytes, _CertificateHolder] = {}
         """The accepted callers, by certificate."""
         self._watch: asyncio.Task[None] | None = None
 
@@ -91,12 +91,12 @@ class MemberCheck:
         if self._watch is not None:
             self._watch.cancel()
 
-    def before(self, handlers: Handlers, listener: ListenerKind, for_links: Callable[[], Handlers] | None = None) -> Handlers:
+    def guard(self, handlers: Handlers, listener: ListenerKind, for_links: Callable[[], Handlers] | None = None) -> Handlers:
         """Returns ``handlers`` restricted to members. ``for_links`` returns the methods for linked clusters; if None, they get none."""
         refusals = Refusals(listener)
-        return Handlers({path: self._before(path, handler, refusals, for_links) for path, handler in handlers.methods.items()})
+        return Handlers({path: self._guard_method(path, handler, refusals, for_links) for path, handler in handlers.methods.items()})
 
-    def _before(
+    def _guard_method(
         self, path: str, handler: Any, refusals: Refusals, for_links: Callable[[], Handlers] | None
     ) -> grpc.RpcMethodHandler[Any, Any]:
         behaviour = behaviour_of(handler)
@@ -105,7 +105,7 @@ class MemberCheck:
             properties = context.auth_context()
             pem = properties["x509_pem_cert"][0]
             holder = self._holders.get(pem) or await self._admit(
-                _Holder(pem, as_server=has_name(properties, self._server_name), as_link=has_name(properties, LINK_HOST))
+                _CertificateHolder(pem, as_server=has_name(properties, self._server_name), as_link=has_name(properties, LINK_HOST))
             )
             if self._holders.get(pem) is not holder:
                 error: RostraError = NotServed(UNKNOWN)
@@ -127,7 +127,7 @@ class MemberCheck:
                 error = PermissionDenied(REVOKED if holder.as_link else REMOVED)
             return await refuse(path, error, context)
 
-        async def method_for_link(holder: _Holder, context: Any) -> Any:
+        async def method_for_link(holder: _CertificateHolder, context: Any) -> Any:
             """Marks the call as a link's and returns the method that serves it, or refuses the call."""
             if for_links is None or path not in LINK_METHODS or holder.claim is None:
                 refusals.report(path, "a node of this cluster", context, link=holder.link)
@@ -148,10 +148,10 @@ class MemberCheck:
 
         return with_behaviour(handler, serve, stream)
 
-    async def _admit(self, holder: _Holder) -> _Holder:
+    async def _admit(self, holder: _CertificateHolder) -> _CertificateHolder:
         """Checks a new certificate, and returns its holder. The holder is added to ``_holders`` unless it is refused."""
         self._make_claim(holder)
-        if holder.claim is not None and await self._refused([holder]):
+        if holder.claim is not None and await self._find_refused([holder]):
             return holder
         return self._holders.setdefault(holder.pem, holder)
 
@@ -168,13 +168,13 @@ class MemberCheck:
                 response = await self._check_claims(())
                 due = [holder for holder in claiming if holder.index is None or (response is not None and holder.index != response.index)]
                 for first in range(0, len(due), MAX_CLAIMS):
-                    for holder in await self._refused(due[first : first + MAX_CLAIMS]):
+                    for holder in await self._find_refused(due[first : first + MAX_CLAIMS]):
                         del self._holders[holder.pem]
                         for call in holder.calls:
                             call.reschedule(0)
                     await asyncio.sleep(0)
 
-    def _make_claim(self, holder: _Holder) -> None:
+    def _make_claim(self, holder: _CertificateHolder) -> None:
         """Derives the holder's claim from its certificate.
 
         A server with a trusted CA needs none: it could sign any certificate, so only retiring that CA excludes it. Certificates from
@@ -198,7 +198,7 @@ class MemberCheck:
         if claim != holder.claim:
             holder.claim, holder.index = claim, None
 
-    async def _refused(self, holders: Sequence[_Holder]) -> list[_Holder]:
+    async def _find_refused(self, holders: Sequence[_CertificateHolder]) -> list[_CertificateHolder]:
         """Sends the holders' claims to the catalog, and returns the refused holders. If it does not respond, its last decision stands."""
         response = await self._check_claims([holder.claim for holder in holders if holder.claim is not None])
         if response is None:

@@ -25,24 +25,24 @@ class OperatorsByCatalog(consensus_pb2_grpc.ConsensusServiceServicer):
         self, request: consensus_pb2.GetConfigurationRequest, context: Any
     ) -> consensus_pb2.GetConfigurationResponse:
         forwarded = catalog_pb2.GetServersRequest(from_leader=request.from_leader)
-        response: catalog_pb2.GetServersResponse = await response_of(self._catalog.GetServers(forwarded, timeout=_left_s(context)))
+        response: catalog_pb2.GetServersResponse = await response_of(self._catalog.GetServers(forwarded, timeout=_remaining_s(context)))
         return response.servers
 
     async def ChangeMember(self, request: consensus_pb2.ChangeMemberRequest, context: Any) -> consensus_pb2.ChangeMemberResponse:
         if request.action != consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE or request.only_at_index:  # a new member would get all secrets
             raise PermissionDenied("Permission denied: a token can only remove a member, without only_at_index")
         forwarded = catalog_pb2.RemoveServerRequest(id=request.member.id)
-        response = await response_of(self._catalog.RemoveServer(forwarded, timeout=_left_s(context)))
+        response = await response_of(self._catalog.RemoveServer(forwarded, timeout=_remaining_s(context)))
         return consensus_pb2.ChangeMemberResponse(index=response.index)
 
     async def TransferLeadership(
         self, request: consensus_pb2.TransferLeadershipRequest, context: Any
     ) -> consensus_pb2.TransferLeadershipResponse:
         forwarded = catalog_pb2.HandOverLeadershipRequest(node_id=request.node_id)
-        response = await response_of(self._catalog.HandOverLeadership(forwarded, timeout=_left_s(context)))
+        response = await response_of(self._catalog.HandOverLeadership(forwarded, timeout=_remaining_s(context)))
         return consensus_pb2.TransferLeadershipResponse(leader=response.leader)
 
 
-def _left_s(context: Any) -> float:
+def _remaining_s(context: Any) -> float:
     remaining: float | None = context.time_remaining()
     return HOLD_S if remaining is None else remaining

@@ -6,7 +6,7 @@ The gateway has a DNS service too, but that may have other data or another token
 from __future__ import annotations
 
 from rostra.agent.node.node import Node
-from rostra.agent.node.relay import TOO_LATE
+from rostra.agent.node.relay import ORDER_TIMED_OUT
 from rostra.common.model.dns_lookups import TIMEOUT, DnsLookups, DnsName, DnsResult
 from rostra.v1.processes_pb2 import ProcessOrder
 
@@ -30,6 +30,6 @@ class NodeLookups(DnsLookups):
         found = [each.dns for each in outcomes.done.values() if each.HasField("dns")]
         if results := [DnsResult(each.code, each.answered, each.reason) for each in found]:
             return max(results, key=lambda each: (each.answered, not each.is_failure))
-        if all(outcomes.missed.get(each) == TOO_LATE for each in others):
+        if all(outcomes.missed.get(each) == ORDER_TIMED_OUT for each in others):
             return DnsResult(TIMEOUT, reason="the dns process does not respond")
         return await self._own.resolve(name)

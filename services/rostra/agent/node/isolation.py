@@ -19,7 +19,7 @@ from rostra.errors import RostraError
 
 POLL_INTERVAL_S: Final = 5.0
 """Shortest time between two reads of the member list."""
-SOUND_S: Final = 10.0
+MIN_HEALTHY_S: Final = 10.0
 """How long a server must appear healthy. Its own tag takes time to arrive, and clients take time to reconnect after an outage."""
 _VERSIONS_WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
 
@@ -32,14 +32,14 @@ class Isolation:
         self._node = node
         self._datacenter = datacenter
         self._polled_at = -math.inf
-        self._sound_since = math.inf
+        self._healthy_since = math.inf
         self.is_announced = False
 
     async def update(self, now: float, *, is_stale: bool) -> None:
         """Updates ``is_announced``. ``is_stale`` is true if no server confirms the views of the process that runs the node's checks."""
         if not is_stale:
             self.is_announced = False
-            self._sound_since = math.inf
+            self._healthy_since = math.inf
             return
         if self.is_announced or now - self._polled_at < POLL_INTERVAL_S:
             return
@@ -49,9 +49,9 @@ class Isolation:
         except RostraError:
             return
         servers = {each.name: each.tags for each in members if is_server(each.tags, self._datacenter)}
-        self._sound_since = min(self._sound_since, now) if any(map(_is_sound, servers.values())) else math.inf
-        self.is_announced = self._node in servers or now - self._sound_since >= SOUND_S
+        self._healthy_since = min(self._healthy_since, now) if any(map(_is_healthy, servers.values())) else math.inf
+        self.is_announced = self._node in servers or now - self._healthy_since >= MIN_HEALTHY_S
 
 
-def _is_sound(tags: Mapping[str, str]) -> bool:
+def _is_healthy(tags: Mapping[str, str]) -> bool:
     return not (reaches_no_server(tags) or down_roles(tags) or tags.get("build", "").startswith(_VERSIONS_WITHOUT_TAG))

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.agent.housekeeping import ROUND_S
+from rostra.agent.housekeeping import ROUND_INTERVAL_S
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_SILENT_TICKS
 from rostra.common.loop.beats import next_beat
@@ -30,11 +30,11 @@ from rostra.v1.processes_pb2_grpc import ProcessServiceStub
 
 log = logging.getLogger("rostra.agent")
 
-REPORT_S: Final = 1.0
+REPORT_INTERVAL_S: Final = 1.0
 """The report interval while the process is not ready. A running process reports at each round of the housekeeping timer."""
-AGAIN_S: Final = 0.25
-FIRST_RESPONSE_S: Final = 3.0
-GOODBYE_S: Final = 1.0
+RETRY_DELAY_S: Final = 0.25
+FIRST_RESPONSE_TIMEOUT_S: Final = 3.0
+FINAL_REPORT_TIMEOUT_S: Final = 1.0
 MAX_UNSENT: Final = 64
 
 
@@ -50,7 +50,7 @@ class Link(Part):
         self._failure: RostraError | None = Timeout()
         self._silent_s = 0.0
         self._unsent: asyncio.Queue[ReportRequest] = asyncio.Queue(MAX_UNSENT)
-        self._tried = asyncio.Event()
+        self._first_attempt_done = asyncio.Event()
         self._is_stopping = False
         self._task: asyncio.Task[None] | None = None
 
@@ -59,13 +59,13 @@ class Link(Part):
         if self._failure is None:
             return self._listed
         own = self._own.describe()
-        listed = [own if each.id == own.id else _unknown(each, self._failure) for each in self._listed]
-        return listed or [_unknown(NodeProcess(name="gossip", roles=["gossip"]), self._failure), own]
+        listed = [own if each.id == own.id else _with_unknown_state(each, self._failure) for each in self._listed]
+        return listed or [_with_unknown_state(NodeProcess(name="gossip", roles=["gossip"]), self._failure), own]
 
     async def start(self) -> None:
         self._task = asyncio.create_task(self._keep_reporting(), name="reports to gossip")
         with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._tried.wait(), FIRST_RESPONSE_S)
+            await asyncio.wait_for(self._first_attempt_done.wait(), FIRST_RESPONSE_TIMEOUT_S)
         if self._task.done():
             self._task.result()
 
@@ -81,7 +81,7 @@ class Link(Part):
         self._is_stopping = True
         if self._failure is None:
             self._report()
-            await asyncio.wait([self._task], timeout=GOODBYE_S)
+            await asyncio.wait([self._task], timeout=FINAL_REPORT_TIMEOUT_S)
         self._task.cancel()
         await asyncio.wait([self._task])
 
@@ -92,7 +92,7 @@ class Link(Part):
             failure: RostraError = Timeout()
             try:
                 async with StreamTasks() as tasks:
-                    tasks.start(write_all(_taken(self._unsent), call), "write reports")
+                    tasks.start(write_all(_queue_items(self._unsent), call), "write reports")
                     await run_until_first_ends(read=self._read(call, tasks), report=self._report_until_silence())
             except aio.AioRpcError as error:
                 failure = error_from_rpc(error)
@@ -104,20 +104,20 @@ class Link(Part):
                 return
             is_refused = isinstance(failure, PermissionDenied | Unsupported)
             if is_refused and type(failure) is not type(self._failure):
-                log.warning("commands to the node do not reach this process", extra={"reason": why_not_reached(failure)})
+                log.warning("commands to the node do not reach this process", extra={"reason": unreachable_reason(failure)})
             if self._failure is None:
-                self._own.gossip_has_ended()
+                self._own.on_gossip_lost()
             self._failure = failure
             self._own.publishers.follow(())
             self._own.link_failures += 1
-            self._tried.set()
+            self._first_attempt_done.set()
             if isinstance(failure, Conflict):  # gossip has admitted another process
                 raise failure
-            await asyncio.sleep(MAX_SILENT_TICKS * REPORT_S if isinstance(failure, PermissionDenied) else AGAIN_S)
+            await asyncio.sleep(MAX_SILENT_TICKS * REPORT_INTERVAL_S if isinstance(failure, PermissionDenied) else RETRY_DELAY_S)
 
     async def _report_until_silence(self) -> None:
-        while self._silent_s < MAX_SILENT_TICKS * REPORT_S:
-            period_s = ROUND_S if self._report().state == ProcessState.RUNNING.value else REPORT_S
+        while self._silent_s < MAX_SILENT_TICKS * REPORT_INTERVAL_S:
+            period_s = ROUND_INTERVAL_S if self._report().state == ProcessState.RUNNING.value else REPORT_INTERVAL_S
             self._silent_s += period_s
             await next_beat(period_s)
 
@@ -141,20 +141,20 @@ class Link(Part):
             if message.processes:
                 self._listed, self._failure = message.processes, None
                 self._own.publishers.follow(self._listed)
-                self._tried.set()
+                self._first_attempt_done.set()
             elif message.HasField("order"):
                 running = {order_id: task for order_id, task in running.items() if not task.done()}
-                running[message.order_id] = tasks.start(self._carry_out(message), "order")
+                running[message.order_id] = tasks.start(self._execute_order(message), "order")
             elif message.order_id in running:
                 running.pop(message.order_id).cancel()
 
-    async def _carry_out(self, message: ReportResponse) -> None:
+    async def _execute_order(self, message: ReportResponse) -> None:
         async with contextlib.aclosing(self._own.outcomes(message.order)) as outcomes:
             async for outcome in outcomes:
                 await self._unsent.put(ReportRequest(order_id=message.order_id, outcome=outcome))
 
 
-def why_not_reached(failure: RostraError) -> str:
+def unreachable_reason(failure: RostraError) -> str:
     """Explains a failed call of ProcessService."""
     if isinstance(failure, Unsupported):
         return "gossip is of an older version"
@@ -163,16 +163,16 @@ def why_not_reached(failure: RostraError) -> str:
     return "gossip does not answer"
 
 
-def _unknown(listed: NodeProcess, failure: RostraError) -> NodeProcess:
+def _with_unknown_state(listed: NodeProcess, failure: RostraError) -> NodeProcess:
     process = NodeProcess()
     process.CopyFrom(listed)
     if "gossip" in process.roles and not isinstance(failure, PermissionDenied | Unsupported):
         process.state, process.reason = ProcessState.DOWN.value, "it does not answer"
     else:
-        process.state, process.reason = ProcessState.UNKNOWN.value, why_not_reached(failure)
+        process.state, process.reason = ProcessState.UNKNOWN.value, unreachable_reason(failure)
     return process
 
 
-async def _taken(queue: asyncio.Queue[ReportRequest]) -> AsyncIterator[ReportRequest]:
+async def _queue_items(queue: asyncio.Queue[ReportRequest]) -> AsyncIterator[ReportRequest]:
     while True:
         yield await queue.get()

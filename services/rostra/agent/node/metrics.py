@@ -16,7 +16,7 @@ from rostra.common.telemetry.consul_names import MetricKind, OtherMetrics, Readi
 from rostra.v1.processes_pb2 import NodeProcess, OrderOutcome
 
 UP: Final = "role.up"
-UP_MEANS: Final = "Whether a role in another process of this node has reported its metrics (1) or not (0); Consul has no such gauge"
+UP_DESCRIPTION: Final = "Whether a role in another process of this node has reported its metrics (1) or not (0); Consul has no such gauge"
 
 
 def own_metrics() -> OrderOutcome:
@@ -42,7 +42,7 @@ def metrics_of(outcomes: Mapping[str, OrderOutcome], others: Sequence[NodeProces
         having = [process for process in others if role in process.roles]
         is_unknown = all(process.state == ProcessState.UNKNOWN.value for process in having)
         value = 1.0 if any(process.name in outcomes for process in having) else math.nan if is_unknown else 0.0
-        found.append(Reading(UP, MetricKind.GAUGE, UP_MEANS, (("role", role),), value))
+        found.append(Reading(UP, MetricKind.GAUGE, UP_DESCRIPTION, (("role", role),), value))
     for name, outcome in sorted(outcomes.items()):
         for each in outcome.series:
             labels = (*sorted(each.labels.items()), ("process", name))

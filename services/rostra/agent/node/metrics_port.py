@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-AGAIN_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0
 REQUEST_TIMEOUT_S: Final = 5.0
 WRITE_TIMEOUT_S: Final = 60.0
 """A client that reads nothing between two checks at this interval is disconnected."""
@@ -130,7 +130,7 @@ class MetricsPort(_HttpPort):
         self._engine = engine
         self._may_share = may_share
         self._disconnection = disconnection
-        self._waiting: asyncio.Task[None] | None = None
+        self._take_over_task: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         try:
@@ -140,11 +140,11 @@ class MetricsPort(_HttpPort):
                 raise
             log.warning("%s; if a process of this node has it, that one answers for all", error)
             self._node.own.shared_metrics_address = self._address
-            self._waiting = asyncio.create_task(self._take_over(), name=self.name)
+            self._take_over_task = asyncio.create_task(self._take_over(), name=self.name)
 
     async def stop(self) -> None:
-        if self._waiting is not None:
-            self._waiting.cancel()
+        if self._take_over_task is not None:
+            self._take_over_task.cancel()
         await super().stop()
 
     async def metrics(self) -> bytes:
@@ -164,11 +164,11 @@ class MetricsPort(_HttpPort):
 
     @property
     def _is_shared(self) -> bool:
-        return self._waiting is not None or any(each.shared_metrics_address == self._address for each in self._node.listed())
+        return self._take_over_task is not None or any(each.shared_metrics_address == self._address for each in self._node.listed())
 
     async def _take_over(self) -> None:
         while True:
-            await asyncio.sleep(AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
             with contextlib.suppress(RostraError):
                 await self._listen()
                 return

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, Final
 from grpc import aio
 from msgspec import Struct, field
 
-from rostra.agent.node.link import why_not_reached
+from rostra.agent.node.link import unreachable_reason
 from rostra.agent.node.metrics import metrics_of
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.relay import RESPONSE_S, SHORT_S
+from rostra.agent.node.relay import DEFAULT_ORDER_TIMEOUT_S, ORDER_TIMEOUTS_S
 from rostra.agent.node.roster import troubles_of
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.stream_tasks import StreamTasks
@@ -38,12 +38,12 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-AGAIN_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0
 """The pause before the other processes' logs are requested again. It is also added to an order's timeout, for the relay."""
 _STATES: Final = {state.value: state for state in ProcessState}
 
 
-class Outcomes(Struct):
+class OrderOutcomes(Struct):
     """The results of an order, by process name: ``done`` has the outcomes, and ``missed`` the reason for each process without one."""
 
     done: dict[str, OrderOutcome] = field(default_factory=dict)
@@ -143,7 +143,7 @@ class Node:
                     for name in missed.keys() - warned.keys():
                         warn_missed(extra={"missed": name, "reason": missed[name]})
                     warned = missed
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
         async with StreamTasks() as tasks:
             tasks.start(read_own(), "own log")
@@ -152,13 +152,15 @@ class Node:
             while True:
                 yield await lines.get()
 
-    async def order(self, order: ProcessOrder) -> Outcomes:
+    async def order(self, order: ProcessOrder) -> OrderOutcomes:
         """Sends an order to all other processes, and waits for their outcomes."""
-        outcomes = Outcomes()
+        outcomes = OrderOutcomes()
         if self._stub is None:
             return outcomes
         try:
-            async for response in self._relayed(order, (RESPONSE_S.get(order.WhichOneof("kind") or "") or SHORT_S) + AGAIN_S):
+            async for response in self._relayed(
+                order, (ORDER_TIMEOUTS_S.get(order.WhichOneof("kind") or "") or DEFAULT_ORDER_TIMEOUT_S) + RETRY_DELAY_S
+            ):
                 if response.outcome.error:
                     outcomes.missed[response.process] = response.outcome.error
                 else:
@@ -172,7 +174,7 @@ class Node:
         return messages_of(partial(self._stub.Relay, timeout=timeout_s), RelayRequest(caller_id=self.own.id, order=order))
 
     def _all_missed(self, error: RostraError) -> dict[str, str]:
-        return {each.name: why_not_reached(error) for each in self.listed() if each.id != self.own.id}
+        return {each.name: unreachable_reason(error) for each in self.listed() if each.id != self.own.id}
 
 
 def _disk(disk: processes_pb2.ProcessDisk) -> Disk:

@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from rostra.agent.tokens import AgentTokens
     from rostra.consensus.service.engine import Engine
 
-LAST_RESPONSE_S: Final = 0.1
+STOP_DELAY_S: Final = 0.1
 """The delay before the process stops, so that the response to the stop request can still be sent."""
 MAX_REASON_CHARACTERS: Final = 300
 LINES_BATCH_SIZE: Final = 16
-LINE_CHARACTERS: Final = 15_000
+MAX_LINE_CHARACTERS: Final = 15_000
 """Longer log lines are truncated, so that a message stays below the listener's size limit."""
 
 Reload = Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]]
@@ -89,7 +89,7 @@ class OwnProcess:
         self._host = socket.gethostname()
         self._reload = reload
         self._stop = stop
-        self._stay_s: float | None = None
+        self._drain_s: float | None = None
 
     def attach(self, services: Sequence[Role], parts: Sequence[Role]) -> None:
         """Sets what this process runs, once it is built. ``parts`` includes the services."""
@@ -141,12 +141,12 @@ class OwnProcess:
     @property
     def is_leaving(self) -> bool:
         """Whether this process has been notified that the node is leaving."""
-        return self._stay_s is not None
+        return self._drain_s is not None
 
-    def gossip_has_ended(self) -> None:
+    def on_gossip_lost(self) -> None:
         """Stops this process after the drain time, if the connection to gossip was lost because the node is leaving."""
-        if self._stay_s is not None:
-            asyncio.get_running_loop().call_later(self._stay_s, self._stop)
+        if self._drain_s is not None:
+            asyncio.get_running_loop().call_later(self._drain_s, self._stop)
 
     async def outcomes(self, order: ProcessOrder) -> AsyncGenerator[OrderOutcome, None]:
         """Executes an order, and yields its outcome. Only an order for logs has more than one."""
@@ -187,9 +187,9 @@ class OwnProcess:
                     result = await self.dns.resolve(order.dns_name)
                     return OrderOutcome(dns=DnsOutcome(code=result.code, answered=result.answered, reason=result.reason))
             case "leaving_ms":
-                self._stay_s = order.leaving_ms / 1000
+                self._drain_s = order.leaving_ms / 1000
             case "stop":
-                asyncio.get_running_loop().call_later(LAST_RESPONSE_S, self._stop)
+                asyncio.get_running_loop().call_later(STOP_DELAY_S, self._stop)
             case _:
                 raise Unsupported("its version does not know this order")
         return OrderOutcome()
@@ -203,14 +203,14 @@ def lacks_vote(engine: Engine | None) -> bool:
 async def _logs(request: StreamLogsRequest) -> AsyncGenerator[OrderOutcome, None]:
     if request.level not in LEVELS:
         raise BadRequest(f"Unknown log level: {request.level}", field="level")
-    news = asyncio.Event()
-    with tapped(request.level, as_json=request.json, notify=news.set) as tap:
+    has_lines = asyncio.Event()
+    with tapped(request.level, as_json=request.json, notify=has_lines.set) as tap:
         while True:
-            await news.wait()
-            news.clear()
+            await has_lines.wait()
+            has_lines.clear()
             lines, lost = tap.take()
             messages = [
-                StreamLogsResponse(line=line[:LINE_CHARACTERS].encode(errors="replace").decode(), lost=0 if number else lost)
+                StreamLogsResponse(line=line[:MAX_LINE_CHARACTERS].encode(errors="replace").decode(), lost=0 if number else lost)
                 for number, line in enumerate(lines)
             ]
             for first in range(0, len(messages), LINES_BATCH_SIZE):

@@ -31,13 +31,13 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from grpc import aio
 
-from rostra.agent.departure import HANDOVER_S
+from rostra.agent.departure import LEAVE_TIMEOUT_S
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.hosts import HOST_TAGS, Host, Hosts
 from rostra.agent.node.isolation import Isolation
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import FIRST_REPORT_TICKS, MAX_DESCRIPTION_BYTES, ROLES, UNCHECKED_AFTER_TICKS, Roster, troubles_of
-from rostra.agent.node.sole_roles import RECONNECT_S, SOLE_ROLES, SUCCESSOR
+from rostra.agent.node.sole_roles import RECONNECT_GRACE_S, SOLE_ROLES, SUCCESSOR
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
 from rostra.common.loop.beats import next_beat
@@ -72,28 +72,28 @@ from rostra.v1.processes_pb2 import GetListRequest, GetListResponse, NodeProcess
 log = logging.getLogger("rostra.agent")
 
 FILE: Final = "roles.json"
-HOSTS: Final = "hosts"
-BOOT: Final = "boot:"
-REACHED_AT: Final = "at:"
+HOSTS_KEY: Final = "hosts"
+BOOT_PREFIX: Final = "boot:"
+ADDRESS_PREFIX: Final = "at:"
 """The boot ID and gossip's address are stored as keys with these prefixes, because version 0.10 would reject a string value."""
-FORGOTTEN: Final = "forgotten"
+FORGOTTEN_KEY: Final = "forgotten"
 """A key that means that gossip started without the file, and does not know yet whether the node has had a local role."""
 TICK_INTERVAL_S: Final = 1.0
-REPEAT_AFTER: Final = 2
+RESEND_LIST_AFTER_REPORTS: Final = 2
 """An unchanged list is sent after this many reports, to show that gossip is alive."""
-PROBE_S: Final = 2.0
-RESPONSE_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": HANDOVER_S + 5.0, "logs": None}
-"""How long the processes may take for each kind of order; None means no limit. Other orders get ``SHORT_S``."""
-SHORT_S: Final = 2.0
-TOO_LATE: Final = "it did not answer in time"
-DOUBLED_S: Final = 3.0
+PROBE_INTERVAL_S: Final = 2.0
+ORDER_TIMEOUTS_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "leave_raft": LEAVE_TIMEOUT_S + 5.0, "logs": None}
+"""How long the processes may take for each kind of order; None means no limit. Other orders get ``DEFAULT_ORDER_TIMEOUT_S``."""
+DEFAULT_ORDER_TIMEOUT_S: Final = 2.0
+ORDER_TIMED_OUT: Final = "it did not answer in time"
+DUPLICATE_EXPIRY_S: Final = 3.0
 """If a process that was refused as a duplicate has not retried for this long, it has exited or was admitted."""
 MAX_UNSENT: Final = 256
-_REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
+_REPORTABLE_STATES: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 _OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
 
 _Stored: TypeAlias = dict[str, bool | dict[str, Host]]
-"""The content of the file: for each role, whether it was down. Only a split server also has the key ``HOSTS``."""
+"""The content of the file: for each role, whether it was down. Only a split server also has the key ``HOSTS_KEY``."""
 
 
 class _Stream:
@@ -101,33 +101,33 @@ class _Stream:
 
     def __init__(self) -> None:
         self.unsent: asyncio.Queue[ReportResponse | None] = asyncio.Queue()
-        self.unanswered = 0
+        self.reports_since_list = 0
         """The number of reports received since the list was last sent."""
         self.refusal = ""
 
     def send(self, message: ReportResponse | None) -> None:
         if message is not None and message.processes:
-            self.unanswered = 0
+            self.reports_since_list = 0
         if self.unsent.qsize() <= MAX_UNSENT:
             self.unsent.put_nowait(message if self.unsent.qsize() < MAX_UNSENT else None)
 
 
 class _Order:
-    """An order in progress. ``open`` maps the ID of each process that has not finished it to that process's name."""
+    """An order in progress. ``pending`` maps the ID of each process that has not finished it to that process's name."""
 
     def __init__(self, request: RelayRequest) -> None:
         self.request = request
-        self.is_standing = request.order.HasField("logs")
+        self.is_streaming = request.order.HasField("logs")
         """Whether the order keeps producing outcomes until it is cancelled, as an order for logs does."""
-        self.open: dict[str, str] = {}
+        self.pending: dict[str, str] = {}
         self.responses: asyncio.Queue[RelayResponse] = asyncio.Queue()
         self._lost = 0
 
-    def take(self, process_id: str, outcome: OrderOutcome) -> None:
-        name = self.open.get(process_id) if self.is_standing and not outcome.error else self.open.pop(process_id, None)
+    def add_outcome(self, process_id: str, outcome: OrderOutcome) -> None:
+        name = self.pending.get(process_id) if self.is_streaming and not outcome.error else self.pending.pop(process_id, None)
         if name is None:
             return
-        if self.is_standing and not outcome.error and self.responses.qsize() >= MAX_UNSENT:
+        if self.is_streaming and not outcome.error and self.responses.qsize() >= MAX_UNSENT:
             self._lost += sum(1 + line.lost for line in outcome.lines)
             return
         response = RelayResponse(process=name, outcome=outcome)
@@ -174,26 +174,28 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
         self._directory = directory
         self._channel_to = channel_to
-        self._elsewhere = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
+        self._external_roles = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
         """The roles that this kind of node can have, but that do not run in this process."""
         self._stored = _read(directory / FILE) if directory is not None else {}
         self._must_store = asyncio.Event()
-        may_have_forgotten_local = "local" in self._elsewhere and (not self._stored or FORGOTTEN in self._stored)
+        may_have_forgotten_local = "local" in self._external_roles and (not self._stored or FORGOTTEN_KEY in self._stored)
         self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
         # An operator who removes a role deletes only the file.
-        has_lost_directory = directory is not None and (FORGOTTEN in self._stored or not (directory / "gossip" / "lan.peers").exists())
+        has_lost_directory = directory is not None and (FORGOTTEN_KEY in self._stored or not (directory / "gossip" / "lan.peers").exists())
         self._must_recall_local = may_have_forgotten_local and has_lost_directory and has_services is not None
         """Whether it is unknown if the node has had a local role. That lasts until local reports or the catalog responds."""
-        self._local_key = next((key for key in self._stored if key.startswith((BOOT, REACHED_AT))), "")
+        self._local_key = next((key for key in self._stored if key.startswith((BOOT_PREFIX, ADDRESS_PREFIX))), "")
         """The file's key that records where the last local process ran, or an empty string if that is unknown."""
         self._local_id = ""
         """The ID of the process that ``_local_key`` describes."""
         described = own.describe()
-        self._address_key = f"{REACHED_AT}{described.advertise_address} {described.address}"
-        first_report_ticks = UNCHECKED_AFTER_TICKS if self._local_key.startswith(BOOT) or "local" in own.roles else FIRST_REPORT_TICKS
+        self._address_key = f"{ADDRESS_PREFIX}{described.advertise_address} {described.address}"
+        first_report_ticks = (
+            UNCHECKED_AFTER_TICKS if self._local_key.startswith(BOOT_PREFIX) or "local" in own.roles else FIRST_REPORT_TICKS
+        )
         self._roster = Roster(described, self._expected_roles(), first_report_ticks, self._result_validity_ticks())
-        with_port = [role for role in self._elsewhere if role == "consensus" or (role == "catalog" and admits)]
-        hosts = self._stored.get(HOSTS)
+        with_port = [role for role in self._external_roles if role == "consensus" or (role == "catalog" and admits)]
+        hosts = self._stored.get(HOSTS_KEY)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
         self._pools = (LAN, WAN) if has_wan else (LAN,)
         self._announced = self.first_tags
@@ -209,14 +211,14 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
         A new cluster expects no DNS and no gateway, so that those of the former cluster may follow it (``identity_rules.was_rebuilt``).
         """
-        roles = [role for role in self._elsewhere if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
+        roles = [role for role in self._external_roles if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
 
     def _result_validity_ticks(self) -> float:
         """Returns for how many ticks the node's existing check results stay valid while local has not reported."""
-        if "local" not in self._elsewhere:
+        if "local" not in self._external_roles:
             return math.inf
-        if self._local_key.startswith(BOOT) and self._local_key != BOOT + boot_id():
+        if self._local_key.startswith(BOOT_PREFIX) and self._local_key != BOOT_PREFIX + boot_id():
             return 0
         return UNCHECKED_AFTER_TICKS if self._local_key == self._address_key else math.inf
 
@@ -245,13 +247,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return self._roster.processes
 
     async def run(self) -> None:
-        probing = {"probe": self._keep_probing()} if self._elsewhere else {}
+        probing = {"probe": self._keep_probing()} if self._external_roles else {}
         await run_until_first_ends(look=self._tick_forever(), store=self._keep_storing(), **probing)
 
     async def Report(self, requests: Any, context: Any) -> AsyncIterator[ReportResponse]:  # noqa: N802
         stream = _Stream()
         async with StreamTasks() as tasks:
-            tasks.start(self._listen(requests, stream), "reports of a process")
+            tasks.start(self._read_reports(requests, stream), "reports of a process")
             while (message := await stream.unsent.get()) is not None:
                 yield message
         if stream.refusal:
@@ -268,77 +270,77 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         order_id, order = next(self._order_ids), _Order(request)
         is_for_own = request.caller_id != self._own.id
         if kind == "token" and is_for_own:  # this process goes first, because a process that starts meanwhile gets the tokens from it
-            order.open[self._own.id], is_for_own = self._own.roles[0], False
-            await self._carry_out(order)
+            order.pending[self._own.id], is_for_own = self._own.roles[0], False
+            await self._execute_locally(order)
         self._orders[order_id] = order
-        limit_s = RESPONSE_S.get(kind, SHORT_S)
-        late = None if limit_s is None else asyncio.get_running_loop().call_later(limit_s, _give_up, order)
+        limit_s = ORDER_TIMEOUTS_S.get(kind, DEFAULT_ORDER_TIMEOUT_S)
+        timeout_handle = None if limit_s is None else asyncio.get_running_loop().call_later(limit_s, _time_out, order)
         try:
             async with StreamTasks() as tasks:
                 for process in self.processes():
                     if process.id != self._own.id:
-                        self._pass_on(order_id, process)
+                        self._forward(order_id, process)
                 if is_for_own:
-                    order.open[self._own.id] = self._own.roles[0]
-                    tasks.start(self._carry_out(order), "order")
-                while order.is_standing or order.open or not order.responses.empty():
+                    order.pending[self._own.id] = self._own.roles[0]
+                    tasks.start(self._execute_locally(order), "order")
+                while order.is_streaming or order.pending or not order.responses.empty():
                     yield await order.responses.get()
         finally:
             del self._orders[order_id]
-            if late is not None:
-                late.cancel()
+            if timeout_handle is not None:
+                timeout_handle.cancel()
             for process_id, stream in self._streams.items():
-                if order.is_standing and process_id in order.open:
+                if order.is_streaming and process_id in order.pending:
                     stream.send(ReportResponse(order_id=order_id))
 
-    def _pass_on(self, order_id: int, process: NodeProcess) -> None:
+    def _forward(self, order_id: int, process: NodeProcess) -> None:
         order = self._orders[order_id]
         if process.id == order.request.caller_id:
             return
-        order.open[process.id] = process.name
+        order.pending[process.id] = process.name
         if process.id in self._streams:
             self._streams[process.id].send(ReportResponse(order_id=order_id, order=order.request.order))
         else:
-            order.take(process.id, OrderOutcome(error=process.reason or "it is of an older version"))
+            order.add_outcome(process.id, OrderOutcome(error=process.reason or "it is of an older version"))
 
-    async def _carry_out(self, order: _Order) -> None:
+    async def _execute_locally(self, order: _Order) -> None:
         async with contextlib.aclosing(self._own.outcomes(order.request.order)) as outcomes:
             async for outcome in outcomes:
-                order.take(self._own.id, outcome)
+                order.add_outcome(self._own.id, outcome)
 
-    async def _listen(self, requests: Any, stream: _Stream) -> None:
-        process_id, ending = "", (ProcessState.DOWN, "its connection has broken")
+    async def _read_reports(self, requests: Any, stream: _Stream) -> None:
+        process_id, final_state = "", (ProcessState.DOWN, "its connection has broken")
         try:
             async for request in requests:
                 if process_id and self._streams.get(process_id) is not stream:
                     return
                 if not request.HasField("process"):
                     if request.order_id in self._orders:
-                        self._orders[request.order_id].take(process_id, request.outcome)
+                        self._orders[request.order_id].add_outcome(process_id, request.outcome)
                     continue
-                process = self._checked(request.process, process_id)
+                process = self._validated(request.process, process_id)
                 if not process_id and (refusal := self._refusal(process)):
                     stream.refusal = refusal
                     return
                 if process.state == ProcessState.STOPPED.value:
-                    ending = (ProcessState.STOPPED, "it was stopped")
+                    final_state = (ProcessState.STOPPED, "it was stopped")
                     return
                 self._roster.report(process)
                 self._publish()
                 if process_id:
-                    stream.unanswered += 1
-                    if stream.unanswered >= REPEAT_AFTER:
+                    stream.reports_since_list += 1
+                    if stream.reports_since_list >= RESEND_LIST_AFTER_REPORTS:
                         stream.send(ReportResponse(processes=self._roster.processes))
                 else:
                     process_id = process.id
-                    self._welcome(process_id, stream)
+                    self._add_stream(process_id, stream)
                     self._hosts.follow(self._roster.processes)
                     await self._announce()  # immediately, or autopilot would move a new server to gossip's address
         finally:
             stream.send(None)
             if self._streams.get(process_id) is stream:
-                self._roster.end(process_id, *ending)
-                self._part_with(process_id, ending[1])
+                self._roster.mark_gone(process_id, *final_state)
+                self._drop_stream(process_id, final_state[1])
                 self._publish()
 
     def _refusal(self, process: NodeProcess) -> str:
@@ -350,7 +352,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 troubles.report("doubled", f"{text}.")
                 self._refused_at = time.monotonic()
                 return f"{text}. {KINDS['doubled'].advice}"
-        if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_S:
+        if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_GRACE_S:
             return "gossip has just started, and a predecessor may still reconnect"
         return ""
 
@@ -363,33 +365,33 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             for stream in self._streams.values():
                 stream.send(message)
 
-    def _checked(self, process: NodeProcess, known_id: str) -> NodeProcess:
+    def _validated(self, process: NodeProcess, known_id: str) -> NodeProcess:
         roles = set(process.roles)
         if not roles or not roles <= set(ROLES) - {"gossip"} or len(roles) < len(process.roles):
             raise BadRequest("process.roles: expected the roles of a process without gossip", field="process.roles")
         if process.id in ("", self._own.id, *ROLES) or known_id not in ("", process.id):
             raise BadRequest("process.id: expected the ID of the caller", field="process.id")
-        if process.state not in _REPORTED or not process.version or process.ByteSize() > MAX_DESCRIPTION_BYTES:
+        if process.state not in _REPORTABLE_STATES or not process.version or process.ByteSize() > MAX_DESCRIPTION_BYTES:
             raise BadRequest("process: expected a state, a version and a short description", field="process")
         if process.log_node_id and not ("consensus" in roles and is_uuid(process.log_node_id)):
             raise BadRequest("process.log_node_id: expected a UUID, and only from consensus", field="process.log_node_id")
         return process
 
-    def _welcome(self, process_id: str, stream: _Stream) -> None:
+    def _add_stream(self, process_id: str, stream: _Stream) -> None:
         if process_id in self._streams:
-            self._part_with(process_id, "its connection has broken")
+            self._drop_stream(process_id, "its connection has broken")
         self._streams[process_id] = stream
         of_api = self._own.tokens.set_by_api if self._own.tokens is not None else {}
         processes = self.processes()
         stream.send(ReportResponse(processes=processes, tokens=[SetTokenRequest(type=slot, secret=of_api[slot]) for slot in of_api]))
         for order_id, order in self._orders.items():
-            if order.is_standing:
-                self._pass_on(order_id, next(each for each in processes if each.id == process_id))
+            if order.is_streaming:
+                self._forward(order_id, next(each for each in processes if each.id == process_id))
 
-    def _part_with(self, process_id: str, reason: str) -> None:
+    def _drop_stream(self, process_id: str, reason: str) -> None:
         self._streams.pop(process_id).send(None)
         for order in self._orders.values():
-            order.take(process_id, OrderOutcome(error=reason))
+            order.add_outcome(process_id, OrderOutcome(error=reason))
 
     async def _tick_forever(self) -> None:
         self._roster.report(self._own.describe())
@@ -399,7 +401,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             if state != settled:
                 for process in self._roster.processes:
                     if process.id in self._streams and process.state == ProcessState.DOWN.value:
-                        self._part_with(process.id, process.reason)
+                        self._drop_stream(process.id, process.reason)
                     if process.id in self._streams and process.log_node_id and self._take_node_id is not None:
                         self._take_node_id(process.log_node_id)
                 self._publish()
@@ -407,16 +409,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 self._must_store.set()
                 settled = state if await self._announce() else None
             # The roster counts each tick as one second, which matters only if there are other processes.
-            await (next_beat(TICK_INTERVAL_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
-            if time.monotonic() > self._refused_at + DOUBLED_S:
+            await (next_beat(TICK_INTERVAL_S) if self._external_roles or len(self._roster.processes) > 1 else next_round())
+            if time.monotonic() > self._refused_at + DUPLICATE_EXPIRY_S:
                 troubles.clear("doubled")
             self._roster.report(self._own.describe())
             self._roster.tick()
 
     async def _announce(self) -> bool:
         """Updates the gossip tags. Returns False if the next tick must repeat this: after a failure, and while a process has a trouble."""
-        of_local = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
-        await self._isolation.update(asyncio.get_running_loop().time(), is_stale="stale_views" in of_local)
+        local_troubles = {each.kind for process in self._roster.processes if "local" in process.roles for each in troubles_of(process)}
+        await self._isolation.update(asyncio.get_running_loop().time(), is_stale="stale_views" in local_troubles)
         is_final = not any(each.troubles for each in self._roster.processes)
         for pool in self._pools:
             try:
@@ -456,7 +458,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             log.warning("a role of this node is down", extra={"roles": tags[DOWN_TAG], **advice})
 
     def _role_states(self) -> dict[str, str]:
-        if not any(role in self._elsewhere and self._roster.has_lost(role) for role in ("consensus", "catalog")):
+        if not any(role in self._external_roles and self._roster.has_lost(role) for role in ("consensus", "catalog")):
             return {}
         roles = [RoleProcess(role, ProcessState(each.state)) for each in self._roster.processes for role in each.roles]
         return {ROLES_TAG: roles_tag(roles)}
@@ -477,7 +479,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             is_new = process.id in self._streams and process.id != self._local_id
             if is_new and "local" in process.roles and process.has_started and self._directory is not None:
                 self._local_id = process.id
-                self._local_key = BOOT + boot_id() if await on_disk((self._directory / "local.sock").is_socket) else self._address_key
+                self._local_key = (
+                    BOOT_PREFIX + boot_id() if await on_disk((self._directory / "local.sock").is_socket) else self._address_key
+                )
 
     async def _store(self) -> bool:
         """Writes the file if its content has changed, and returns whether it is now up to date."""
@@ -485,9 +489,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if self._local_key and "local" in expected:
             expected[self._local_key] = True
         if self._must_recall_local and "local" not in expected:
-            expected[FORGOTTEN] = True
+            expected[FORGOTTEN_KEY] = True
         if self._hosts.by_role:
-            expected[HOSTS] = dict(self._hosts.by_role)
+            expected[HOSTS_KEY] = dict(self._hosts.by_role)
         if self._directory is not None and expected != self._stored:
             with contextlib.suppress(OSError):  # a full disk must not stop gossip
                 await on_disk(replace_file, self._directory / FILE, msgspec.json.encode(expected))
@@ -500,19 +504,19 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         This finds processes of version 0.2, which never report, and dead processes that have left their socket behind.
         """
         while True:
-            await next_beat(PROBE_S)
+            await next_beat(PROBE_INTERVAL_S)
             if self._directory is not None:
-                sockets = {role: self._directory / f"{role}.sock" for role in self._elsewhere if not self._roster.is_reported(role)}
+                sockets = {role: self._directory / f"{role}.sock" for role in self._external_roles if not self._roster.is_reported(role)}
                 await asyncio.gather(*(self._probe(role, path) for role, path in sockets.items()))
                 await self._check_former_local(self._directory)
 
     async def _check_former_local(self, directory: Path) -> None:
         """Expects a local role if a former one has left services in the catalog. They would otherwise keep their last health status."""
-        if self._has_services is None or "local" not in self._elsewhere or "local" in self._roster.to_expect:
+        if self._has_services is None or "local" not in self._external_roles or "local" in self._roster.to_expect:
             return
-        has_sign = self._awaits_full_gateway or await on_disk((directory / "local").is_dir)
+        has_evidence = self._awaits_full_gateway or await on_disk((directory / "local").is_dir)
         with contextlib.suppress(RostraError):  # the next probe tries again
-            if (has_sign or self._must_recall_local) and await self._has_services(has_sign):
+            if (has_evidence or self._must_recall_local) and await self._has_services(has_evidence):
                 self._roster.expect("local")
             self._has_services, self._must_recall_local = None, False
             self._must_store.set()
@@ -521,16 +525,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if not await on_disk(path.is_socket):
             return
         try:
-            await response_of(is_serving(self._channel_to(path), timeout_s=PROBE_S))
+            await response_of(is_serving(self._channel_to(path), timeout_s=PROBE_INTERVAL_S))
         except RostraError:
             self._roster.expect(role)
         else:
             self._roster.report_older(role, f"unix:{path}")
 
 
-def _give_up(order: _Order) -> None:
-    for process_id in tuple(order.open):
-        order.take(process_id, OrderOutcome(error=TOO_LATE))
+def _time_out(order: _Order) -> None:
+    for process_id in tuple(order.pending):
+        order.add_outcome(process_id, OrderOutcome(error=ORDER_TIMED_OUT))
 
 
 def _read(file: Path) -> _Stored:

@@ -59,7 +59,7 @@ def tcp_address(process: NodeProcess) -> str:
 
 class _Entry(Struct):
     process: NodeProcess
-    silent: int = 0
+    silent_ticks: int = 0
 
     @property
     def is_up(self) -> bool:
@@ -172,13 +172,13 @@ class Roster:
             if self._ticks_until_outdated > 0 or is_ready:
                 self._ticks_until_outdated = math.inf
 
-    def end(self, process_id: str, state: ProcessState, reason: str) -> None:
+    def mark_gone(self, process_id: str, state: ProcessState, reason: str) -> None:
         """Marks a process as stopped or down, unless it already is."""
         entry = self._entries.get(process_id)
         if entry is not None and (entry.is_up or entry.process.state == ProcessState.UNKNOWN.value):
             entry.process.state, entry.process.reason = state.value, reason
             self.version += 1
-            if state is ProcessState.STOPPED and self._is_spare(entry):
+            if state is ProcessState.STOPPED and self._is_redundant(entry):
                 del self._entries[process_id]
 
     def tick(self) -> None:
@@ -187,10 +187,10 @@ class Roster:
         self._ticks_for_sync -= 1
         self._ticks_until_outdated -= 1
         for process_id, entry in tuple(self._entries.items()):
-            entry.silent += 1
-            if entry.silent > MAX_SILENT_TICKS:
-                self.end(process_id, ProcessState.DOWN, "it does not answer")
-            if entry.silent > REDUNDANT_ENTRY_TICKS and self._is_spare(entry):
+            entry.silent_ticks += 1
+            if entry.silent_ticks > MAX_SILENT_TICKS:
+                self.mark_gone(process_id, ProcessState.DOWN, "it does not answer")
+            if entry.silent_ticks > REDUNDANT_ENTRY_TICKS and self._is_redundant(entry):
                 del self._entries[process_id]
                 self.version += 1
 
@@ -206,7 +206,7 @@ class Roster:
                         entry.process.name = self._free_name(entry.process.roles[0])
                     break
 
-    def _is_spare(self, entry: _Entry) -> bool:
+    def _is_redundant(self, entry: _Entry) -> bool:
         return set(entry.process.roles) <= {OBSERVER, *self._roles(each for each in self._entries.values() if each.is_up)}
 
     def _free_name(self, role: str) -> str:

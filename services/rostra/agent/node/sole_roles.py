@@ -27,9 +27,9 @@ log = logging.getLogger("rostra.agent")
 SOLE_ROLES: Final = frozenset({"consensus", "local"})
 SUCCESSOR: Final = "successor"
 """The process ID with which a process asks for a role if it may have a running predecessor."""
-RECONNECT_S: Final = 15.0
+RECONNECT_GRACE_S: Final = 15.0
 """After its start, gossip refuses the process ID ``SUCCESSOR`` for this long, so that a running predecessor keeps its role."""
-CONNECT_S: Final = 6.0
+CONNECT_TIMEOUT_S: Final = 6.0
 """Longer than a connection attempt that started during a partition."""
 
 
@@ -39,7 +39,7 @@ async def require_role(gossip: aio.Channel, process: NodeProcess) -> None:
     The process is reported as stopped, so that gossip checks it without adding it to the list.
     """
     process.state = ProcessState.STOPPED.value
-    call = ProcessServiceStub(gossip).Report(iter([ReportRequest(process=process)]), timeout=CONNECT_S, wait_for_ready=True)
+    call = ProcessServiceStub(gossip).Report(iter([ReportRequest(process=process)]), timeout=CONNECT_TIMEOUT_S, wait_for_ready=True)
     with suppress(PermissionDenied, Unsupported):  # gossip does not list this process
         await response_of(call.read())
 
@@ -59,7 +59,7 @@ async def wait_while_replaced(gossip: aio.Channel, process: NodeProcess, lacks_c
         await asyncio.sleep(1)
 
 
-def take_node_id(gossip: ProcessContext, node_id: str) -> None:
+def adopt_node_id(gossip: ProcessContext, node_id: str) -> None:
     """Restarts gossip with the node ID of the Raft log, if its own differs. Raises ``RostraError`` if its own ID is configured."""
     if node_id == gossip.identity.id:
         return

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-ATTEMPT_S: Final = 1.5
+ATTEMPT_TIMEOUT_S: Final = 1.5
 """How long to wait for one server's gossip service if there is another server to try."""
 NEEDS_TOKEN: Final = "a replica reads the members with an agent's certificate, or with an acl.tokens.agent that has node:read on all nodes"  # noqa: S105
 
@@ -68,7 +68,7 @@ class ServersGossip:
         for server in servers:
             try:
                 with acting_for(self._own_token()):
-                    async with asyncio.timeout(self._servers.hold_s if server is servers[-1] else ATTEMPT_S):
+                    async with asyncio.timeout(self._servers.hold_s if server is servers[-1] else ATTEMPT_TIMEOUT_S):
                         return await call(GossipServiceStub(server.channel))
             except Unsupported:
                 without_service.append(server.address)

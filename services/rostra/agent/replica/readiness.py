@@ -23,9 +23,9 @@ from rostra.views.hub import Hub
 
 log = logging.getLogger("rostra.agent")
 
-FIRST_WORD_S: Final = 2.0
-"""A replica that is not ready after this time logs why. It repeats that each ``REPEAT_S``, and if the reason changes."""
-REPEAT_S: Final = 30.0
+LOG_REASON_AFTER_S: Final = 2.0
+"""A replica that is not ready after this time logs why. It repeats that each ``REPEAT_LOG_S``, and if the reason changes."""
+REPEAT_LOG_S: Final = 30.0
 
 
 class Readiness(Part):
@@ -77,16 +77,16 @@ class Readiness(Part):
     async def _explain_wait(self) -> None:
         clock = asyncio.get_running_loop().time
         logged, logged_at = "", 0.0
-        await asyncio.sleep(FIRST_WORD_S)
-        while not self._is_draining and (reason := self._hindrance()):
-            if reason != logged or clock() - logged_at >= REPEAT_S:
+        await asyncio.sleep(LOG_REASON_AFTER_S)
+        while not self._is_draining and (reason := self._unready_reason()):
+            if reason != logged or clock() - logged_at >= REPEAT_LOG_S:
                 log.warning("this replica is not ready", extra={"reason": reason})
                 logged, logged_at = reason, clock()
-            await asyncio.sleep(FIRST_WORD_S)
+            await asyncio.sleep(LOG_REASON_AFTER_S)
         if logged and not self._is_draining:
             log.info("this replica is ready")
 
-    def _hindrance(self) -> str:
+    def _unready_reason(self) -> str:
         waiting = self._unready()
         if not waiting:
             return ""
@@ -95,4 +95,4 @@ class Readiness(Part):
         if self._hub.connection is None or not self._hub.contact.caught_up:
             return str(self._hub.no_leader_error())
         token = "; dns needs a token that the servers know" if self._hub.callers.is_on and "dns" in waiting else ""
-        return self._servers.hindrance or f"it waits for {', '.join(waiting)}{token}"
+        return self._servers.unusable_reason or f"it waits for {', '.join(waiting)}{token}"

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
 
-from rostra.agent.upstream.members import RETRY_S, ServersByGossip
+from rostra.agent.upstream.members import RETRY_DELAY_S, ServersByGossip
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import cluster_tag
 from rostra.common.model.troubles import awaits_restore
@@ -21,7 +21,7 @@ from rostra.views.failover.upstreams import Upstream
 
 log = logging.getLogger("rostra.agent")
 
-RESOLVE_S: Final = 1.0
+RESOLVE_INTERVAL_S: Final = 1.0
 """The interval between DNS lookups while no server responds."""
 
 
@@ -42,7 +42,7 @@ class ServersOfReplica(ServersByGossip):
         is_served: Callable[[], bool],
     ) -> None:
         super().__init__(gossip, identity, connector, entries)
-        self.hindrance = "no server has listed the members yet"
+        self.unusable_reason = "no server has listed the members yet"
         """Why the servers may be unusable for a replica. It becomes empty at the first sign that their version is recent enough."""
         self._port = port
         self._is_served = is_served
@@ -56,23 +56,23 @@ class ServersOfReplica(ServersByGossip):
 
     @property
     def ready(self) -> bool:
-        return not self.hindrance
+        return not self.unusable_reason
 
     @property
     def awaits_restore(self) -> bool:
         """Whether the servers have started an empty cluster beside the backups of a lost one."""
-        return any(awaits_restore(server.tags) for server in self.living())
+        return any(awaits_restore(server.tags) for server in self.live_servers())
 
     def candidates(self) -> Sequence[Upstream]:
         return tuple((self._unlisted | self._upstreams).values())
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return [self._unresolved.get(entry, entry) for entry in self._joins]
 
     async def start(self) -> None:
         """Resolves the entries before the views choose a server. A resolver that hangs does not keep the ports closed."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(RESOLVE_S):
+            async with asyncio.timeout(RESOLVE_INTERVAL_S):
                 await asyncio.gather(*map(self._resolve, self._joins))
 
     async def run(self) -> None:
@@ -81,29 +81,29 @@ class ServersOfReplica(ServersByGossip):
                 tasks.create_task(self._keep_resolving(entry), name=f"resolve {entry}")
             while True:
                 await self._follow_members()
-                await asyncio.sleep(RETRY_S)
+                await asyncio.sleep(RETRY_DELAY_S)
 
     async def _follow_members(self) -> None:
         try:
             async for event in self._gossip.watch_members():
-                self._take(event)
-                self.hindrance = self._refusal = ""
+                self._apply_event(event)
+                self.unusable_reason = self._refusal = ""
                 for address in self._tags:
                     self._unlisted.pop(address, None)
         except Unsupported as error:
-            self.hindrance = self.hindrance and str(error)
+            self.unusable_reason = self.unusable_reason and str(error)
         except (NoLeader, NoServers):
             pass  # no server was reached
         except RostraError as error:
-            self.hindrance = ""  # the catalog is usable without gossip
+            self.unusable_reason = ""  # the catalog is usable without gossip
             if isinstance(error, PermissionDenied) and str(error) != self._refusal:
                 self._refusal = str(error)
                 log.warning("this replica knows only the servers of -servers", extra={"reason": error})
 
     async def _keep_resolving(self, entry: str) -> None:
         while True:
-            await asyncio.sleep(RESOLVE_S)
-            if self.hindrance or not self._is_served():
+            await asyncio.sleep(RESOLVE_INTERVAL_S)
+            if self.unusable_reason or not self._is_served():
                 await self._resolve(entry)
 
     async def _resolve(self, entry: str) -> None:
@@ -126,7 +126,7 @@ class ServersOfReplica(ServersByGossip):
         The replica switches to another cluster (such as one restored from a backup) only through ``-servers``, and only while the current
         one does not respond.
         """
-        said = cluster_tag(cluster_id)
-        if self._cluster not in ("", said) and (self._is_served() or address not in self._unlisted):
-            raise NotServed(f"the server at {address} is of cluster {said}, this replica is of cluster {self._cluster}")
-        self._cluster = said
+        reported = cluster_tag(cluster_id)
+        if self._cluster not in ("", reported) and (self._is_served() or address not in self._unlisted):
+            raise NotServed(f"the server at {address} is of cluster {reported}, this replica is of cluster {self._cluster}")
+        self._cluster = reported

@@ -169,7 +169,7 @@ def bridge(old: KeyPair, new: bytes) -> bytes:
     return builder.sign(issuer_key, SHA256()).public_bytes(Encoding.PEM)
 
 
-def has_same_terms(chain: bytes, other: bytes) -> bool:
+def is_equivalent_chain(chain: bytes, other: bytes) -> bool:
     """Whether two PEM chains are the same except for dates: the leaves have the same issuer, key and names, and the rest is equal."""
     try:
         (one, *rest), (two, *other_rest) = x509.load_pem_x509_certificates(chain), x509.load_pem_x509_certificates(other)
@@ -186,7 +186,7 @@ def _days(days: int) -> timedelta:
 
 def _builder(
     not_before: datetime,
-    ends: datetime,
+    not_after: datetime,
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePublicKey,
@@ -206,7 +206,7 @@ def _builder(
         decipher_only=False,
     )
     return (
-        x509.CertificateBuilder(issuer, subject, key, serial, not_before, ends)
+        x509.CertificateBuilder(issuer, subject, key, serial, not_before, not_after)
         .add_extension(usage, critical=True)
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)

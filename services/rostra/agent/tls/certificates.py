@@ -9,8 +9,8 @@ import logging
 from collections.abc import Callable, Sequence
 from datetime import datetime
 
-from rostra.agent.tls.lifetimes import Lifetime, ending
-from rostra.agent.tls.material import FOR_AGENTS, Material, read_material, utc_now
+from rostra.agent.tls.lifetimes import Lifetime, expiring_soon
+from rostra.agent.tls.material import INTERNAL_RPC_SECTION, Material, read_material, utc_now
 from rostra.common.files.disk_threads import on_disk
 from rostra.config.settings import Tls, TlsSettings
 from rostra.errors import ConfigError
@@ -45,7 +45,7 @@ class Certificates:
             advice = f"chmod 600 {file}; for a Kubernetes Secret: defaultMode: 0440"
             fields = {"key": f"{self.section}.key_file", "file": file, "mode": f"{mode:04o}", "advice": advice}
             found.append(("everybody on this machine can use the private key", fields))
-        if self.section == FOR_AGENTS and self.settings.verify_incoming and not self.material.is_for_clients:
+        if self.section == INTERNAL_RPC_SECTION and self.settings.verify_incoming and not self.material.is_for_clients:
             advice = "issue it with the usages serverAuth and clientAuth, or set tls.internal_rpc.verify_incoming = false on all agents"
             fields = {"key": f"{self.section}.cert_file", "file": self.settings.cert_file, "advice": advice}
             found.append(("the certificate lacks the usage clientAuth, so servers that ask for certificates refuse this agent", fields))
@@ -61,7 +61,7 @@ class ProcessCertificates:
         problems: list[str] = []
 
         def opened(section: str, of_section: TlsSettings) -> Certificates | None:
-            is_used = of_section.is_on or (section == FOR_AGENTS and of_section.has_authority)
+            is_used = of_section.is_on or (section == INTERNAL_RPC_SECTION and of_section.has_authority)
             try:
                 return Certificates(section, of_section, clock) if is_used else None
             except ConfigError as error:
@@ -70,7 +70,7 @@ class ProcessCertificates:
 
         self.https = opened("tls.https", settings.https)
         self.grpc = opened("tls.grpc", settings.grpc)
-        self.internal_rpc = opened(FOR_AGENTS, settings.internal_rpc)
+        self.internal_rpc = opened(INTERNAL_RPC_SECTION, settings.internal_rpc)
         if problems:
             raise ConfigError(problems)
         self.when_changed: list[Callable[[], None]] = []
@@ -90,7 +90,8 @@ class ProcessCertificates:
         """The notes of all listeners (see ``Certificates.notes``), and one for each certificate that expires soon."""
         now = self._clock()
         soon = [
-            (f"certificate {'expires soon' if each.ends > now else 'has expired'}", fields) for each, fields in ending(self.lifetimes, now)
+            (f"certificate {'expires soon' if each.expires_at > now else 'has expired'}", fields)
+            for each, fields in expiring_soon(self.lifetimes, now)
         ]
         return [*(note for each in self.all for note in each.notes), *soon]
 
@@ -111,15 +112,15 @@ class ProcessCertificates:
                 problems.extend(error.problems)
         if problems:
             raise ConfigError(problems)
-        return lambda: self._take(found)
+        return lambda: self._apply(found)
 
     async def follow(self) -> None:
         """Rereads only the sections whose files the agent writes itself, for example after a renewal. Raises ``ConfigError``."""
         found = [(each, await on_disk(each.read)) for each in self.all if each.settings.renews_itself or each.settings.client_authorities]
         if any(material != each.material for each, material in found):
-            self._take(found)
+            self._apply(found)
 
-    def _take(self, found: Sequence[tuple[Certificates, Material]]) -> Sequence[str]:
+    def _apply(self, found: Sequence[tuple[Certificates, Material]]) -> Sequence[str]:
         changed = [(each, material) for each, material in found if material != each.material]
         for each, material in changed:
             each.material = material

@@ -48,12 +48,12 @@ class RenewableChannel(Channel):
             self._close_unused()
 
     def unary_unary(self, method: str, *serde: Any, **options: Any) -> Any:
-        async def call(request: Any, **of_call: Any) -> Any:
+        async def call(request: Any, **call_options: Any) -> Any:
             connection = self._start_call()
             try:
-                return await connection.channel.unary_unary(method, *serde, **options)(request, **of_call)
+                return await connection.channel.unary_unary(method, *serde, **options)(request, **call_options)
             finally:
-                self._end(connection)
+                self._finish_call(connection)
 
         return call
 
@@ -66,9 +66,9 @@ class RenewableChannel(Channel):
     def _streaming(self, method_of: Callable[[aio.Channel], Any]) -> Any:
         def call(*arguments: Any, **options: Any) -> Any:
             connection = self._start_call()
-            made = method_of(connection.channel)(*arguments, **options)
-            made.add_done_callback(lambda _: self._end(connection))
-            return made
+            stream = method_of(connection.channel)(*arguments, **options)
+            stream.add_done_callback(lambda _: self._finish_call(connection))
+            return stream
 
         return call
 
@@ -84,7 +84,7 @@ class RenewableChannel(Channel):
         connection.calls += 1
         return connection
 
-    def _end(self, connection: _Connection) -> None:
+    def _finish_call(self, connection: _Connection) -> None:
         connection.calls -= 1
         if self._closed:
             return

@@ -28,19 +28,19 @@ def server_context(certificates: Certificates, *, protocols: Sequence[str], ask_
     A server-name callback would be too late: OpenSSL has then resumed the session, even for a client whose CA was removed.
     """
     build = partial(_server, certificates, protocols, ask_clients=ask_clients)
-    shown = certificates.material
-    inner = build(shown)
+    loaded = certificates.material
+    inner = build(loaded)
     certificates.checks.append(build)
 
-    class Following(ssl.SSLContext):
+    class ReloadingContext(ssl.SSLContext):
         def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-            nonlocal shown, inner
-            if certificates.material is not shown:
+            nonlocal loaded, inner
+            if certificates.material is not loaded:
                 inner = build(certificates.material)
-                shown = certificates.material
+                loaded = certificates.material
             return inner.wrap_bio(*arguments, **options)
 
-    return Following(ssl.PROTOCOL_TLS_SERVER)
+    return ReloadingContext(ssl.PROTOCOL_TLS_SERVER)
 
 
 def _server(certificates: Certificates, protocols: Sequence[str], material: Material, *, ask_clients: bool) -> ssl.SSLContext:
@@ -48,7 +48,7 @@ def _server(certificates: Certificates, protocols: Sequence[str], material: Mate
     _restrict(context, certificates)
     context.set_alpn_protocols(list(protocols))
     try:
-        show(context, material)
+        load_certificate(context, material)
         if ask_clients:
             context.verify_mode = ssl.CERT_REQUIRED
             context.load_verify_locations(cadata=material.authorities.decode("ascii", "ignore"))
@@ -84,7 +84,7 @@ class AgentTls:
             context.check_hostname = is_verified and checks_name
             accept_old_services(context)
             _restrict(context, self._certificates)
-            show(context, material)
+            load_certificate(context, material)
             self._contexts[is_verified, protocols, checks_name] = context
         return self._contexts[is_verified, protocols, checks_name]
 
@@ -96,11 +96,11 @@ def peer_check_context(material: Material | None) -> ssl.SSLContext:
         return client_context(is_verified=False, protocols=["h2"])
     context = client_context(authorities=material.authorities.decode("ascii", "ignore"), protocols=["h2"])
     context.check_hostname = False
-    show(context, material)
+    load_certificate(context, material)
     return context
 
 
-def show(context: ssl.SSLContext, material: Material) -> None:
+def load_certificate(context: ssl.SSLContext, material: Material) -> None:
     """Loads the certificate and key into the context, if there are any. OpenSSL requires files, so the checked bytes are written
     to files in memory."""
     if not material.chain:

@@ -14,7 +14,7 @@ from typing import Final, Protocol
 from prometheus_client import Gauge
 
 from rostra.agent.housekeeping import next_round
-from rostra.agent.tls.lifetimes import Lifetime, ending
+from rostra.agent.tls.lifetimes import Lifetime, expiring_soon
 from rostra.agent.tls.material import utc_now
 from rostra.common.part import Part
 from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, Ending
@@ -23,22 +23,27 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-SHORTEST_PAUSE: Final = timedelta(minutes=1)
-LONGEST_PAUSE: Final = timedelta(hours=1)
+MIN_LOG_INTERVAL: Final = timedelta(minutes=1)
+MAX_LOG_INTERVAL: Final = timedelta(hours=1)
 """A message is repeated after a tenth of the time that is left, within these limits."""
-TAG_AGAIN: Final = timedelta(seconds=15)
+TAG_REFRESH_INTERVAL: Final = timedelta(seconds=15)
 """A tag is set again after this time, because gossip in another process may have been restarted."""
 TAG_TIMEOUT_S: Final = 2.0
 
-_OWN: Final = "agent.tls.cert.expiry"
+_EXPIRY_METRIC: Final = "agent.tls.cert.expiry"
 TLS: Final = ConsulMetrics(
-    {_OWN: (MetricKind.GAUGE, "Seconds until the earliest expiry of a certificate that this process presents; absent without TLS")}
+    {
+        _EXPIRY_METRIC: (
+            MetricKind.GAUGE,
+            "Seconds until the earliest expiry of a certificate that this process presents; absent without TLS",
+        )
+    }
 )
-TLS.watch(_OWN, lambda: None)
-_LEFT = Gauge(
+TLS.watch(_EXPIRY_METRIC, lambda: None)
+_SECONDS_TO_EXPIRY = Gauge(
     "rostra_tls_certificate_expiry_seconds", "Time until the first certificate of a setting expires; negative after that", ["key"]
 )
-_SOON = Gauge(
+_EXPIRES_SOON = Gauge(
     "rostra_tls_certificate_ends_soon",
     "1 if a certificate of a setting is in its last 30 days, or in its last quarter if it is renewed automatically; otherwise 0",
     ["key"],
@@ -73,10 +78,10 @@ class ExpiryWatch(Part):
         """The tag value that gossip last accepted, and when."""
 
     async def start(self) -> None:
-        TLS.watch(_OWN, partial(self._left_s, "cert_file"))
+        TLS.watch(_EXPIRY_METRIC, partial(self._remaining_s, "cert_file"))
         for key in {each.key for each in self._loaded()}:
-            _LEFT.labels(key).set_function(partial(self._left_of_key_s, key))
-            _SOON.labels(key).set_function(partial(self._ends_soon, key))
+            _SECONDS_TO_EXPIRY.labels(key).set_function(partial(self._remaining_or_nan_s, key))
+            _EXPIRES_SOON.labels(key).set_function(partial(self._expires_soon, key))
 
     async def run(self) -> None:
         while True:
@@ -84,33 +89,36 @@ class ExpiryWatch(Part):
             await next_round()
 
     async def stop(self) -> None:
-        TLS.watch(_OWN, lambda: None)
-        _LEFT.clear()
-        _SOON.clear()
+        TLS.watch(_EXPIRY_METRIC, lambda: None)
+        _SECONDS_TO_EXPIRY.clear()
+        _EXPIRES_SOON.clear()
 
     async def check(self) -> None:
         """Logs what is due, and updates the tag."""
         now, loaded = self._clock(), self._loaded()
-        self._repeat_at = {each: self._log(each, fields, now) for each, fields in ending(loaded, now)}
-        await self._announce(_first_ending(loaded, now), now)
+        self._repeat_at = {each: self._log(each, fields, now) for each, fields in expiring_soon(loaded, now)}
+        await self._announce(_first_to_expire(loaded, now), now)
 
     def _log(self, certificate: Lifetime, fields: Mapping[str, str], now: datetime) -> datetime:
         """Logs the certificate if that is due. Returns when it is due next."""
-        due, left = self._repeat_at.get(certificate, now), certificate.ends - now
+        due, left = self._repeat_at.get(certificate, now), certificate.expires_at - now
         if due > now:
             return due
-        by_hand = "replace the file, then reload this process"
-        extra = {**fields, "advice": by_hand if certificate.renewed_after is None else "check the node's log to see why it is not renewed"}
+        manual_advice = "replace the file, then reload this process"
+        extra = {
+            **fields,
+            "advice": manual_advice if certificate.renewed_after is None else "check the node's log to see why it is not renewed",
+        }
         if left <= timedelta(0):
             log.error("certificate has expired: new connections fail", extra=extra)
-            return now + SHORTEST_PAUSE
+            return now + MIN_LOG_INTERVAL
         log.warning("certificate expires soon", extra=extra)
-        return min(certificate.ends, now + min(max(left / 10, SHORTEST_PAUSE), LONGEST_PAUSE))
+        return min(certificate.expires_at, now + min(max(left / 10, MIN_LOG_INTERVAL), MAX_LOG_INTERVAL))
 
     async def _announce(self, first: Lifetime | None, now: datetime) -> None:
         """Sets the tag, or removes it if nothing expires soon. A failure is retried at the next check."""
-        before, value = self._announced, "" if first is None else Ending(int(first.ends.timestamp()), first.use).tag_value
-        if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_AGAIN)):
+        before, value = self._announced, "" if first is None else Ending(int(first.expires_at.timestamp()), first.use).tag_value
+        if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_REFRESH_INTERVAL)):
             return
         tags = {self._tag: value} if value else {}
         if first is not None and first.renewed_after is not None:
@@ -122,20 +130,21 @@ class ExpiryWatch(Part):
         else:
             self._announced = value, now
 
-    def _left_s(self, key_end: str) -> float | None:
-        """Returns the seconds until the earliest expiry among certificates whose setting ends in ``key_end``, or None if there is none."""
-        first = min((each.ends for each in self._loaded() if each.key.endswith(key_end)), default=None)
+    def _remaining_s(self, key_suffix: str) -> float | None:
+        """Returns the seconds until the earliest expiry among certificates whose setting ends in ``key_suffix``, or None if there is
+        none."""
+        first = min((each.expires_at for each in self._loaded() if each.key.endswith(key_suffix)), default=None)
         return None if first is None else (first - self._clock()).total_seconds()
 
-    def _ends_soon(self, key: str) -> bool:
-        return any(each.ends_soon(self._clock()) for each in self._loaded() if each.key == key)
+    def _expires_soon(self, key: str) -> bool:
+        return any(each.expires_soon(self._clock()) for each in self._loaded() if each.key == key)
 
-    def _left_of_key_s(self, key: str) -> float:
-        left_s = self._left_s(key)
+    def _remaining_or_nan_s(self, key: str) -> float:
+        left_s = self._remaining_s(key)
         return float("nan") if left_s is None else left_s
 
 
-def _first_ending(loaded: Iterable[Lifetime], now: datetime) -> Lifetime | None:
+def _first_to_expire(loaded: Iterable[Lifetime], now: datetime) -> Lifetime | None:
     """Returns the certificate that expires first, or None if none expires soon. Among expired ones, those that consensus needs win."""
-    soon = (each for each in loaded if each.ends_soon(now))
-    return min(soon, key=lambda each: (max(each.ends, now), each.use not in FOR_CONSENSUS, each.ends), default=None)
+    soon = (each for each in loaded if each.expires_soon(now))
+    return min(soon, key=lambda each: (max(each.expires_at, now), each.use not in FOR_CONSENSUS, each.expires_at), default=None)

@@ -22,29 +22,29 @@ class Lifetime:
     key: str
     file: str
     subject: str
-    ends: datetime
+    expires_at: datetime
     renewed_after: timedelta | None = None
     """Half the lifetime of an automatically renewed certificate, after which it is due. None if an operator renews it."""
 
     @classmethod
     def of(cls, key: str, file: str, certificate: Certificate, *, renews_itself: bool = False) -> Lifetime:
-        ends = certificate.not_valid_after_utc
-        half = (ends - certificate.not_valid_before_utc - BACKDATED) / 2
-        return cls(key, file, certificate.subject.rfc4514_string(), ends, half if renews_itself else None)
+        expires_at = certificate.not_valid_after_utc
+        half = (expires_at - certificate.not_valid_before_utc - BACKDATED) / 2
+        return cls(key, file, certificate.subject.rfc4514_string(), expires_at, half if renews_itself else None)
 
     @property
     def use(self) -> str:
         """The section that uses the certificate: ``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
         return self.key.split(".")[-2]
 
-    def ends_soon(self, now: datetime) -> bool:
+    def expires_soon(self, now: datetime) -> bool:
         """Whether the certificate should be replaced now. Also true after its expiry."""
-        return self.ends - now <= (WARN_BEFORE if self.renewed_after is None else self.renewed_after / 2)
+        return self.expires_at - now <= (WARN_BEFORE if self.renewed_after is None else self.renewed_after / 2)
 
     def is_due(self, now: datetime) -> bool:
         """Whether an automatically renewed certificate is due for renewal. It is also due if it is not valid yet, as a clock was wrong."""
         half = self.renewed_after
-        return half is not None and not half < self.ends - now <= 2 * half + BACKDATED
+        return half is not None and not half < self.expires_at - now <= 2 * half + BACKDATED
 
 
 def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Sequence[Certificate], now: datetime) -> Iterator[Lifetime]:
@@ -53,8 +53,8 @@ def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Se
     Omits a CA that was renewed under the same name and key. Also omits one that had expired before it was loaded, as some in a system
     bundle have, unless it issued ``chain`` or no valid CA is left.
     """
-    ends = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
-    latest = {identity: end for end, identity in ends}
+    expires_at = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
+    latest = {identity: end for end, identity in expires_at}
     issuers = {each.issuer for each in chain}
     has_valid = any(end > now for end in latest.values())
     for key, file, each in found:
@@ -63,15 +63,15 @@ def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Se
             yield Lifetime.of(key, file, each)
 
 
-def ending(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Lifetime, dict[str, str]]]:
+def expiring_soon(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Lifetime, dict[str, str]]]:
     """Returns the certificates that expire soon, each with the fields for the log. One that several settings share is returned once."""
     same: dict[tuple[str, str, datetime], list[Lifetime]] = {}
     for each in lifetimes:
-        if each.ends_soon(now):
-            same.setdefault((each.file, each.subject, each.ends), []).append(each)
+        if each.expires_soon(now):
+            same.setdefault((each.file, each.subject, each.expires_at), []).append(each)
     return [
-        (uses[0], {"key": ", ".join(each.key for each in uses), "file": file, "subject": subject, "at": f"{ends:%Y-%m-%d %H:%M} UTC"})
-        for (file, subject, ends), uses in same.items()
+        (uses[0], {"key": ", ".join(each.key for each in uses), "file": file, "subject": subject, "at": f"{expires_at:%Y-%m-%d %H:%M} UTC"})
+        for (file, subject, expires_at), uses in same.items()
     ]
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
 SIZE_MAX: Final = 1 << 20
-FOR_AGENTS: Final = "tls.internal_rpc"
+INTERNAL_RPC_SECTION: Final = "tls.internal_rpc"
 """The section with the certificate that other agents check."""
 T = TypeVar("T")
 _CERTIFICATE: Final = re.compile(rb"-----BEGIN (?:X509 )?CERTIFICATE-----[^-]*-----END (?:X509 )?CERTIFICATE-----")
@@ -98,7 +98,7 @@ class _Reader:
             self._check_dates(chain)
         if chain and key is not None and key.public_key() != chain[0].public_key():
             self._problem("key_file", settings.key_file, f"is not the key of {section}.cert_file {settings.cert_file}")
-        is_checked = section == FOR_AGENTS and not settings.renews_itself
+        is_checked = section == INTERNAL_RPC_SECTION and not settings.renews_itself
         if chain and authorities and is_checked and (problem := _issuer_problem(chain, [each for _, _, each in authorities])):
             self._problem("cert_file", settings.cert_file, problem)
         if self.problems or not chain or chain_pem is None or key_pem is None:

@@ -18,8 +18,8 @@ from rostra.agent.tls.contexts import peer_check_context
 from rostra.agent.tls.material import Material
 from rostra.connecting.streams import open_streams
 
-LIMIT_S: Final = 5.0
-REFUSAL_S: Final = 2.0
+CHECK_TIMEOUT_S: Final = 5.0
+REFUSAL_WAIT_S: Final = 2.0
 """How long to wait after the handshake. With TLS 1.3, a server's rejection of our certificate arrives only with the next read."""
 UNTRUSTED: Final = frozenset({18, 19, 20, 21})
 """OpenSSL's error codes for a certificate chain that does not lead to a trusted CA."""
@@ -36,7 +36,7 @@ async def check_peer(target: str, material: Material | None) -> PeerFinding:
     """Checks the agent at ``HOST:PORT`` with this agent's certificate (``material``), or without one."""
     host, _, port = target.rpartition(":")
     try:
-        async with asyncio.timeout(LIMIT_S):
+        async with asyncio.timeout(CHECK_TIMEOUT_S):
             return await _handshake(host.strip("[]"), int(port), material)
     except ssl.SSLError as error:
         return PeerFinding(reason=_reason(error, material))
@@ -51,7 +51,7 @@ async def _handshake(host: str, port: int, material: Material | None) -> PeerFin
             return PeerFinding(reason="it speaks TLS, and this agent has no certificate (tls.internal_rpc)")
         certificate = writer.get_extra_info("peercert") or {}
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(REFUSAL_S):
+            async with asyncio.timeout(REFUSAL_WAIT_S):
                 if not await reader.read(1):
                     return PeerFinding(reason=f"it ends the connection after the handshake: {_why_refused(material)}")
         return PeerFinding(names=_names(certificate))
@@ -77,16 +77,16 @@ def _names(certificate: dict[str, Any]) -> list[str]:
 
 
 def _reason(error: ssl.SSLError, material: Material | None) -> str:
-    said = error.reason or ""
+    code = error.reason or ""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in UNTRUSTED:
             return "its certificate is not from an authority that this agent trusts (tls.internal_rpc.ca_file)"
         return f"its certificate is refused: {error.verify_message}"
-    if "ALERT" in said:
+    if "ALERT" in code:
         if material is None:
             return "it speaks TLS, and this agent has no certificate (tls.internal_rpc)"
         hint = "" if material.chain and material.is_for_clients else f": {_why_refused(material)}"
-        return f"it refuses our certificate ({said.lower().replace('_', ' ')}){hint}"
-    if said == "WRONG_VERSION_NUMBER":
+        return f"it refuses our certificate ({code.lower().replace('_', ' ')}){hint}"
+    if code == "WRONG_VERSION_NUMBER":
         return "it does not speak TLS" if material is not None else ""
-    return f"the TLS handshake with it failed: {said.lower().replace('_', ' ') or error}"
+    return f"the TLS handshake with it failed: {code.lower().replace('_', ' ') or error}"

@@ -25,8 +25,8 @@ class PeerNames:
         self._names = names
         self._own: set[bytes] = set()
         """Every certificate that this process has had, because the processes of a node do not all reload at the same moment."""
-        self._note_own()
-        certificates.when_changed.append(self._note_own)
+        self._remember_own_certificate()
+        certificates.when_changed.append(self._remember_own_certificate)
 
     @property
     def can_authenticate(self) -> bool:
@@ -41,17 +41,17 @@ class PeerNames:
         """Whether the caller's certificate proves that it is this kind of peer."""
         if has_name(properties, self._names.server):
             return True
-        if peer is not Peer.SERVER and any(_first(pem) in self._own for pem in properties.get("x509_pem_cert", ())):
+        if peer is not Peer.SERVER and any(_first_certificate(pem) in self._own for pem in properties.get("x509_pem_cert", ())):
             return True
         return peer in (Peer.GOSSIP_MEMBER, Peer.AGENT) and has_name(properties, self._names.client)
 
     def has_own_key(self, properties: Properties) -> bool:
         """Whether the caller's certificate is for the key of this process. The handshake has proved that the caller holds it."""
         own = self._certificates
-        return own is not None and any(_have_one_key(pem, own.material.chain) for pem in properties.get("x509_pem_cert", ()))
+        return own is not None and any(_have_same_key(pem, own.material.chain) for pem in properties.get("x509_pem_cert", ()))
 
-    def _note_own(self) -> None:
-        if self._certificates is not None and (own := _first(self._certificates.material.chain)):
+    def _remember_own_certificate(self) -> None:
+        if self._certificates is not None and (own := _first_certificate(self._certificates.material.chain)):
             self._own.add(own)
 
 
@@ -68,7 +68,7 @@ def has_name(properties: Properties, name: str) -> bool:
 
 
 @lru_cache(maxsize=32)
-def _have_one_key(pem: bytes, other: bytes) -> bool:
+def _have_same_key(pem: bytes, other: bytes) -> bool:
     from cryptography import x509  # an agent without TLS does not import it
     from cryptography.exceptions import UnsupportedAlgorithm
 
@@ -78,7 +78,7 @@ def _have_one_key(pem: bytes, other: bytes) -> bool:
         return False
 
 
-def _first(pem: bytes) -> bytes:
+def _first_certificate(pem: bytes) -> bytes:
     """Returns the base64 of the first certificate without line breaks, or empty bytes if there is none."""
     found = _FIRST_IN_PEM.search(pem)
     return b"".join(found[1].split()) if found else b""

@@ -5,5 +5,5 @@
 ``own_catalog``    the catalogs for a server's separate services: its own, and the other servers as a fallback
 ``datacenters``    the names and views of other datacenters
 ``wan_addresses``  translates the addresses in records of other datacenters
-``judge``          has the catalog authorize an operation that goes through gossip
+``gossip_authorizer``          has the catalog authorize an operation that goes through gossip
 """

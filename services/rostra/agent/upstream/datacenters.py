@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rostra.views.link_hub import LinkHub
 
 _REFUSED: Final = "was refused by its provider"
-POLL_S: Final = 2.0
+POLL_INTERVAL_S: Final = 2.0
 """How often a server of version 0.3 or older is polled for the datacenters. Newer servers send each change."""
 
 
@@ -52,8 +52,8 @@ class LimitedDatacenters:
 class DatacenterViews(Part):
     """Keeps a hub for each other datacenter, created at first use.
 
-    All these hubs connect to this datacenter's catalogs, which forward the requests. This datacenter's own hub must call ``take`` with each
-    list of datacenters that it receives.
+    All these hubs connect to this datacenter's catalogs, which forward the requests. This datacenter's own hub must call ``update`` with
+    each list of datacenters that it receives.
     """
 
     name = "datacenters"
@@ -66,23 +66,23 @@ class DatacenterViews(Part):
         self._make_hub = make_hub
         self._make_link_hub = make_link_hub
         self._known: Mapping[str, Datacenter] = {}
-        self._taken: Sequence[Datacenter] | None = ()
+        self._last_list: Sequence[Datacenter] | None = ()
         self._streamed: Mapping[str, Datacenter] = {}
         self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._link_hubs: dict[str, LinkHub] = {}
         """The hubs of links, by link ID."""
-        self._wanted: asyncio.Queue[Hub] = asyncio.Queue()
+        self._hubs_to_start: asyncio.Queue[Hub] = asyncio.Queue()
 
-    def take(self, datacenters: Sequence[Datacenter] | None) -> None:
+    def update(self, datacenters: Sequence[Datacenter] | None) -> None:
         """Applies the list of datacenters from the current server.
 
         An empty list means that the server does not know them yet, so the last list stays. None means that it sends no lists, and must be
         polled.
         """
-        if datacenters is self._taken:
+        if datacenters is self._last_list:
             return
-        self._taken = datacenters
+        self._last_list = datacenters
         if datacenters is None:
             self._streamed = {}
             self._must_poll.set()
@@ -108,7 +108,7 @@ class DatacenterViews(Part):
             return self._reach_link(self._known[name])
         if name not in self._hubs:
             hub = self._hubs[name] = self._make_hub(self._known[name].name)
-            self._wanted.put_nowait(hub)
+            self._hubs_to_start.put_nowait(hub)
         return self._hubs[name]
 
     def _reach_link(self, link: Datacenter) -> Hub:
@@ -119,7 +119,7 @@ class DatacenterViews(Part):
             if self._make_link_hub is None:
                 raise NoPath
             hub = self._link_hubs[link.link_id] = self._make_link_hub(link.name)
-            self._wanted.put_nowait(hub)
+            self._hubs_to_start.put_nowait(hub)
         return hub
 
     def _close_link_hubs(self) -> None:
@@ -172,7 +172,7 @@ class DatacenterViews(Part):
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._poll(), name="datacenters: poll")
             while True:
-                hub = await self._wanted.get()
+                hub = await self._hubs_to_start.get()
                 tasks.create_task(hub.run(), name="datacenters: views")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
@@ -183,4 +183,4 @@ class DatacenterViews(Part):
         while await self._must_poll.wait():
             with contextlib.suppress(RostraError):  # the last list stays valid until a catalog responds again
                 await self.list()
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(POLL_INTERVAL_S)

@@ -21,11 +21,11 @@ from rostra.common.role_clients.calls import response_of
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2, raft_pb2
 
-RESPONSE_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 1.0
 """The timeout for each of the two rounds of calls. Both must fit into the time limit of the status check for servers."""
 MAX_QUERIED: Final = 16
 """The most addresses that are queried in one round."""
-OWN: Final = ""
+OWN_CONSENSUS: Final = ""
 """Stands for the address of this node's consensus, which need not be reachable at the announced one."""
 
 Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
@@ -45,13 +45,13 @@ class Elections:
         """
         alive = [each for each in servers if each.status is MemberStatus.ALIVE]
         has_own = self._process.identity.server and self._process.wiring.reaches("consensus")
-        outcomes = await self._query_all([*([OWN] if has_own else []), *map(server_address, alive)])
+        outcomes = await self._query_all([*([OWN_CONSENSUS] if has_own else []), *map(server_address, alive)])
         outcomes |= await self._query_all(each.address for each in _newest_voters(outcomes) if each.address not in outcomes)
         statuses = _statuses(outcomes)
         if any(each.leadership.leader for each in statuses):
             return None
         if voters := _newest_voters(outcomes):
-            return Election(tuple(_judged(each, outcomes) for each in voters))
+            return Election(tuple(_diagnose_voter(each, outcomes) for each in voters))
         waiting = {each.id.node_id: each.election for each in statuses if each.election.bootstrap}
         if not waiting or any(each.cluster_id for each in statuses):
             return None
@@ -64,7 +64,7 @@ class Elections:
         """Returns the status of the consensus behind a server port, or why there is none."""
         wiring = self._process.wiring
         try:
-            if address == OWN:
+            if address == OWN_CONSENSUS:
                 return await _get_status(wiring.channel("consensus"))
             async with wiring.connector.connect(address) as channel:
                 return await _get_status(channel)
@@ -88,21 +88,21 @@ class Elections:
         async def is_unjoined(entry: str) -> bool:
             with suppress(TimeoutError):
                 try:
-                    addresses = await asyncio.wait_for(resolve(entry, settings.ports.serf_lan), RESPONSE_S)
+                    addresses = await asyncio.wait_for(resolve(entry, settings.ports.serf_lan), RESPONSE_TIMEOUT_S)
                 except RostraError:
                     return True
                 return known.isdisjoint((each.host, each.port) for each in addresses)
             return False
 
         results = await asyncio.gather(*map(is_unjoined, entries[:MAX_QUERIED]))
-        return tuple(entry for entry, is_open in zip(entries, results, strict=False) if is_open)
+        return tuple(entry for entry, is_missing in zip(entries, results, strict=False) if is_missing)
 
 
 async def _get_status(channel: aio.Channel) -> Status:
     """Calls ``GetStatus`` without the generated stubs, which client agents do not load."""
     request = consensus_pb2.ConsensusServiceGetStatusRequest
     method = channel.unary_unary("/rostra.v1.ConsensusService/GetStatus", request.SerializeToString, Status.FromString)
-    return await response_of(method(request(), timeout=RESPONSE_S))
+    return await response_of(method(request(), timeout=RESPONSE_TIMEOUT_S))
 
 
 def _statuses(outcomes: Mapping[str, Outcome]) -> list[Status]:
@@ -115,7 +115,7 @@ def _newest_voters(outcomes: Mapping[str, Outcome]) -> Sequence[raft_pb2.RaftMem
     return max(elections, key=lambda each: (each.last_log_term, each.last_log_index)).voters if elections else ()
 
 
-def _judged(member: raft_pb2.RaftMember, outcomes: Mapping[str, Outcome]) -> Voter:
+def _diagnose_voter(member: raft_pb2.RaftMember, outcomes: Mapping[str, Outcome]) -> Voter:
     name, address, outcome = member.node_name or member.id.node_id, member.address, outcomes.get(member.address)
     if any(each.id == member.id for each in _statuses(outcomes)):
         return Voter(member.id.node_id, name, address)

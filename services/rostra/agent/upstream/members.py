@@ -38,8 +38,8 @@ if TYPE_CHECKING:  # a client agent does not import consensus
 
 SWITCHES_PER_S: Final = 200
 """How many new agents one server can accept per second. An agent's connection and first views cost it about 5 ms."""
-RETRY_S: Final = 0.5
-QUICK_S: Final = 1.0
+RETRY_DELAY_S: Final = 0.5
+QUICK_TIMEOUT_S: Final = 1.0
 """The timeout of a call to consensus if there is another source."""
 
 
@@ -72,9 +72,9 @@ class ServersByGossip(Part):
         self._cluster = ""
         self._tags: dict[str, str | None] = {}
         """The cluster tag of each live server, by address. It is None for versions before 0.4."""
-        self._said: dict[str, str] = {}
+        self._hello_clusters: dict[str, str] = {}
         """The cluster that each live server named in its last Hello, by address."""
-        self._used = ""
+        self._used_cluster = ""
         self._switches_at = 0.0
         """After a change of cluster, there are no candidates until this event loop time."""
 
@@ -95,7 +95,7 @@ class ServersByGossip(Part):
             return ()
         return tuple(self._upstreams.values())
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         """Returns the servers that have not left, including failed ones, or the join addresses if no server was ever seen."""
         return self.known() or self._joins
 
@@ -103,13 +103,13 @@ class ServersByGossip(Part):
         """Returns the servers that have not left, in order of address."""
         return sorted(server_address(server) for server in self._servers.values() if may_belong_to(server.tags, self._cluster))
 
-    def living(self) -> tuple[Member, ...]:
+    def live_servers(self) -> tuple[Member, ...]:
         """Returns the servers that are candidates, for ``recall`` in a later run."""
         return tuple(server for server in self._servers.values() if server_address(server) in self._upstreams)
 
     def recall(self, servers: Sequence[Member]) -> None:
         """Uses these servers from a previous run until gossip shows any."""
-        self._take(Members(servers, settled=False))
+        self._apply_event(Members(servers, settled=False))
 
     def population(self) -> int:
         """Returns the number of live agents in the datacenter, including this one."""
@@ -120,12 +120,12 @@ class ServersByGossip(Part):
         while True:
             try:
                 async for event in self._gossip.watch_members():
-                    self._take(event)
+                    self._apply_event(event)
             except RostraError:
                 pass  # gossip is unavailable; the last known servers may still be alive
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
-    def _take(self, event: MemberEvent) -> None:
+    def _apply_event(self, event: MemberEvent) -> None:
         match event:
             case Members():
                 servers = {member.name: member for member in event.members if self._is_server(member)}
@@ -141,10 +141,10 @@ class ServersByGossip(Part):
             (self._agents.add if self._is_agent(event.member) else self._agents.discard)(event.member.name)
         for member in event.members if isinstance(event, Members) else (event.member,):
             if member.name == self._identity.name:
-                self._take_cluster(member.tags.get(CLUSTER_TAG, ""))
+                self._set_cluster(member.tags.get(CLUSTER_TAG, ""))
         alive = {server_address(server): server for server in self._servers.values() if server.status is MemberStatus.ALIVE}
         self._tags = {address: server.tags.get(CLUSTER_TAG) for address, server in alive.items()}
-        self._said = {address: cluster for address, cluster in self._said.items() if address in alive}
+        self._hello_clusters = {address: cluster for address, cluster in self._hello_clusters.items() if address in alive}
         known, connect = self._upstreams, self._connector.connect
         self._upstreams = {
             address: known.get(address) or Upstream(address, connect(address), partial(self._check_cluster, address))
@@ -152,7 +152,7 @@ class ServersByGossip(Part):
             if may_belong_to(server.tags, self._cluster)
         }
 
-    def _take_cluster(self, cluster: str) -> None:
+    def _set_cluster(self, cluster: str) -> None:
         if self._cluster and cluster not in ("", self._cluster):
             self._switches_at = asyncio.get_running_loop().time() + switch_delay_s(self.population(), random.Random())
         self._cluster = cluster
@@ -163,13 +163,15 @@ class ServersByGossip(Part):
         The Hello decides, because tags can lag and older servers have none. Gossip cannot choose a cluster of older servers, so this
         process switches to one if no server of its own cluster is alive.
         """
-        said = self._said[address] = cluster_tag(cluster_id)
-        own = self._cluster or self._used
-        if own and said != own:
+        reported = self._hello_clusters[address] = cluster_tag(cluster_id)
+        own = self._cluster or self._used_cluster
+        if own and reported != own:
             is_chosen_by_gossip = self._cluster and self._tags.get(address, "") is not None
-            if is_chosen_by_gossip or any((tag or self._said.get(each)) == own for each, tag in self._tags.items() if each != address):
-                raise NotServed(f"the server at {address} is of cluster {said}, this node is of cluster {own}")
-        self._used = said
+            if is_chosen_by_gossip or any(
+                (tag or self._hello_clusters.get(each)) == own for each, tag in self._tags.items() if each != address
+            ):
+                raise NotServed(f"the server at {address} is of cluster {reported}, this node is of cluster {own}")
+        self._used_cluster = reported
 
     def _is_agent(self, member: Member) -> bool:
         return is_rostra_agent(member.tags, self._identity.datacenter) and member.status is MemberStatus.ALIVE
@@ -219,13 +221,15 @@ class RaftByConsensus(RaftSource):
     async def leader(self) -> Leader:
         if not self._views.is_away:
             with suppress(RostraError):
-                leadership = (await self._consensus.get_status(QUICK_S)).leadership
+                leadership = (await self._consensus.get_status(QUICK_TIMEOUT_S)).leadership
                 return Leader(leadership.leader, leadership.leader_address)
         return await self._fallback.leader()
 
     async def peers(self) -> Sequence[str]:
         try:
-            configuration = await (self._consensus.get_configuration(QUICK_S) if self._views.is_away else self._held.get_configuration())
+            configuration = await (
+                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.is_away else self._held.get_configuration()
+            )
             if configuration.members or not self._views.is_away:
                 return sorted(member.address for member in configuration.members)
         except RostraError:

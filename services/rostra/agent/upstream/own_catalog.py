@@ -52,12 +52,12 @@ class OwnCatalogFirst(Part):
 
     def candidates(self) -> Sequence[Upstream]:
         cluster = self._cluster()
-        servers = [each for each in self._servers.living() if each.name != self._node]
+        servers = [each for each in self._servers.live_servers() if each.name != self._node]
         wanted = [(server_address(each), cluster) for each in servers if cluster and each.tags.get(CLUSTER_TAG) == cluster]
         self._others = {each: self._others.get(each) or self._connect(*each) for each in wanted}
         return (self.home, *self._others.values())
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return ()
 
     def population(self) -> int:

@@ -232,7 +232,7 @@ class DatacenterRoute:
     def candidates(self) -> Sequence[Upstream]:
         return self._upstreams
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return ()
 
     def population(self) -> int:

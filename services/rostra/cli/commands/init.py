@@ -57,7 +57,7 @@ def run(arguments: Sequence[str]) -> None:
     directory = options.arguments[0]
     servers = server_addresses(options.servers)
     datacenter, domain = _names(options.datacenter, options.domain)
-    from rostra.agent.admission.entry import new_cluster_secrets
+    from rostra.agent.admission.startup import new_cluster_secrets
     from rostra.common.backup.seal import new_key
 
     identity, seal_to = ("", "") if options.no_seal else new_key()

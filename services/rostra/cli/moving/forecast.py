@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from rostra.agent.consul.files import living_members
+from rostra.agent.consul.files import live_members
 from rostra.agent.consul.registrations import Registrations
 from rostra.cli.moving.differences import has_ttl
 from rostra.cli.moving.sources import Source
@@ -113,11 +113,11 @@ class Forecast(Struct, rename="pascal"):
     def _add_directory(self, directory: Path, values: Mapping[str, Any]) -> None:
         try:
             found = Registrations(directory)
-            servers = living_members(directory / "serf" / "remote.snapshot")
+            servers = live_members(directory / "serf" / "remote.snapshot")
         except OSError as error:
             self.not_checked.append(f"services and checks that were registered over HTTP: {error.filename}: {error.strerror}")
             return
-        self.lost += [f"{path}: {shown(reason)}" for path, reason in found.left.items()]
+        self.lost += [f"{path}: {shown(reason)}" for path, reason in found.skipped.items()]
         self.other_datacenters |= {shown(name.rpartition(".")[2]) for name in servers} - {values["datacenter"]}
         for record in found.checks.values() if not values["enable_script_checks"] else ():
             if isinstance(record.entry, Check) and is_script(record.entry):

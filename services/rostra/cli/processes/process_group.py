@@ -1,7 +1,7 @@
 """The base class with which ``rostra up`` starts and stops its child processes, and prints their output.
 
 The children have their own sessions, so that Ctrl-C reaches only the parent, which then stops them. If the parent is killed, the kernel
-sends them SIGTERM (``rostra.agent.workers.end_with_parent``).
+sends them SIGTERM (``rostra.agent.workers.exit_with_parent``).
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ class FailoverDriver:
     def error(self) -> RostraError:
         """Returns the error that explains why there is no connection."""
         addresses = [candidate.address for candidate in self._upstreams.candidates()]
-        return self.causes.error(addresses) if addresses else NoServers(self._upstreams.sought())
+        return self.causes.error(addresses) if addresses else NoServers(self._upstreams.searched_addresses())
 
     async def run(self) -> None:
         """Runs until cancelled."""

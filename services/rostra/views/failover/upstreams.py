@@ -29,7 +29,7 @@ class Upstreams(Protocol):
         """Returns the catalogs that are known now, in a stable order. It is called often and must be cheap."""
         ...
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         """Returns the addresses where servers were searched, for the error if there is none. Empty if nothing has to be searched."""
         ...
 
@@ -47,7 +47,7 @@ class FixedUpstreams:
     def candidates(self) -> Sequence[Upstream]:
         return self._upstreams
 
-    def sought(self) -> Sequence[str]:
+    def searched_addresses(self) -> Sequence[str]:
         return ()
 
     def population(self) -> int:

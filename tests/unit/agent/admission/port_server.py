@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import port
 from rostra.agent.admission.exchange import AdmissionResponse, Renew, Request, send_request
+from rostra.agent.admission.handler import AdmissionHandler
 from rostra.agent.admission.keys import NodeKeys, new_authority
-from rostra.agent.admission.office import Office
 from rostra.agent.tls.authority import KeyPair
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
@@ -31,7 +31,7 @@ class Server:
     def __init__(self, directory: Path) -> None:
         self.settings = settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={directory}"], {}).settings
         self.keys, self.authority = NodeKeys(settings), new_authority()
-        self.keys.keep_authority(self.authority)
+        self.keys.store_authority(self.authority)
         self.keys.certify_server(NAMES)
         self.certificates = Certificates("tls.internal_rpc", settings.tls.internal_rpc)
         self.number = free_port()
@@ -42,7 +42,7 @@ class Server:
         self.requests: list[Request] = []
         self.shown = ""
         self.trust = client_context(authorities=self.authority.certificate.decode())
-        self._office = Office(self, self.keys, NAMES)
+        self._office = AdmissionHandler(self, self.keys, NAMES)
 
     async def check_renewal(self, node: str, secret: str) -> None:
         pass

@@ -1,4 +1,5 @@
-"""A server's catalog, ``Office`` and admission port, and nodes that enter and report there. Only consensus and gossip are fakes."""
+"""A server's catalog, ``AdmissionHandler`` and admission port, and nodes that enter and report there. Only consensus and gossip are
+fakes."""
 
 from __future__ import annotations
 
@@ -11,14 +12,14 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import send_request
 from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.handler import AdmissionHandler
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.office import Office
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.admission.reporter import Reporter
+from rostra.agent.admission.startup import ensure_admitted, new_cluster_secrets
 from rostra.agent.compose.admission import admission_settings
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
@@ -58,7 +59,7 @@ class Node:
         """Does what the agent does before its roles run."""
         line = [*self._flags, "-retry-join=127.0.0.1", *flags]
         self.environment = Environment(lambda: utc_now() + self.ahead, lambda *arguments: self.ask(*arguments))
-        await enter(load(line, {}), None, self.environment)
+        await ensure_admitted(load(line, {}), None, self.environment)
         self.settings = settings = load(line, {}).settings
         self.keys = NodeKeys(settings)
         self.identity = replace(IDENTITY, name=self.name, address="127.0.0.1", server=settings.server.enabled)
@@ -74,7 +75,7 @@ class Node:
 
     async def set_keys(self, keys: Sequence[bytes]) -> None:
         self.gossip_keys = tuple(keys)
-        self.keys.keep_gossip_keys(keys, is_server=self.identity.server)
+        self.keys.store_gossip_keys(keys, is_server=self.identity.server)
 
     async def join(self, addresses: Sequence[str]) -> None:
         pass
@@ -127,7 +128,7 @@ async def site_in(directory: Path, file: ClusterFile) -> AsyncIterator[Site]:
     access = world.role.driver.state.store.access
     await world.until(lambda: access.cluster_secrets and (record := access.member(server.name)) and record.membership)
     tls = server_context(server.own, protocols=(), ask_clients=False)
-    port = AdmissionPort("127.0.0.1", site.port, tls, Office(world.role, server.keys, NAMES).handle)
+    port = AdmissionPort("127.0.0.1", site.port, tls, AdmissionHandler(world.role, server.keys, NAMES).handle)
     await port.start()
     running = asyncio.create_task(port.run())
     try:

@@ -31,7 +31,7 @@ async def test_the_first_refusal_after_a_long_wait_for_a_leader_is_no_warning(tm
 
 async def test_the_wait_for_the_bootstrap_is_silent_only_for_a_minute(tmp_path):
     reporter = (await Site(tmp_path).server.begin(new_file())).reporter
-    reporter._view = SimpleNamespace(living=[SimpleNamespace(tags={"expect": "3"})])
-    assert reporter._is_founding(Unavailable("No cluster leader"))
+    reporter._view = SimpleNamespace(live_servers=[SimpleNamespace(tags={"expect": "3"})])
+    assert reporter._is_bootstrapping(Unavailable("No cluster leader"))
     await skip(61)
-    assert not reporter._is_founding(Unavailable("No cluster leader"))
+    assert not reporter._is_bootstrapping(Unavailable("No cluster leader"))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.agent.admission.from_backup import secrets_in_backup, waiting_backup
+from rostra.agent.admission.from_backup import pending_backup, secrets_in_backup
 from rostra.agent.admission.keys import new_authority
 from rostra.agent.tls.authority import fingerprint
 from rostra.catalog.backup.backup import Backup
@@ -66,4 +66,4 @@ def test_only_the_server_that_has_begun_from_a_copy_restores_it(begun: str, tmp_
     directory.write_credentials(
         NodeCredentials(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
     )
-    assert (waiting_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))
+    assert (pending_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))

@@ -9,9 +9,9 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.from_log import LogReader, ServerAssignment
 from rostra.agent.admission.keys import with_new_authority
+from rostra.agent.admission.startup import new_cluster_secrets
 from rostra.catalog.core.snapshot import Saver
 from rostra.catalog.driver.replay import replay
 from rostra.common.admission.directory import NodeCredentials
@@ -44,7 +44,7 @@ def invite(secrets: ClusterSecrets) -> Invite:
 
 async def start(cluster: Cluster, secrets: ClusterSecrets = OURS, name: str = "new", first_index: int = 1) -> ServerAssignment:
     reader = LogReader(visitor(cluster, first_index=first_index))
-    return await reader.assignment_for(name, invite(secrets), first_secrets=secrets)
+    return await reader.assignment_for(name, invite(secrets), initial_secrets=secrets)
 
 
 async def write(cluster: Cluster, *commands: Command) -> None:
@@ -136,7 +136,7 @@ async def test_the_log_of_an_open_cluster_is_refused_and_stays_as_it_is() -> Non
 async def test_a_server_whose_cluster_has_begun_creates_no_log() -> None:
     async with Cluster() as cluster:
         with pytest.raises(RostraError, match="etcd has no log at /rostra/dc1/"):
-            await LogReader(visitor(cluster)).assignment_for("new", invite(OURS), first_secrets=None)
+            await LogReader(visitor(cluster)).assignment_for("new", invite(OURS), initial_secrets=None)
         await LogReader(visitor(cluster)).check(credentials(OURS))
         assert not cluster.store.keys
 
@@ -171,7 +171,7 @@ async def test_a_new_server_waits_for_etcd_and_an_admitted_one_does_not() -> Non
         place, link = await start(cluster), Link(cluster.store, cluster.rng)
         link.cut = True
         await LogReader(visitor(cluster, link)).check(credentials(THEIRS))
-        waiting = asyncio.create_task(LogReader(visitor(cluster, link)).assignment_for("new", invite(OURS), first_secrets=OURS))
+        waiting = asyncio.create_task(LogReader(visitor(cluster, link)).assignment_for("new", invite(OURS), initial_secrets=OURS))
         await asyncio.sleep(60)
         assert not waiting.done()
         link.cut = False

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import AdmissionResponse, Admit, Request, ShowAuthority
 from rostra.agent.admission.joining_node import JoiningNode
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.port import AdmissionPort
+from rostra.agent.admission.startup import new_cluster_secrets
 from rostra.agent.tls.certificates import Certificates
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
@@ -38,7 +38,7 @@ class Server:
     def __init__(self, directory: Path) -> None:
         self.directory, self.number = directory, free_port()
         settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={directory}/server"], {}).settings
-        NodeKeys(settings).keep_cluster_secrets(PRESENT, CertificateNames.of("dc1", "consul"))
+        NodeKeys(settings).store_cluster_secrets(PRESENT, CertificateNames.of("dc1", "consul"))
         tls = server_context(Certificates("tls.internal_rpc", settings.tls.internal_rpc), protocols=(), ask_clients=False)
         self.port = AdmissionPort("127.0.0.1", self.number, tls, self._answer)
         self.shown = AdmissionResponse(authority="".join((PRESENT.authority, *PRESENT.former_authorities)))

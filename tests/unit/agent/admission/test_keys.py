@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, AdmissionResponse
 from rostra.agent.admission.keys import MAX_FORMER, NodeKeys, certify_member, new_authority, with_new_authority
-from rostra.agent.tls.authority import fingerprint, has_same_terms, make_key, public_part
+from rostra.agent.tls.authority import fingerprint, is_equivalent_chain, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tls.lifetimes import Lifetime
@@ -102,7 +102,7 @@ def test_a_client_gets_no_name_that_a_server_of_any_datacenter_has() -> None:
 def test_a_certificate_is_replaced_for_another_address_or_authority() -> None:
     secrets = after_changes(1)
     others = (chain_of(secrets), chain_of(secrets, address="10.0.0.2"), chain_of(with_new_authority(secrets)), b"")
-    assert [has_same_terms(chain_of(secrets), each) for each in others] == [True, False, False, False]
+    assert [is_equivalent_chain(chain_of(secrets), each) for each in others] == [True, False, False, False]
 
 
 async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself() -> None:
@@ -124,7 +124,7 @@ async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself()
 
 def test_a_server_repairs_its_files_after_a_crash_between_them(tmp_path: Path) -> None:
     keys = NodeKeys(load(["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}).settings)
-    keys.keep_cluster_secrets(old := after_changes(0), NAMES)
+    keys.store_cluster_secrets(old := after_changes(0), NAMES)
     assert not keys.certify_server(NAMES, is_due=False)
     keys.directory.secrets.write_bytes(msgspec.json.encode(new := with_new_authority(old)))
     assert keys.certify_server(NAMES, is_due=False)
@@ -140,7 +140,7 @@ def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
         flags = ["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"]
         return NodeKeys(load(flags, {"ROSTRA_CERTIFICATE_NAMES": names}).settings)
 
-    (before := keys("")).keep_cluster_secrets(after_changes(0), NAMES)
+    (before := keys("")).store_cluster_secrets(after_changes(0), NAMES)
     assert keys("rostra,rostra.example").certify_server(NAMES, is_due=False)
     extensions = x509.load_pem_x509_certificate(before.directory.certificate.read_bytes()).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)

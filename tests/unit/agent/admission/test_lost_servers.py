@@ -71,4 +71,4 @@ async def test_it_keeps_its_pauses_short_unless_it_was_removed(client, error, is
     for _ in range(6):
         await fail(client, error)
     soon = asyncio.get_running_loop().time() + 4
-    assert client.reporter._times.is_due(soon, has_need=True, has_news=False) == is_quick
+    assert client.reporter._schedule.is_due(soon, needs_report=True, sees_newer_epoch=False) == is_quick

@@ -12,12 +12,12 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission import renewal, reporter
-from rostra.agent.admission.entry import new_cluster_secrets
 from rostra.agent.admission.exchange import Admit, Renew, send_request
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.joining_node import LateAdmission
 from rostra.agent.admission.keys import with_new_authority
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.signatures import signed
+from rostra.agent.admission.startup import new_cluster_secrets
 from rostra.agent.tls import material
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
@@ -130,9 +130,9 @@ async def test_a_server_renews_its_certificate_without_another(tmp_path, hangs):
     running = asyncio.create_task(part.run())
     await asked.wait()
     for _ in range(2):
-        ends = server.own.material.lifetimes[0].ends
+        ends = server.own.material.lifetimes[0].expires_at
         server.ahead += server.keys.lifetime / 2 + timedelta(minutes=1)
-        await until(lambda ends=ends: server.own.material.lifetimes[0].ends > ends)
+        await until(lambda ends=ends: server.own.material.lifetimes[0].expires_at > ends)
     await stop(running)
 
 
@@ -156,7 +156,7 @@ async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, 
     await node.start(await site.invitation(for_servers=is_server))
     await node.reporter.report()
     assert node.keys.directory.authority.read_text() == site.secrets.authority != FILE.heritage.authority
-    assert reporter.UNKNOWN_FILE not in caplog.text
+    assert reporter.UNKNOWN_CA_WARNING not in caplog.text
 
 
 async def test_the_invitation_of_another_cluster_changes_nothing_and_gets_one_warning(site, caplog):
@@ -164,16 +164,16 @@ async def test_the_invitation_of_another_cluster_changes_nothing_and_gets_one_wa
     await client.start(f"-invite={new_file().invite(for_servers=False).text}")
     for _ in range(2):
         await client.reporter.report()
-    assert caplog.text.count(reporter.UNKNOWN_FILE) == 1
+    assert caplog.text.count(reporter.UNKNOWN_CA_WARNING) == 1
     assert client.keys.directory.read_credentials().authorities == site.secrets.fingerprints
 
 
 async def test_the_warning_comes_also_if_the_cluster_of_the_directory_is_gone(tmp_path, caplog, monkeypatch):
-    monkeypatch.setattr("rostra.agent.admission.outcomes.PATIENCE_S", 0.0)
+    monkeypatch.setattr("rostra.agent.admission.outcomes.FAILURE_GRACE_S", 0.0)
     server = await Site(tmp_path).server.begin(FILE)
     await server.start(f"-invite={new_file().invite(for_servers=True).text}")
     await server.reporter.report()
-    assert reporter.UNKNOWN_FILE in caplog.text
+    assert reporter.UNKNOWN_CA_WARNING in caplog.text
 
 
 @pytest.mark.ci
@@ -231,7 +231,7 @@ async def test_a_renewed_certificate_is_loaded_after_a_failed_read(tmp_path, mon
     with monkeypatch.context() as patch:
         patch.setattr(material, "open", no_descriptor, raising=False)
         for _ in range(2):
-            await part._follow_files()
-    await part._follow_files()
+            await part._load_changed_files()
+    await part._load_changed_files()
     assert server.own.material.chain == server.keys.directory.certificate.read_bytes()
     assert caplog.text.count("the new certificate cannot be used") == 1

@@ -11,11 +11,11 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from rostra.agent.admission import reporter
-from rostra.agent.admission.entry import enter
 from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.admission.gossip_view import GossipView
-from rostra.agent.admission.proof import signed
 from rostra.agent.admission.siblings import Siblings
+from rostra.agent.admission.signatures import signed
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.node.relay import Relay
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
@@ -102,13 +102,13 @@ def test_a_key_file_that_cannot_work_is_refused(tmp_path, flags, words):
 
 async def test_the_directory_keeps_its_key_and_refuses_another():
     first = loaded(KEY, "-node=s1", *BEGINS, *APART)
-    await enter(first)
+    await ensure_admitted(first)
     later = loaded(*APART).settings
     assert (later.admission.is_apart, later.identity.node_id) == (True, first.settings.identity.node_id)
     assert "PRIVATE KEY" not in repr(later)
     with pytest.raises(ConfigError, match="has another key than other"):
         loaded("-node-key-file=other", *APART)
-    await enter(loaded("-node=s1", *BEGINS, "-data-dir=whole"))
+    await ensure_admitted(loaded("-node=s1", *BEGINS, "-data-dir=whole"))
     with pytest.raises(ConfigError, match="has a key of its own"):
         loaded(KEY, "-data-dir=whole")
 
@@ -122,7 +122,7 @@ async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewh
         (["-server", by_hand, "-hcl=auto_encrypt { allow_tls = true }", "-roles=catalog"], "with auto_encrypt"),
     ):
         with pytest.raises(RostraError, match=f"has another data directory.*{words}"):
-            await enter(loaded(listener, *flags))
+            await ensure_admitted(loaded(listener, *flags))
 
 
 @pytest.mark.ci

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from rostra.agent.admission import port
 from rostra.agent.admission.auto_encrypt import AutoEncrypt
-from rostra.agent.admission.entry import enter
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, ShowAuthority
 from rostra.agent.admission.gossip_view import GossipView
 from rostra.agent.admission.joining_node import JoiningNode
 from rostra.agent.admission.keys import new_authority
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.tls.authority import fingerprint, make_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.material import utc_now
@@ -51,7 +51,7 @@ async def test_the_secret_goes_only_to_a_server_of_the_authority(server: Server,
     server.pose_with(make_certificate(issuer, "server", utc_now(), 1, [name]))
     invite = Invite((server.address,), fingerprint(server.authority.certificate), "secret", False, 1, "dc1", "consul.")
     with pytest.raises(RostraError, match="its certificate is refused"):
-        await JoiningNode(server.settings, invite).admitted(Admit("secret", 1, "n", "key", "token"))
+        await JoiningNode(server.settings, invite).request_admission(Admit("secret", 1, "n", "key", "token"))
     assert server.requests == [ShowAuthority()]
 
 
@@ -90,18 +90,21 @@ async def test_a_malformed_request_only_ends_its_connection(server: Server, line
 
 
 async def test_one_host_cannot_fill_the_port(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port, "REQUEST_S", 1000.0)
-    silent = [await asyncio.open_connection("127.0.0.1", server.number, local_addr=("127.0.0.2", 0)) for _ in range(port.MAX_OF_HOST + 1)]
+    monkeypatch.setattr(port, "REQUEST_TIMEOUT_S", 1000.0)
+    silent = [
+        await asyncio.open_connection("127.0.0.1", server.number, local_addr=("127.0.0.2", 0))
+        for _ in range(port.MAX_CONNECTIONS_PER_HOST + 1)
+    ]
     assert await silent[-1][0].read() == b""
     assert (await server.renew()).certificate
     assert not any(reader.at_eof() for reader, _ in silent[:-1])
     for _, writer in silent:
         writer.transport.abort()
-    await until(lambda: not server.port._callers)
+    await until(lambda: not server.port._connections_by_host)
 
 
 async def test_a_silent_caller_is_closed(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port, "REQUEST_S", 0.0)
+    monkeypatch.setattr(port, "REQUEST_TIMEOUT_S", 0.0)
     reader, writer = await asyncio.open_connection("127.0.0.1", server.number)
     assert await reader.read() == b""
     writer.transport.abort()
@@ -114,7 +117,7 @@ async def test_auto_encrypt_renews_at_the_start_only_if_the_names_have_changed(s
 
     async def renews(names: str) -> bool:
         loaded = load([*flags, f"-hcl=auto_encrypt {{ tls = true {names} }}"], {})
-        await enter(loaded)
+        await ensure_admitted(loaded)
         certificates = ProcessCertificates(loaded.settings.tls)
         own = certificates.internal_rpc
         assert own is not None
@@ -132,7 +135,7 @@ async def test_a_client_whose_renewal_is_refused_still_stores_the_authorities(se
     view.servers["s"] = replace(member("s", server=True, admit=f"{server.number}:{server.keys.authority_name()}"), address="127.0.0.1")
     flags = ["-bind=127.0.0.1", f"-data-dir={tmp_path / 'c'}", f'-hcl=ca_file = "{server.keys.directory.authority}"']
     loaded = load([*flags, '-hcl=auto_encrypt { tls = true dns_san = ["server.dc1.consul"] }'], {})
-    await enter(loaded)
+    await ensure_admitted(loaded)
     certificates = ProcessCertificates(loaded.settings.tls)
     assert certificates.internal_rpc is not None
     assert await AutoEncrypt(loaded.settings, IDENTITY, certificates.internal_rpc, str, view, certificates.follow).step()

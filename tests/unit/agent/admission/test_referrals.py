@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from rostra.agent.admission.exchange import MAX_REFERRED, AdmissionResponse, ShowAuthority, checked
-from rostra.agent.admission.joining_node import JoiningNode, any_server
+from rostra.agent.admission.exchange import MAX_REFERRALS, AdmissionResponse, ShowAuthority, raise_for_error
+from rostra.agent.admission.joining_node import JoiningNode, find_any_server
 from rostra.agent.admission.servers import NoAnswer, first_response
 from rostra.agent.tls.authority import make_key
 from rostra.common.admission.invitation import read_invitation
@@ -32,7 +32,7 @@ def referred_node(site):
     async def ask_split_server(address, context, name, request):
         if address == CATALOG:
             return await ask(f"127.0.0.1:{site.port}", context, name, request)
-        return checked(address, request, AdmissionResponse(error="elsewhere", issuers=(CATALOG,)))
+        return raise_for_error(address, request, AdmissionResponse(error="elsewhere", issuers=(CATALOG,)))
 
     node.ask = ask_split_server
     return node
@@ -44,11 +44,11 @@ def test_only_a_few_valid_addresses_of_the_first_referral_are_tried():
     async def ask(address):
         asked.append(address)
         ports = ("no address\n", *(f"127.0.{len(asked)}.{number}:8303" for number in range(1, 50)))
-        return checked(address, ShowAuthority(), AdmissionResponse(error="elsewhere", issuers=ports))
+        return raise_for_error(address, ShowAuthority(), AdmissionResponse(error="elsewhere", issuers=ports))
 
     with pytest.raises(NoAnswer, match="its catalog runs on another host"):
         asyncio.run(first_response(["127.0.0.1:8303"], ask))
-    assert sorted(asked[1:]) == [f"127.0.1.{number}:8303" for number in range(1, MAX_REFERRED)]
+    assert sorted(asked[1:]) == [f"127.0.1.{number}:8303" for number in range(1, MAX_REFERRALS)]
 
 
 @pytest.mark.ci
@@ -71,5 +71,5 @@ async def test_a_process_of_a_split_server_is_recognised_behind_a_referral_and_s
     (key := tmp_path / "key").write_bytes(make_key())
     flags = (f"-node-key-file={key}", "-roles=consensus", "-gossip=127.0.0.1:1")
     node = await referred_node(site).start(await site.invitation(for_servers=True), *flags)
-    assert await JoiningNode(node.settings, FILE.invite(for_servers=True), node.environment).recognised(0)
-    assert not await any_server(node.settings, node.environment)
+    assert await JoiningNode(node.settings, FILE.invite(for_servers=True), node.environment).fetch_by_node_key(0)
+    assert not await find_any_server(node.settings, node.environment)

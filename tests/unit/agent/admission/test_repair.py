@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from msgspec.structs import replace
 
 from rostra.agent.admission import repair, reporter
-from rostra.agent.admission.entry import enter, new_cluster_secrets
 from rostra.agent.admission.exchange import Renew, send_request
+from rostra.agent.admission.startup import ensure_admitted, new_cluster_secrets
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.catalog.admission import admissions
@@ -88,7 +88,7 @@ async def test_a_changed_library_does_not_make_a_key_corrupt(tmp_path, monkeypat
 def test_an_encrypted_key_counts_as_corrupt(tmp_path, form):
     file = tmp_path / "key.pem"
     file.write_bytes(private_keys.load_private_key(make_key()).private_bytes(Encoding.PEM, form, BestAvailableEncryption(b"secret")))
-    assert not repair.is_whole(file, public_part)
+    assert not repair.is_intact(file, public_part)
 
 
 async def test_what_only_the_corrupt_secrets_had_returns_with_the_first_report(site):
@@ -180,7 +180,7 @@ async def test_with_auto_encrypt_only_the_ca_of_a_server_needs_the_operator(tmp_
 
     async def start(name, *flags):
         line = [f"-data-dir={tmp_path / name}", "-bind=127.0.0.1", f'-hcl=ca_file = "{pki.ca_file}"', *flags]
-        await enter(load(line, {}))
+        await ensure_admitted(load(line, {}))
         ProcessCertificates(load(line, {}).settings.tls)
 
     client = ("client", "-hcl=auto_encrypt { tls = true }")

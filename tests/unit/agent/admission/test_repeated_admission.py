@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import Admit, Renew, send_request
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper

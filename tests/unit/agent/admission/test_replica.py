@@ -6,12 +6,12 @@ from functools import partial
 
 import pytest
 
-from rostra.agent.admission.entry import enter
 from rostra.agent.admission.environment import Environment
 from rostra.agent.admission.exchange import Renew, send_request
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.proof import signed
 from rostra.agent.admission.servers import admission_addresses
+from rostra.agent.admission.signatures import signed
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.tls.material import utc_now
 from rostra.common.net.client_tls import client_context
 from rostra.config import load
@@ -34,7 +34,7 @@ async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
 
     async with site_in(tmp_path, new_file()) as site:
         loaded = replica(tmp_path, await site.invitation())
-        await enter(loaded, None, Environment(utc_now, asking))
+        await ensure_admitted(loaded, None, Environment(utc_now, asking))
         keys = NodeKeys(loaded.settings)
         credentials = keys.directory.read_credentials()
         report = partial(

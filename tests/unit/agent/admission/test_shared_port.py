@@ -38,7 +38,7 @@ async def test_a_catalog_takes_the_port_from_a_referral(tmp_path: Path) -> None:
 
 
 async def test_a_port_of_another_program_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(referral, "RELEASE_S", 0.1)
+    monkeypatch.setattr(referral, "RELEASE_WINDOW_S", 0.1)
     server = Server(tmp_path)
     tls = server_context(server.certificates, protocols=(), ask_clients=False)
     with socket.create_server((HOST, server.number)), pytest.raises(AddressTaken, match="admission port: cannot listen"):

@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from rostra.agent.compose.etcd import FORMER, FormerLog, _read_password, _read_pems
+from rostra.agent.compose.etcd import FORMER_LOG_DIRECTORY, FormerLog, _read_password, _read_pems
 from rostra.config.settings import Etcd
 from rostra.errors import ConfigError, RostraError
 from rostra.etcd.wire_pb2 import KeyValue, RangeRequest, RangeResponse
@@ -38,23 +38,23 @@ def directory(tmp_path: Path) -> Path:
 
 async def test_a_server_with_a_raft_log_begins_no_log_on_etcd_unasked(directory: Path) -> None:
     with pytest.raises(ConfigError, match=r"etcd has no log at /ours/.*etcd.first_index"):
-        await FormerLog(directory, Members(has_log=False), "/ours/", may_create_log=False).put_aside()
+        await FormerLog(directory, Members(has_log=False), "/ours/", may_create_log=False).set_aside()
     assert (directory / "consensus" / "log.mdb").exists()
 
 
 @pytest.mark.parametrize(("has_log", "may_begin"), [(True, False), (False, True)])
 async def test_the_raft_log_is_put_aside_once_the_log_is_on_etcd(directory: Path, has_log: bool, may_begin: bool) -> None:
     former = FormerLog(directory, Members(has_log=has_log), "/ours/", may_create_log=may_begin)
-    await former.put_aside()
-    assert (directory / FORMER / "log.mdb").read_bytes() == b"log"
+    await former.set_aside()
+    assert (directory / FORMER_LOG_DIRECTORY / "log.mdb").read_bytes() == b"log"
     assert not (directory / "consensus").exists()
-    await former.put_aside()
+    await former.set_aside()
 
 
 async def test_a_former_log_is_not_overwritten(directory: Path) -> None:
-    (directory / FORMER).mkdir()
+    (directory / FORMER_LOG_DIRECTORY).mkdir()
     with pytest.raises(RostraError, match="is there already"):
-        await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=False).put_aside()
+        await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=False).set_aside()
 
 
 @pytest.mark.parametrize("place", ["raft", "consensus"])
@@ -62,7 +62,7 @@ async def test_a_recovery_of_raft_is_refused(directory: Path, place: str) -> Non
     (directory / place).mkdir(exist_ok=True)
     (directory / place / "peers.json").write_text("[]")
     with pytest.raises(ConfigError, match=r"peers.json: is for the built-in Raft"):
-        await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=True).put_aside()
+        await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=True).set_aside()
 
 
 def test_files_that_cannot_be_used_are_named(tmp_path: Path) -> None:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.layout import identity_rules as rules
-from rostra.agent.layout.identity_rules import Address, Decision, NodeFacts, Setup, Survey
+from rostra.agent.layout.identity_rules import AddressKind, Decision, NodeFacts, ProcessSetup, RebuildEvidence
 from rostra.agent.layout.identity_search import setup_of
 from rostra.common.model.identity import Identity
 from rostra.config import load
@@ -22,16 +22,16 @@ OTHER = replace(OWN, identity=replace(SERVER, name="s2", id="id-2"))
 CLIENT = NodeFacts(replace(SERVER, server=False), joined_cluster="ours")
 OTHER_CLIENT = NodeFacts(replace(OTHER.identity, server=False), joined_cluster="ours")
 
-DNS = Setup(gossip=Address.NAME, roles=frozenset({"dns"}))
+DNS = ProcessSetup(gossip=AddressKind.NAME, roles=frozenset({"dns"}))
 GATEWAY = replace(DNS, roles=frozenset({"gateway", "local"}))
 LOCAL = replace(GATEWAY, roles=frozenset({"local"}))
 CONSENSUS = replace(GATEWAY, roles=frozenset({"consensus"}))
-BY_IP = replace(GATEWAY, gossip=Address.IP)
-BY_SOCKET = replace(GATEWAY, gossip=Address.SOCKET)
+BY_IP = replace(GATEWAY, gossip=AddressKind.IP)
+BY_SOCKET = replace(GATEWAY, gossip=AddressKind.SOCKET)
 SECURE = replace(GATEWAY, has_node_key=True)
 NAMED = replace(DNS, configured={"node_name": "S1", "datacenter": "dc1"})
 CONFIGURED_ID = replace(CONSENSUS, configured={"node_id": SERVER.id})
-DEV = replace(CONSENSUS, gossip=Address.SOCKET, has_log_in_memory=True)
+DEV = replace(CONSENSUS, gossip=AddressKind.SOCKET, has_log_in_memory=True)
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ DEV = replace(CONSENSUS, gossip=Address.SOCKET, has_log_in_memory=True)
     ],
 )
 def test_a_start(setup, last, told, wrong_for_s, decision):
-    assert rules.at_start(setup, last, told, wrong_for_s) is decision
+    assert rules.decide_at_start(setup, last, told, wrong_for_s) is decision
 
 
 @pytest.mark.parametrize(
@@ -90,9 +90,9 @@ def test_a_start(setup, last, told, wrong_for_s, decision):
     ],
 )
 def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup, taken, is_source_in_cluster, wrong_for_s, start, change):
-    survey = Survey(frozenset(taken.split()), is_source_in_cluster, is_newer=True)
-    assert rules.at_start(setup, OWN, NAMESAKE, wrong_for_s, survey) is start
-    assert rules.while_running(setup, OWN, NAMESAKE, wrong_for_s, survey, is_confirmed=True) is change
+    survey = RebuildEvidence(frozenset(taken.split()), is_source_in_cluster, is_newer=True)
+    assert rules.decide_at_start(setup, OWN, NAMESAKE, wrong_for_s, survey) is start
+    assert rules.decide_while_running(setup, OWN, NAMESAKE, wrong_for_s, survey, is_confirmed=True) is change
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup,
     ],
 )
 def test_a_raft_log_keeps_its_node_id_only_beside_its_own_gossip(setup, known, told, node_id):
-    assert rules.with_id_of_log(setup, known, told).identity.id == node_id
+    assert rules.with_log_node_id(setup, known, told).identity.id == node_id
 
 
 @pytest.mark.parametrize(
@@ -182,8 +182,8 @@ def test_who_yields_to_a_predecessor(last, told, was_refused, has_missed_gossip,
     ],
 )
 def test_a_running_process(setup, known, told, when_confirmed, before):
-    assert rules.while_running(setup, known, told, 0, is_confirmed=True) is when_confirmed
-    assert rules.while_running(setup, known, told, 0, is_confirmed=False) is before
+    assert rules.decide_while_running(setup, known, told, 0, is_confirmed=True) is when_confirmed
+    assert rules.decide_while_running(setup, known, told, 0, is_confirmed=False) is before
 
 
 @pytest.mark.parametrize(
@@ -216,7 +216,7 @@ def test_gossip_is_queried_until_it_has_named_its_cluster(setup, known, named, a
     ],
 )
 def test_a_running_process_takes_a_new_id_only_from_its_own_gossip(setup, told, wrong_for_s, decision):
-    assert rules.while_running(setup, OWN, told, wrong_for_s, is_confirmed=True) is decision
+    assert rules.decide_while_running(setup, OWN, told, wrong_for_s, is_confirmed=True) is decision
 
 
 @pytest.mark.parametrize(
@@ -224,8 +224,8 @@ def test_a_running_process_takes_a_new_id_only_from_its_own_gossip(setup, told, 
     [
         ("gateway", "-gossip=gossip -full-gateway -server", GATEWAY),
         ("gateway", "-gossip=10.0.0.1 -full-gateway -server", BY_IP),
-        ("dns", "-node=n1", Setup(gossip=Address.SOCKET, roles=DNS.roles, configured={"node_name": "n1"})),
-        ("catalog", "-observer", Setup(gossip=Address.SOCKET, roles=frozenset({"observer"}))),
+        ("dns", "-node=n1", ProcessSetup(gossip=AddressKind.SOCKET, roles=DNS.roles, configured={"node_name": "n1"})),
+        ("catalog", "-observer", ProcessSetup(gossip=AddressKind.SOCKET, roles=frozenset({"observer"}))),
     ],
 )
 def test_the_setup_follows_the_settings(role, flags, setup, tmp_path):
@@ -234,4 +234,4 @@ def test_the_setup_follows_the_settings(role, flags, setup, tmp_path):
 
 @pytest.mark.parametrize(("setup", "log_id", "restarts"), [(BY_IP, "id-9", True), (BY_IP, SERVER.id, False), (GATEWAY, "id-9", False)])
 def test_the_id_of_the_raft_log_needs_no_wait_unless_a_name_may_be_stale(setup, log_id, restarts):
-    assert (rules.while_running(setup, OWN, NEW_ID, 0, is_confirmed=True, log_id=log_id) is Decision.RESTART) is restarts
+    assert (rules.decide_while_running(setup, OWN, NEW_ID, 0, is_confirmed=True, log_id=log_id) is Decision.RESTART) is restarts

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 
 from rostra.agent.layout.identity import NodeIdentity
-from rostra.agent.layout.identity_rules import FORGOTTEN_S, RESTART_S, STALE_NAME_S, WAIT_S, NodeFacts
+from rostra.agent.layout.identity_rules import FORGOTTEN_AFTER_S, GOSSIP_WAIT_S, RESTART_GRACE_S, STALE_NAME_S, NodeFacts
 from rostra.agent.layout.identity_search import setup_of
-from rostra.agent.layout.missing_flags import RESPONSE_S
+from rostra.agent.layout.missing_flags import RESPONSE_TIMEOUT_S
 from rostra.agent.node.sole_roles import SUCCESSOR
 from rostra.agent.tokens import AgentTokens
 from rostra.common.model.identity import Identity
@@ -107,7 +107,7 @@ class Process:
         self.identity = NodeIdentity(loaded(role, *flags), self.wiring, directory)
 
     def find(self):
-        return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 2 * (FORGOTTEN_S + RESTART_S)))
+        return asyncio.create_task(asyncio.wait_for(self.identity.find(lambda: CONFIGURED), 2 * (FORGOTTEN_AFTER_S + RESTART_GRACE_S)))
 
     async def start(self, tokens=None, servers=None, engine=None):
         await self.find()
@@ -117,7 +117,7 @@ class Process:
         return running
 
 
-async def ends(task, within_s=2 * WAIT_S):
+async def ends(task, within_s=2 * GOSSIP_WAIT_S):
     await asyncio.wait([task], timeout=within_s)
     if task.done():
         task.result()
@@ -128,7 +128,7 @@ async def ends(task, within_s=2 * WAIT_S):
 @in_virtual_time
 async def test_a_process_stores_what_its_next_start_needs(tmp_path, role, servers):
     process = Process(tmp_path, role)
-    await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(living=lambda: SERVERS))
+    await process.start(SimpleNamespace(set_by_api={"dns": "secret"}), SimpleNamespace(live_servers=lambda: SERVERS))
     stored = stored_facts(process.file)
     assert stored == NodeFacts(
         NODE, token_slots=("dns",), servers=servers, cluster="ours", seen_at_s=stored.seen_at_s, writer_id="this", takes_log_id=True
@@ -223,11 +223,11 @@ async def test_a_process_waits_for_its_role_and_with_an_older_log_for_the_return
     process = Process(tmp_path, role, stored=NodeFacts(NODE, has_log=role == "consensus", writer_id="former"))
     process.peer.refused_ids = {"first", SUCCESSOR}
     search = process.find()
-    assert not await ends(search, FORGOTTEN_S + 1)
-    assert process.peer.role_requests < 2 * FORGOTTEN_S / RESPONSE_S
+    assert not await ends(search, FORGOTTEN_AFTER_S + 1)
+    assert process.peer.role_requests < 2 * FORGOTTEN_AFTER_S / RESPONSE_TIMEOUT_S
     process.peer.refused_ids.clear()
     assert await ends(search) is (role == "local")
-    assert await ends(search, RESTART_S)
+    assert await ends(search, RESTART_GRACE_S)
 
 
 @pytest.mark.parametrize(

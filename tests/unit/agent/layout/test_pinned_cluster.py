@@ -42,7 +42,7 @@ async def wiring(clusters):
 
 @pytest.fixture
 def check(wiring, monkeypatch):
-    monkeypatch.setattr("rostra.agent.layout.wrong_flags.RESPONSE_S", 60)
+    monkeypatch.setattr("rostra.agent.layout.wrong_flags.RESPONSE_TIMEOUT_S", 60)
     return WrongFlag(wiring, NODE, Addressee("catalog"))
 
 

@@ -70,7 +70,7 @@ class Port:
         credentials = server_credentials(self._certificates, ask_clients=True)
         for part in (
             check,
-            GrpcListener("door", [self._address], check.before(Handlers(methods), ListenerKind.SERVER_PORT), {}, credentials),
+            GrpcListener("door", [self._address], check.guard(Handlers(methods), ListenerKind.SERVER_PORT), {}, credentials),
         ):
             await part.start()
             self._stack.push_async_callback(part.stop)

@@ -27,14 +27,14 @@ def directory(monkeypatch):
         return function(*arguments)
 
     monkeypatch.setattr("rostra.agent.node.relay.on_disk", inline)
-    monkeypatch.setattr("rostra.agent.node.relay.PROBE_S", 3600)
+    monkeypatch.setattr("rostra.agent.node.relay.PROBE_INTERVAL_S", 3600)
     with TemporaryDirectory(dir="/tmp") as name:  # short enough for a socket
         yield Path(name)
 
 
 @pytest.fixture
 def probing(directory, monkeypatch):
-    monkeypatch.setattr("rostra.agent.node.relay.PROBE_S", 2)
+    monkeypatch.setattr("rostra.agent.node.relay.PROBE_INTERVAL_S", 2)
 
 
 @asynccontextmanager

@@ -149,6 +149,6 @@ async def test_hints_count_only_while_gossip_lists_their_processes() -> None:
         assert process.publishers.ids == {each.roles[0]: each.id for each in relay.processes()}
         seen = []
         process.publishers.listeners.append(lambda: seen.append(process.publishers.ids.get("consensus")))
-        relay._part_with(process.id, "its connection has broken")
+        relay._drop_stream(process.id, "its connection has broken")
         await asyncio.sleep(5)
         assert (seen[0], seen[-1]) == (None, process.id)

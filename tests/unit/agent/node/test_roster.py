@@ -32,9 +32,9 @@ def test_a_process_that_stops_is_listed_only_if_it_was_the_last_of_its_role() ->
     roster = Roster(GOSSIP, {})
     wait(roster, 1, process("a", "dns"), process("b", "dns"))
     assert listed(roster) == {"dns": "running", "dns-2": "running"}
-    roster.end("a", ProcessState.STOPPED, "")
+    roster.mark_gone("a", ProcessState.STOPPED, "")
     assert listed(roster) == {"dns-2": "running"}
-    roster.end("b", ProcessState.STOPPED, "")
+    roster.mark_gone("b", ProcessState.STOPPED, "")
     wait(roster, REDUNDANT_ENTRY_TICKS + 1)
     assert listed(roster) == {"dns-2": "stopped"}
     roster.report(process("c", "dns"))
@@ -53,7 +53,7 @@ def test_a_silent_process_is_listed_for_a_while_although_another_has_its_role() 
 def test_a_new_process_replaces_only_its_own_roles() -> None:
     roster = Roster(GOSSIP, {})
     roster.report(process("a", "dns", "gateway"))
-    roster.end("a", ProcessState.DOWN, "")
+    roster.mark_gone("a", ProcessState.DOWN, "")
     roster.report(process("b", "dns"))
     assert listed(roster) == {"dns": "running", "gateway": "down"}
 
@@ -61,7 +61,7 @@ def test_a_new_process_replaces_only_its_own_roles() -> None:
 def test_a_restart_of_local_is_no_fault_but_one_that_never_gets_through_is() -> None:
     roster = Roster(GOSSIP, {})
     roster.report(process("a", "local"))
-    roster.end("a", ProcessState.DOWN, "")
+    roster.mark_gone("a", ProcessState.DOWN, "")
     wait(roster, UNCHECKED_AFTER_TICKS - 1, process("b", "local", has_started=False))
     assert roster.lacking == []
     wait(roster, 1, process("b", "local", has_started=False))

@@ -76,7 +76,7 @@ async def test_the_warning_begins_30_days_before_is_repeated_and_becomes_an_erro
     assert await process.after(days=1, minutes=1) == ["WARNING"]
     assert caplog.records[0].key == "tls.https.cert_file, tls.grpc.cert_file, tls.internal_rpc.cert_file"
     assert [await process.after(minutes=30) for _ in range(4)] == [[], ["WARNING"], [], ["WARNING"]]
-    process.now = process.certificates.lifetimes[0].ends
+    process.now = process.certificates.lifetimes[0].expires_at
     assert [await process.after(seconds=each) for each in (-1, 1, 59, 1)] == [["WARNING"], ["ERROR"], [], ["ERROR"]]
 
 
@@ -85,7 +85,7 @@ async def test_metrics_and_tag_follow_the_clock_and_a_reload(process: Watched, l
     assert round(REGISTRY.get_sample_value(OWN) / DAY_S) == 10
     assert round(REGISTRY.get_sample_value(BY_KEY, {"key": "tls.grpc.ca_file"}) / DAY_S) == 645
     assert [REGISTRY.get_sample_value(SOON, {"key": f"tls.grpc.{file}"}) for file in ("cert_file", "ca_file")] == [1, 0]
-    assert endings_in(process.tags) == [Ending(int(process.certificates.lifetimes[0].ends.timestamp()), "internal_rpc")]
+    assert endings_in(process.tags) == [Ending(int(process.certificates.lifetimes[0].expires_at.timestamp()), "internal_rpc")]
     lasting.make(days=700)
     assert await process.after(days=11) == ["ERROR"]  # the new file is not loaded yet
     assert round(REGISTRY.get_sample_value(OWN) / DAY_S) == -1

@@ -35,7 +35,7 @@ def test_what_was_checked_is_what_is_used(pki: Pki) -> None:
     assert material.authorities == pki.ca_file.read_bytes()
     assert material.chain == (pki.directory / "server.pem").read_bytes()
     assert material.key == (pki.directory / "server-key.pem").read_bytes()
-    assert timedelta(days=4) < material.lifetimes[0].ends - utc_now() < timedelta(days=6)
+    assert timedelta(days=4) < material.lifetimes[0].expires_at - utc_now() < timedelta(days=6)
 
 
 def test_a_key_never_shows_in_what_is_printed(pki: Pki) -> None:

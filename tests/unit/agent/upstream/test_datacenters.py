@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-from rostra.agent.upstream.datacenters import POLL_S, DatacenterViews
+from rostra.agent.upstream.datacenters import POLL_INTERVAL_S, DatacenterViews
 from rostra.common.model.servers import Datacenter
 from rostra.errors import NoServers
 from rostra.views.streams.activity import IS_BACKGROUND
@@ -43,25 +43,25 @@ async def running() -> AsyncIterator[tuple[DatacenterViews, Catalogs]]:
 async def test_lists_of_the_stream_need_no_call_and_an_unknown_list_changes_nothing() -> None:
     async with running() as (views, catalogs):
         await asyncio.sleep(60)
-        views.take([OWN, FAR])
-        views.take([])
+        views.update([OWN, FAR])
+        views.update([])
         await asyncio.sleep(60)
         assert (views.servers("far"), views.knows("dc1"), catalogs.calls) == (FAR.servers, False, [])
-        views.take([OWN])
+        views.update([OWN])
         assert not views.knows("far")
 
 
 @in_virtual_time
 async def test_only_an_older_server_is_polled_and_that_in_the_background() -> None:
     async with running() as (views, catalogs):
-        views.take([OWN, FAR])
-        views.take(None)
-        await asyncio.sleep(POLL_S / 2)
+        views.update([OWN, FAR])
+        views.update(None)
+        await asyncio.sleep(POLL_INTERVAL_S / 2)
         assert views.knows("far"), "the last list stays while no server answers"
         catalogs.known = [OWN, NEW]
-        await asyncio.sleep(POLL_S)
+        await asyncio.sleep(POLL_INTERVAL_S)
         assert (views.knows("far"), views.knows("new")) == (False, True)
-        views.take([OWN])
+        views.update([OWN])
         await asyncio.sleep(60)
         assert catalogs.calls == [True, True]
 
@@ -69,7 +69,7 @@ async def test_only_an_older_server_is_polled_and_that_in_the_background() -> No
 @in_virtual_time
 async def test_a_listed_datacenter_can_be_used_at_once_and_an_outdated_answer_hides_none() -> None:
     async with running() as (views, catalogs):
-        views.take([OWN, FAR])
+        views.update([OWN, FAR])
         catalogs.known = [OWN, NEW]
         assert await views.list() == ["dc1", "new"]
         assert (views.knows("far"), views.knows("new")) == (True, True)

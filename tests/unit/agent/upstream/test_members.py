@@ -74,7 +74,7 @@ class World:
 
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    monkeypatch.setattr("rostra.agent.upstream.members.RETRY_S", 0.0)
+    monkeypatch.setattr("rostra.agent.upstream.members.RETRY_DELAY_S", 0.0)
     world = World()
     running = asyncio.create_task(world.servers.run())
     yield world
@@ -84,7 +84,7 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
 
 
 async def test_live_servers_of_the_own_datacenter_are_found_and_those_to_join_are_sought_before(world: World) -> None:
-    assert (world.found, world.servers.sought()) == ([], JOINS)
+    assert (world.found, world.servers.searched_addresses()) == ([], JOINS)
     await world.tell(Members([CLIENT, server(1), server(2), server(3, datacenter="dc2"), server(4, FAILED)], settled=True))
     assert world.found == ["10.0.0.1:8300", "10.0.0.2:8300"]
 
@@ -95,9 +95,9 @@ async def test_servers_that_failed_one_after_the_other_are_all_sought_and_one_th
         await world.tell(change(server(number, FAILED)))
     await world.tell(change(server(3, LEFT)))
     assert world.found == []
-    assert world.servers.sought() == ["10.0.0.1:8300", "10.0.0.2:8300"]
+    assert world.servers.searched_addresses() == ["10.0.0.1:8300", "10.0.0.2:8300"]
     await world.tell(change(server(1), MemberChangeKind.JOINED), change(server(2, FAILED), MemberChangeKind.REAPED))
-    assert world.found == world.servers.sought() == ["10.0.0.1:8300"]
+    assert world.found == world.servers.searched_addresses() == ["10.0.0.1:8300"]
 
 
 async def test_a_channel_is_kept_while_its_server_is_alive(world: World) -> None:

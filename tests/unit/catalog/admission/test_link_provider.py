@@ -14,9 +14,9 @@ from cryptography import x509
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import STOPPED, AdmissionResponse, AdmitLink, Renew
+from rostra.agent.admission.handler import AdmissionHandler
 from rostra.agent.admission.keys import new_authority
-from rostra.agent.admission.office import Office
-from rostra.agent.admission.proof import signed
+from rostra.agent.admission.signatures import signed
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
@@ -106,7 +106,7 @@ async def test_a_link_has_only_its_policies(world):
 
 async def test_the_port_returns_a_client_certificate_and_no_secret(world):
     keys = SimpleNamespace(public_key=lambda: public_part(AUTHORITY.key), lifetime=timedelta(hours=1), date=utc_now)
-    office, key = Office(world.role, keys, CertificateNames.of("dc1", "consul")), make_key()
+    office, key = AdmissionHandler(world.role, keys, CertificateNames.of("dc1", "consul")), make_key()
     request = AdmitLink((await invite(world)).secret, 0, public_part(key).decode())
     assert (await office.handle(replace(request, key="corrupt"), HOST)).is_final
     assert await office.handle(replace(request, is_dry_run=True), HOST) == AdmissionResponse()

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission import exchange
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, AdmitLink, Request, ShowAuthority
 from rostra.agent.admission.keys import certify_member, new_authority, with_new_authority
 from rostra.agent.admission.link_dialler import LinkDialler
@@ -47,7 +47,7 @@ class Provider:
     def __init__(self, file: Path) -> None:
         self.changes, self.requests = {}, []
         self.knows_links = True
-        self.now = REAL.date()
+        self.now = REAL_ENVIRONMENT.date()
         self._file = file
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.use(new_secrets())
@@ -122,7 +122,7 @@ async def reader(parts):
     await stop(task)
 
 
-async def redeem(provider, replaced=None, environment=REAL):
+async def redeem(provider, replaced=None, environment=REAL_ENVIRONMENT):
     return await LinkDialler(environment).redeem(provider.invite(), "west", (), replaced, lambda: asyncio.sleep(0))
 
 

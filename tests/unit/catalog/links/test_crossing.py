@@ -16,7 +16,7 @@ from grpc import aio
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.agent.listeners.link_calls import taking_marks
+from rostra.agent.listeners.link_calls import accepting_marks
 from rostra.catalog.links import watch_filter
 from rostra.catalog.links.channel import LinkChannel
 from rostra.catalog.links.incoming import IncomingCalls
@@ -65,7 +65,7 @@ class Linked:
         self.arrived = b""
         self.raw = MetadataChannel(connect(address), LINK_KEY, f"{MEMBER} {KEY.hex()}")
         self.channel = LinkChannel(self.raw, MEMBER, reader.role.access, reader.role._parts.token_watches)
-        methods = taking_marks(provider.role.link_methods(provider.handlers, MAX_CALLS), self._record_metadata).methods
+        methods = accepting_marks(provider.role.link_methods(provider.handlers, MAX_CALLS), self._record_metadata).methods
         recording = Handlers({path: self._recording(handler) for path, handler in methods.items()})
         self.listener = GrpcListener("provider", [address], Handlers(), {}, marked=lambda: recording)
 

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from rostra.agent.tls.contexts import show
+from rostra.agent.tls.contexts import load_certificate
 from rostra.agent.tls.material import Material, utc_now
 from rostra.common.net.client_tls import VERIFY_FLAGS, client_context
 
@@ -36,7 +36,7 @@ def plain_authority() -> Material:
 def shake_hands(client: ssl.SSLContext, material: Material, name: str) -> None:
     """In memory. Raises what the client says of the certificate."""
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    show(server, material)
+    load_certificate(server, material)
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     ours = client.wrap_bio(down, up, server_hostname=name)
     theirs = server.wrap_bio(up, down, server_side=True)

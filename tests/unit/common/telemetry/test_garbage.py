@@ -96,7 +96,7 @@ async def test_a_running_process_does_so(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(housekeeping, "LAG_PERIOD_S", 0.001)
     monkeypatch.setattr(garbage, "OLD_S", 0.0)
     dead = dead_in_the_oldest_generation()
-    watching = asyncio.create_task(housekeeping.keep_house(dict))
+    watching = asyncio.create_task(housekeeping.run_housekeeping(dict))
     await until(lambda: dead() is None)
     watching.cancel()
     with contextlib.suppress(asyncio.CancelledError):

@@ -17,11 +17,11 @@ from rostra.errors import PermissionDenied, Timeout, Unavailable, Unsupported
 from rostra.views.access.callers import Callers
 from rostra.views.servers import Servers
 
-FORCE_LEAVE_S: Final = 2.0
+FORCE_LEAVE_TIMEOUT_S: Final = 2.0
 """How long force-leave waits for each server."""
 
 
-class CatalogJudge:
+class GossipAuthorizer:
     """Authorizes gossip operations with a server.
 
     The caller must also check the permission locally with ``callers``. For force-leave, that check alone decides if no server responds.
@@ -37,7 +37,10 @@ class CatalogJudge:
         If no server responds, a keyring operation fails. Force-leave is allowed, because operators need it to repair a cluster.
         """
         is_repair = operation is GossipOperation.FORCE_LEAVE
-        request_id, timeout_s = secrets.token_bytes(REQUEST_ID_BYTES), FORCE_LEAVE_S if is_repair else call_limit_s(self._servers.hold_s)
+        request_id, timeout_s = (
+            secrets.token_bytes(REQUEST_ID_BYTES),
+            FORCE_LEAVE_TIMEOUT_S if is_repair else call_limit_s(self._servers.hold_s),
+        )
 
         async def authorize_at(channel: aio.Channel, _hold_s: float) -> None:
             try:

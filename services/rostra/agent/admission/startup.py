@@ -21,13 +21,13 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
-from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.environment import REAL_ENVIRONMENT, Environment
 from rostra.agent.admission.exchange import AdmissionResponse, Admit
-from rostra.agent.admission.joining_node import AdmitFor, JoiningNode, any_server
+from rostra.agent.admission.joining_node import AdmitRequestFactory, JoiningNode, find_any_server
 from rostra.agent.admission.keys import NodeKeys, new_authority
-from rostra.agent.admission.one_directory import has_catalogs_directory, only_writer, wait_for_files
-from rostra.agent.admission.proof import signed
-from rostra.agent.admission.repair import Repair, is_whole
+from rostra.agent.admission.repair import FileRepair, is_intact
+from rostra.agent.admission.shared_directory import shares_directory_with_catalog, wait_for_files, writer_lock
+from rostra.agent.admission.signatures import signed
 from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.authority import certify, fingerprint, public_part, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -55,38 +55,38 @@ log = logging.getLogger("rostra.agent")
 GOSSIP_KEY_BYTES: Final = 32
 
 
-async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL) -> None:
+async def ensure_admitted(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL_ENVIRONMENT) -> None:
     """Waits until the data directory has all credentials that the roles need. The caller must then load the settings again.
 
     ``open_log`` connects to the replicated log of a server on etcd, and is None otherwise. Raises ``RostraError``.
     """
-    with only_writer(loaded.settings):
-        await _enter(loaded, open_log, environment)
+    with writer_lock(loaded.settings):
+        await _ensure_admitted(loaded, open_log, environment)
 
 
-async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
+async def _ensure_admitted(loaded: Loaded, open_log: OpenLog | None, environment: Environment) -> None:
     settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, directory = settings.admission, keys.directory
     # The file that a first start writes last. If it exists, the first start is complete.
-    last = directory.credentials if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
-    repair = Repair(settings, keys, environment)
+    final_file = directory.credentials if admission.is_on else directory.client_authorities if admission.issues else directory.certificate
+    repair = FileRepair(settings, keys, environment)
     if settings.roles.is_replica:
         await _join(settings, keys, read_invitation(admission.invite), environment)
         return
     if not settings.writes_admission_files:
-        await wait_for_files(settings, last)
+        await wait_for_files(settings, final_file)
         await repair.wait_for_writer()
-        await wait_for_files(settings, last)  # with auto_encrypt, the writer may start over
+        await wait_for_files(settings, final_file)  # with auto_encrypt, the writer may start over
         return
-    if last.exists() and repair.corrupt():
+    if final_file.exists() and repair.corrupt_files():
         with _locked(settings):
             await repair.repair()
     repair.check_admin_env()
-    if not last.exists():
+    if not final_file.exists():
         _refuse_used_directory(settings)
-        with _locked(settings) as held:
-            if not last.exists():  # another process may have had the lock
-                await _first_start(loaded, keys, held, open_log, environment)
+        with _locked(settings) as locked_directory:
+            if not final_file.exists():  # another process may have had the lock
+                await _first_start(loaded, keys, locked_directory, open_log, environment)
     elif admission.is_on and not admission.is_apart:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
@@ -97,11 +97,11 @@ async def _enter(loaded: Loaded, open_log: OpenLog | None, environment: Environm
 
 @contextmanager
 def _locked(settings: Settings) -> Iterator[DataDirectory]:
-    held = DataDirectory(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
+    locked_directory = DataDirectory(Path(settings.server.data_dir), settings.roles.run if settings.admission.is_apart else ["gossip"])
     try:
-        yield held
+        yield locked_directory
     finally:
-        held.release()
+        locked_directory.release()
 
 
 def new_cluster_secrets(domain: str) -> ClusterSecrets:
@@ -127,7 +127,7 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open
     """Creates the node's files, by the method that the settings select."""
     settings = loaded.settings
     # With -node-key-file, the key and the token derive from that file. An earlier attempt may have used the wrong file.
-    if keys.directory.key.exists() and (settings.admission.node_key or not is_whole(keys.directory.key, public_part)):
+    if keys.directory.key.exists() and (settings.admission.node_key or not is_intact(keys.directory.key, public_part)):
         keys.directory.token.unlink(missing_ok=True)  # a server may have stored it with the lost key
         keys.directory.key.unlink()
     if not settings.admission.is_on:
@@ -137,7 +137,7 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open
     elif settings.admission.init:
         await _bootstrap_alone(loaded, keys, open_log, environment)
     elif open_log is not None:
-        await _enter_by_log(settings, keys, data, open_log, environment)
+        await _start_on_etcd(settings, keys, data, open_log, environment)
     elif (file := settings.admission.cluster_file) is not None:
         await _join_or_bootstrap(settings, keys, file, environment)
     else:
@@ -151,7 +151,7 @@ def _init_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
     """
     authority = new_authority()
     if settings.admission.issues:
-        keys.keep_authority(authority)
+        keys.store_authority(authority)
         replace_file(keys.directory.client_authorities, authority.certificate)
     else:
         key = read_public_key(keys.public_key())
@@ -159,7 +159,7 @@ def _init_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
 
 
 async def _refuse_second_cluster(settings: Settings, environment: Environment) -> None:
-    if address := await any_server(settings, environment):
+    if address := await find_any_server(settings, environment):
         flag = "-init-from" if settings.admission.init_from else "-init"
         raise RostraError(
             f"{flag}: a cluster exists already at {address}, and this server would bootstrap a second one. To join it, run rostra invite "
@@ -176,17 +176,17 @@ async def _join_or_bootstrap(settings: Settings, keys: NodeKeys, file: ClusterFi
     invite = file.invite(for_servers=True)
     joining_node = JoiningNode(settings, invite, environment)
     if not settings.server.voters_expected:
-        if response := await joining_node.admitted_unless_new(_admission_request(settings, keys, invite)):
-            _keep_admission(settings, keys, invite, response)
+        if response := await joining_node.request_unless_bootstrapping(_admission_request(settings, keys, invite)):
+            _store_admission(settings, keys, invite, response)
             return
     elif await joining_node.finds_cluster():
         await _join(settings, keys, invite, environment)
         return
-    _start_from_file(settings, keys, file, _first_secrets(file))
+    _start_from_file(settings, keys, file, _initial_secrets(file))
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
-async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory, open_log: OpenLog, environment: Environment) -> None:
+async def _start_on_etcd(settings: Settings, keys: NodeKeys, data: DataDirectory, open_log: OpenLog, environment: Environment) -> None:
     """Performs the first start of a server on etcd. The log in etcd outlives all servers, so it takes precedence over the file.
 
     If a cluster responds although that log does not exist, the etcd settings are wrong, and no log is created.
@@ -194,12 +194,12 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
     file = settings.admission.cluster_file
     invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
     async with open_log(invite.datacenter) as reader:
-        first_secrets = None
+        initial_secrets = None
         if file is not None and (await reader.has_log() or not await JoiningNode(settings, invite, environment).finds_cluster()):
-            first_secrets = _first_secrets(file)
-        assignment = await reader.assignment_for(settings.identity.node_name, invite, first_secrets=first_secrets)
+            initial_secrets = _initial_secrets(file)
+        assignment = await reader.assignment_for(settings.identity.node_name, invite, initial_secrets=initial_secrets)
     if assignment.node_id:
-        data.keep_node_id(assignment.node_id)
+        data.store_node_id(assignment.node_id)
     if file is None:
         await _join(settings, keys, invite, environment)
     else:
@@ -207,7 +207,7 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataDirectory,
         log.info("took the secrets from the log in etcd", extra={"epoch": assignment.secrets.epoch})
 
 
-def _first_secrets(file: ClusterFile) -> ClusterSecrets:
+def _initial_secrets(file: ClusterFile) -> ClusterSecrets:
     """Returns the secrets in ``cluster.json`` for a new log, without the list of ancestor clusters.
 
     An empty log does not continue an earlier one. If it kept the ancestors of an exported file, restoring one of their backups would not
@@ -218,14 +218,14 @@ def _first_secrets(file: ClusterFile) -> ClusterSecrets:
 
 def _start_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
     """Writes a server's files from ``cluster.json``. No admission is needed: the server has the CA key, and stores its own record."""
-    _inherit(keys, secrets, file.datacenter)
+    _store_secrets(keys, secrets, file.datacenter)
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=file.datacenter,
         domain=file.heritage.domain,
         is_server=True,
         fingerprint=file.heritage.fingerprints[0],
-        token=_chosen_secret(settings, keys.directory.token),
+        token=_persisted_token_secret(settings, keys.directory.token),
         epoch=secrets.epoch,
         authorities=secrets.fingerprints,
         first_tokens=file.tokens,
@@ -246,8 +246,8 @@ async def _bootstrap_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | N
     if settings.admission.node_key:
         cluster_secrets, datacenter, backup = _bootstrap_secrets(loaded)
         invite = Invite((), cluster_secrets.fingerprints[0], "", True, 0, datacenter, cluster_secrets.domain)
-        if response := await JoiningNode(settings, invite, environment).recognised(cluster_secrets.epoch):
-            _keep_admission(settings, keys, invite, response)
+        if response := await JoiningNode(settings, invite, environment).fetch_by_node_key(cluster_secrets.epoch):
+            _store_admission(settings, keys, invite, response)
             return
         await _refuse_second_cluster(settings, environment)
     else:
@@ -277,8 +277,8 @@ async def _bootstrap_cluster(
     if open_log is not None:
         async with open_log(datacenter, backup=backup) as reader:
             await reader.initialize_with(cluster_secrets)
-    _inherit(keys, cluster_secrets, datacenter)
-    if has_catalogs_directory(settings):
+    _store_secrets(keys, cluster_secrets, datacenter)
+    if shares_directory_with_catalog(settings):
         admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
         replace_file(keys.directory.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
     credentials = NodeCredentials(
@@ -294,13 +294,13 @@ async def _bootstrap_cluster(
         shares_key=bool(settings.admission.node_key),
     )
     keys.directory.write_credentials(credentials)
-    file = keys.directory.admin_env if has_catalogs_directory(settings) else "admin.env in the data directory of the catalog"
+    file = keys.directory.admin_env if shares_directory_with_catalog(settings) else "admin.env in the data directory of the catalog"
     log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
 
 
-def _inherit(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -> None:
-    keys.keep_cluster_secrets(cluster_secrets, CertificateNames.of(datacenter, cluster_secrets.domain))
-    keys.keep_gossip_keys(cluster_secrets.gossip_keys, is_server=True)
+def _store_secrets(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -> None:
+    keys.store_cluster_secrets(cluster_secrets, CertificateNames.of(datacenter, cluster_secrets.domain))
+    keys.store_gossip_keys(cluster_secrets.gossip_keys, is_server=True)
 
 
 def _address_line(settings: Settings) -> str:
@@ -321,31 +321,31 @@ def _address_line(settings: Settings) -> str:
 
 
 async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment: Environment) -> None:
-    response = await JoiningNode(settings, invite, environment).admitted(_admission_request(settings, keys, invite))
-    _keep_admission(settings, keys, invite, response)
+    response = await JoiningNode(settings, invite, environment).request_admission(_admission_request(settings, keys, invite))
+    _store_admission(settings, keys, invite, response)
 
 
-def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> AdmitFor:
+def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> AdmitRequestFactory:
     node, public_key = settings.identity.node_name, keys.public_key()
-    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(settings, keys.directory.token))
+    request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _persisted_token_secret(settings, keys.directory.token))
     return partial(signed, replace(request, is_edge=settings.roles.is_replica), keys.directory.key.read_bytes())
 
 
-def _keep_admission(settings: Settings, keys: NodeKeys, invite: Invite, response: AdmissionResponse) -> None:
+def _store_admission(settings: Settings, keys: NodeKeys, invite: Invite, response: AdmissionResponse) -> None:
     directory = keys.directory
     if response.heritage is not None:
-        _inherit(keys, response.heritage, invite.datacenter)
+        _store_secrets(keys, response.heritage, invite.datacenter)
     else:
-        keys.keep_certificate(response.certificate, response.authority)
+        keys.store_certificate(response.certificate, response.authority)
         if not settings.roles.is_replica:
-            keys.keep_gossip_keys(response.gossip_keys, is_server=False)
+            keys.store_gossip_keys(response.gossip_keys, is_server=False)
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=invite.datacenter,
         domain=invite.domain,
         is_server=response.heritage is not None,
         fingerprint=invite.fingerprint,
-        token=_chosen_secret(settings, directory.token),
+        token=_persisted_token_secret(settings, directory.token),
         servers=response.servers,
         epoch=response.epoch,
         issuers=response.issuers,
@@ -363,7 +363,7 @@ def _new_secret(settings: Settings) -> str:
     return token_of(key, settings.identity.node_name) if key else str(uuid.uuid4())
 
 
-def _chosen_secret(settings: Settings, file: Path) -> str:
+def _persisted_token_secret(settings: Settings, file: Path) -> str:
     """Returns the secret that this node has chosen for its token, and creates it if ``file`` has none for this node name.
 
     The secret is on disk before it is sent, so that a server recognises the node after a crash.

@@ -11,9 +11,9 @@ import random
 from collections.abc import Set
 from typing import Final
 
-SHORTEST_PAUSE_S: Final = 0.5
-LONGEST_PAUSE_S: Final = 15.0
-SEARCH_PAUSE_S: Final = 4.0
+MIN_PAUSE_S: Final = 0.5
+MAX_PAUSE_S: Final = 15.0
+MAX_SEARCH_PAUSE_S: Final = 4.0
 """The longest pause of a client that has lost all servers. A large cluster raises it."""
 MAX_TAG_DELAY_S: Final = 60.0
 REPORTS_PER_S: Final = 100
@@ -22,77 +22,77 @@ JOINING_CLIENTS: Final = 30
 """About how many clients join the gossip of servers that they have rediscovered. The other clients learn of them through gossip."""
 
 
-class ReportTimes:
+class ReportSchedule:
     """Decides when the next report is due. All times are seconds on a monotonic clock."""
 
     def __init__(self, rng: random.Random) -> None:
         self.members = 0
         """The number of members in the cluster, which scales the delays. It stays 0 on a server, whose reports are not spread."""
-        self.is_owed = True
+        self.is_report_pending = True
         """Whether a report is due until one succeeds, for example at startup or to confirm new secrets."""
-        self.may_be_cut_off = False
+        self.may_be_partitioned = False
         """Whether gossip shows at least as many failed servers as live ones."""
         self._rng = rng
-        self._living: Set[str] = frozenset()
+        self._live_servers: Set[str] = frozenset()
         """The names of the live servers at the last update."""
         self._not_before = 0.0
-        self._pause_s = SHORTEST_PAUSE_S
-        self._news_at: float | None = None
+        self._pause_s = MIN_PAUSE_S
+        self._tag_report_at: float | None = None
         """When the report that a gossip tag has triggered is due, or None."""
         self._tag_delay_s = 0.0
         """The extra delay before reacting to a gossip tag. Tags can be forged, so each needless report that a tag causes doubles it."""
 
-    def see_living(self, names: Set[str], now: float) -> None:
+    def update_live_servers(self, names: Set[str], now: float) -> None:
         """Records the names of the live servers, and shortens the current pause if one of them is new."""
-        if names - self._living:
-            self.server_came(now)
-        self._living = names
+        if names - self._live_servers:
+            self.on_new_server(now)
+        self._live_servers = names
 
-    def see_servers(self, living: int, failed: int, now: float) -> None:
+    def update_server_counts(self, live: int, failed: int, now: float) -> None:
         """Schedules a report when the numbers of live and failed servers suggest that this node has become partitioned.
 
         The servers that it still sees may have been removed meanwhile, and would then never announce new secrets. One response is enough,
         because only a server with a current log responds.
         """
-        was_cut_off, self.may_be_cut_off = self.may_be_cut_off, failed >= max(living, 1)
-        if self.may_be_cut_off and not was_cut_off:
-            self.is_owed = True
-            self._not_before = max(self._not_before, now + self._spread_s())  # all clients lose the servers together
+        was_partitioned, self.may_be_partitioned = self.may_be_partitioned, failed >= max(live, 1)
+        if self.may_be_partitioned and not was_partitioned:
+            self.is_report_pending = True
+            self._not_before = max(self._not_before, now + self._jitter_s())  # all clients lose the servers together
 
-    def is_due(self, now: float, *, has_need: bool, has_news: bool) -> bool:
+    def is_due(self, now: float, *, needs_report: bool, sees_newer_epoch: bool) -> bool:
         """Whether to send a report now.
 
-        ``has_need`` means that the certificate is due for renewal, or that gossip shows no server. ``has_news`` means that a server's
-        gossip tag shows a later epoch.
+        ``needs_report`` means that the certificate is due for renewal, or that gossip shows no server. ``sees_newer_epoch`` means that a
+        server's gossip tag shows a later epoch.
         """
-        if not has_news:
-            self._news_at = None
-        elif self._news_at is None:
-            self._news_at = now + self._tag_delay_s + self._spread_s()
-        is_wanted = self.is_owed or has_need or (self._news_at is not None and now >= self._news_at)
+        if not sees_newer_epoch:
+            self._tag_report_at = None
+        elif self._tag_report_at is None:
+            self._tag_report_at = now + self._tag_delay_s + self._jitter_s()
+        is_wanted = self.is_report_pending or needs_report or (self._tag_report_at is not None and now >= self._tag_report_at)
         if not is_wanted:
-            self._pause_s = SHORTEST_PAUSE_S
+            self._pause_s = MIN_PAUSE_S
         return is_wanted and now >= self._not_before
 
-    def on_success(self, now: float, *, has_learned: bool) -> None:
-        """Records a successful report. If the response had a new epoch (``has_learned``), another report is due immediately to confirm
+    def on_success(self, now: float, *, has_new_epoch: bool) -> None:
+        """Records a successful report. If the response had a new epoch (``has_new_epoch``), another report is due immediately to confirm
         it."""
-        if has_learned:
-            self._tag_delay_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
+        if has_new_epoch:
+            self._tag_delay_s, self._pause_s, self._not_before = 0.0, MIN_PAUSE_S, now
         else:
-            if self._news_at is not None and not self.is_owed:
+            if self._tag_report_at is not None and not self.is_report_pending:
                 self._tag_delay_s = min(2 * self._tag_delay_s + 1, MAX_TAG_DELAY_S)
-            self._pause(now)
-        self.is_owed, self._news_at = has_learned, None
+            self._back_off(now)
+        self.is_report_pending, self._tag_report_at = has_new_epoch, None
 
-    def failed(self, now: float) -> None:
-        self._pause(now)
+    def on_failure(self, now: float) -> None:
+        self._back_off(now)
 
-    def found_no_cluster(self, now: float) -> None:
+    def on_search_failure(self, now: float) -> None:
         """Records the failed report of a client that has lost all servers. Its pauses stay short, as it is out of service until one
         succeeds."""
-        pause_s = max(min(self._pause_s, SEARCH_PAUSE_S), 2 * self.members / REPORTS_PER_S)
-        self._pause(now)
+        pause_s = max(min(self._pause_s, MAX_SEARCH_PAUSE_S), 2 * self.members / REPORTS_PER_S)
+        self._back_off(now)
         self._not_before = now + pause_s * self._rng.uniform(0.5, 1.0)
 
     def is_chosen_to_join(self) -> bool:
@@ -102,13 +102,13 @@ class ReportTimes:
         """
         return self._rng.random() * self.members < JOINING_CLIENTS
 
-    def server_came(self, now: float) -> None:
+    def on_new_server(self, now: float) -> None:
         """Shortens the current pause, because a new server may be able to respond."""
-        self._not_before = min(self._not_before, now + SHORTEST_PAUSE_S + self._spread_s())
+        self._not_before = min(self._not_before, now + MIN_PAUSE_S + self._jitter_s())
 
-    def _pause(self, now: float) -> None:
+    def _back_off(self, now: float) -> None:
         self._not_before = now + self._pause_s * self._rng.uniform(0.5, 1.0)
-        self._pause_s = min(2 * self._pause_s, max(LONGEST_PAUSE_S, 2 * self.members / REPORTS_PER_S))
+        self._pause_s = min(2 * self._pause_s, max(MAX_PAUSE_S, 2 * self.members / REPORTS_PER_S))
 
-    def _spread_s(self) -> float:
+    def _jitter_s(self) -> float:
         return self._rng.uniform(0, self.members / REPORTS_PER_S)

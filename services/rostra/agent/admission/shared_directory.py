@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.admission.outcomes import Failures
+from rostra.agent.admission.outcomes import FailureLog
 from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.peer_check import check_peer
 from rostra.common.files.locks import Taken, lock_file
@@ -28,13 +28,13 @@ log = logging.getLogger("rostra.agent")
 POLL_INTERVAL_S: Final = 0.1
 
 
-def has_catalogs_directory(settings: Settings) -> bool:
+def shares_directory_with_catalog(settings: Settings) -> bool:
     """Whether the catalog of this server uses the data directory of this process."""
     return not settings.admission.node_key or ("catalog" in settings.roles.run and not settings.roles.observer)
 
 
 @contextmanager
-def only_writer(settings: Settings) -> Iterator[None]:
+def writer_lock(settings: Settings) -> Iterator[None]:
     """Holds the lock for writing this directory's admission files. Raises ``RostraError`` if another process holds it.
 
     Without ``-node-key-file``, no lock is needed, because only the gossip process writes.
@@ -53,37 +53,37 @@ def only_writer(settings: Settings) -> Iterator[None]:
         os.close(lock)
 
 
-async def wait_for_files(settings: Settings, last: Path) -> None:
+async def wait_for_files(settings: Settings, final_file: Path) -> None:
     """Waits until a process without gossip has the files that it needs to start.
 
-    ``last`` is the file that the gossip process writes last. Raises ``RostraError`` if that process turns out to use another data
+    ``final_file`` is the file that the gossip process writes last. Raises ``RostraError`` if that process turns out to use another data
     directory.
     """
     needs_files = settings.tls.internal_rpc.renews_itself  # otherwise the process has its own certificate, and reads the files later
     serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
-    if _exists(last) or not (needs_files or serves_clients):
+    if _exists(final_file) or not (needs_files or serves_clients):
         return
-    log.info("waiting for the process with gossip, which admits the node", extra={"folder": last.parent})
-    await _require_shared_directory(settings, last)
-    while needs_files and not _exists(last):  # noqa: ASYNC110
+    log.info("waiting for the process with gossip, which admits the node", extra={"folder": final_file.parent})
+    await _require_shared_directory(settings, final_file)
+    while needs_files and not _exists(final_file):  # noqa: ASYNC110
         await asyncio.sleep(POLL_INTERVAL_S)
 
 
-async def _require_shared_directory(settings: Settings, last: Path) -> None:
+async def _require_shared_directory(settings: Settings, final_file: Path) -> None:
     """Waits for evidence that gossip uses this data directory, and raises ``RostraError`` if it uses another one.
 
     Gossip's address is no evidence, because containers can share a volume. But gossip locks its directory before it opens its port, so an
     open port without a lock file proves that the directories differ.
     """
-    data, failures = Path(settings.server.data_dir), Failures("no process with gossip uses the data directory of this one")
-    listeners = on_tcp(settings.roles.gossip)
+    data, failures = Path(settings.server.data_dir), FailureLog("no process with gossip uses the data directory of this one")
+    gossip_addresses = on_tcp(settings.roles.gossip)
     while True:
-        responses = bool(listeners) and bool((await check_peer(listeners[0], None)).reason)
-        if _exists(data / "gossip.lock") or _exists(last):
+        is_port_open = bool(gossip_addresses) and bool((await check_peer(gossip_addresses[0], None)).reason)
+        if _exists(data / "gossip.lock") or _exists(final_file):
             return
-        if responses:
-            raise RostraError(f"gossip at {listeners[0]} has another data directory than {data}: {_advice(settings)}")
-        failures.note(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
+        if is_port_open:
+            raise RostraError(f"gossip at {gossip_addresses[0]} has another data directory than {data}: {_advice(settings)}")
+        failures.record(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
         await asyncio.sleep(POLL_INTERVAL_S)
 
 

@@ -7,26 +7,26 @@ from collections import Counter
 
 import pytest
 
-from rostra.agent.admission.report_times import MAX_TAG_DELAY_S, REPORTS_PER_S, ReportTimes
+from rostra.agent.admission.report_schedule import MAX_TAG_DELAY_S, REPORTS_PER_S, ReportSchedule
 
 
-def rested(members: int = 3, seed: int = 1) -> ReportTimes:
-    times = ReportTimes(random.Random(seed))
+def rested(members: int = 3, seed: int = 1) -> ReportSchedule:
+    times = ReportSchedule(random.Random(seed))
     times.members = members
-    assert times.is_due(0, has_need=False, has_news=False), "a node reports when it starts"
-    times.on_success(0, has_learned=False)
+    assert times.is_due(0, needs_report=False, sees_newer_epoch=False), "a node reports when it starts"
+    times.on_success(0, has_new_epoch=False)
     return times
 
 
-def reports(times: ReportTimes, until_s: int, *, has_need: bool = False, has_news: bool = False, fails: bool = False) -> list[float]:
+def reports(times: ReportSchedule, until_s: int, *, has_need: bool = False, has_news: bool = False, fails: bool = False) -> list[float]:
     found = []
     for now in (step / 2 for step in range(2, 2 * until_s)):
-        if times.is_due(now, has_need=has_need, has_news=has_news):
+        if times.is_due(now, needs_report=has_need, sees_newer_epoch=has_news):
             found.append(now)
             if fails:
-                times.failed(now)
+                times.on_failure(now)
             else:
-                times.on_success(now, has_learned=False)
+                times.on_success(now, has_new_epoch=False)
     return found
 
 
@@ -36,8 +36,8 @@ def test_an_idle_node_does_not_report() -> None:
 
 def test_new_secrets_are_confirmed_at_once() -> None:
     times = rested()
-    times.on_success(5, has_learned=True)
-    assert times.is_due(5, has_need=False, has_news=False)
+    times.on_success(5, has_new_epoch=True)
+    assert times.is_due(5, needs_report=False, sees_newer_epoch=False)
 
 
 def test_a_forged_tag_causes_one_report_a_minute() -> None:
@@ -58,20 +58,20 @@ def test_thousands_of_clients_that_fail_stay_below_what_a_port_takes() -> None:
 def test_a_server_that_comes_ends_a_long_pause() -> None:
     times = rested()
     last = reports(times, 100, has_need=True, fails=True)[-1]
-    assert not times.is_due(last + 2, has_need=True, has_news=False)
-    times.server_came(last + 1)
-    assert times.is_due(last + 2, has_need=True, has_news=False)
+    assert not times.is_due(last + 2, needs_report=True, sees_newer_epoch=False)
+    times.on_new_server(last + 1)
+    assert times.is_due(last + 2, needs_report=True, sees_newer_epoch=False)
 
 
 def test_a_node_that_has_lost_most_servers_reports_until_one_answers_and_then_rests() -> None:
     times = rested()
-    times.see_servers(living=2, failed=1, now=0)
+    times.update_server_counts(live=2, failed=1, now=0)
     assert reports(times, 100) == []
-    times.see_servers(living=1, failed=2, now=0)
+    times.update_server_counts(live=1, failed=2, now=0)
     assert reports(times, 300, fails=True)[-1] > 280
-    times.on_success(300, has_learned=False)
-    times.see_servers(living=1, failed=2, now=0)
-    assert not times.is_due(1000, has_need=False, has_news=False)
+    times.on_success(300, has_new_epoch=False)
+    times.update_server_counts(live=1, failed=2, now=0)
+    assert not times.is_due(1000, needs_report=False, sees_newer_epoch=False)
 
 
 def test_thousands_of_clients_that_cannot_fetch_a_new_epoch_back_off() -> None:
@@ -87,16 +87,16 @@ def search(members: int, restored_at: float, *, same_key: bool = False) -> tuple
     answered = []
     for seed in range(members):
         times, now = rested(members, seed), 1.0
-        times.see_servers(living=0, failed=3, now=now)
+        times.update_server_counts(live=0, failed=3, now=now)
         while True:
             now += 0.5
             sees_server = same_key and now >= restored_at + 2
-            times.see_living({"new"} if sees_server else set(), now)
-            if times.is_due(now, has_need=not sees_server, has_news=sees_server):
+            times.update_live_servers({"new"} if sees_server else set(), now)
+            if times.is_due(now, needs_report=not sees_server, sees_newer_epoch=sees_server):
                 tried[int(now)] += 1
                 if now >= restored_at:
                     break
-                times.found_no_cluster(now)
+                times.on_search_failure(now)
         joins[int(now)] += not sees_server and times.is_chosen_to_join()
         answered.append(now - restored_at)
     return tried, joins, answered

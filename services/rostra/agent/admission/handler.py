@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import DISCONNECTED, STOPPED, AdmissionResponse, Admit, AdmitLink, Renew, Request, ShowAuthority
-from rostra.agent.admission.keys import NodeKeys, certify_link, certify_member, is_servers_name
-from rostra.agent.admission.proof import is_signed
+from rostra.agent.admission.keys import NodeKeys, certify_link, certify_member, is_server_name
+from rostra.agent.admission.signatures import is_signed
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.files.disk_threads import on_disk
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("rostra.agent")
 
-MAX_FAILURES: Final = 30
+FAILURE_BURST: Final = 30
 FAILURES_PER_S: Final = 2.0
-"""The rate limit for refused requests from one address, after a burst of ``MAX_FAILURES``."""
+"""The rate limit for refused requests from one address, after a burst of ``FAILURE_BURST``."""
 
 _REQUESTS: Final = Counter("rostra_admission_requests", "Requests to admit a node or to renew its certificate", ["kind", "outcome"])
 
@@ -61,14 +61,14 @@ class Catalog(Protocol):
         """Raises ``PermissionDenied`` unless the token may get a client's certificate for the node."""
 
 
-class Office:
+class AdmissionHandler:
     """Turns admission requests into responses. ``keys`` provides this server's key and CA files."""
 
     def __init__(self, catalog: Catalog, keys: NodeKeys, names: CertificateNames) -> None:
         self._catalog = catalog
         self._keys = keys
         self._names = names
-        self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many refused requests from this address")
+        self._failures = FailureLimit(FAILURE_BURST, FAILURES_PER_S, "too many refused requests from this address")
 
     async def handle(self, request: Request, host: str) -> AdmissionResponse:
         """Returns the response to a request from ``host``; errors become error responses. Each call must run in its own task."""
@@ -145,24 +145,24 @@ class Office:
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(AdmissionResponse(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
-        known, secrets = await reports.take(
+        membership, secrets = await reports.take(
             request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
         )
-        if known.is_link:
+        if membership.is_link:
             return replace(self._for_link(secrets or reports.secrets(), request.node.lower(), request.key), cluster=reports.cluster)
-        if known.is_edge and request.replica_state == STOPPED:
+        if membership.is_edge and request.replica_state == STOPPED:
             await reports.sign_off(request.node)
             log.info("a replica has signed off", extra={"node": request.node})
             return AdmissionResponse(is_recorded=True)
-        if known.is_edge and request.replica_state:
+        if membership.is_edge and request.replica_state:
             is_recorded = await reports.heartbeats.record(request.node, is_disconnected=request.replica_state == DISCONNECTED)
             if request.quiet:
                 return AdmissionResponse(is_recorded=is_recorded)
-        if secrets is not None and known.is_server:
+        if secrets is not None and membership.is_server:
             response = self._with_servers(AdmissionResponse(heritage=secrets))
         else:
             address = reports.own_address(request.node, request.advertised, host)
-            response = self._for_client(secrets or reports.secrets(), request, address, is_edge=known.is_edge)
+            response = self._for_client(secrets or reports.secrets(), request, address, is_edge=membership.is_edge)
         if secrets is None:
             return response
         return replace(response, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
@@ -203,7 +203,7 @@ class Office:
     async def _auto_encrypt(self, request: Renew) -> AdmissionResponse:
         await self._catalog.check_renewal(request.node, request.token)
         for name in request.names:
-            if not HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
+            if not HOST_NAME.fullmatch(name.lower()) or is_server_name(name, self._names):
                 raise BadRequest(
                     f"auto_encrypt.dns_san: {name[:255]!r} is not a host name, or could be mistaken for a server's", field="dns_san"
                 )

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from rostra.agent.upstream.judge import CatalogJudge
+from rostra.agent.upstream.gossip_authorizer import GossipAuthorizer
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.calls import response_of
 from rostra.common.rpc.caller import acting_for
@@ -35,10 +35,10 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     await stop(world.task)
 
 
-def judge_of(*servers: Handlers) -> CatalogJudge:
+def judge_of(*servers: Handlers) -> GossipAuthorizer:
     """The judge of an agent without the ``acl`` block."""
     upstreams, views = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers]), KnownTokens({})
-    return CatalogJudge(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)), Callers(views, "dc1"))
+    return GossipAuthorizer(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)), Callers(views, "dc1"))
 
 
 @pytest.mark.ci

@@ -24,24 +24,24 @@ from rostra.common.private_keys import load_private_key
 Signable = TypeVar("Signable", Admit, Renew)
 
 
-def signed(request: Signable, private_key: bytes, servers_certificate: bytes) -> Signable:
+def signed(request: Signable, private_key: bytes, server_certificate: bytes) -> Signable:
     """Returns the request with a signature for the server that has this certificate. The key is in PEM, and the certificate in DER."""
     key = load_private_key(private_key)
     assert isinstance(key, ec.EllipticCurvePrivateKey), "the node has made it"
-    server = x509.load_der_x509_certificate(servers_certificate).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-    return replace(request, signature=key.sign(_statement(request, server), ec.ECDSA(SHA256())))
+    server = x509.load_der_x509_certificate(server_certificate).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+    return replace(request, signature=key.sign(_bytes_to_sign(request, server), ec.ECDSA(SHA256())))
 
 
-def is_signed(request: Admit | Renew, servers_key: bytes) -> bool:
+def is_signed(request: Admit | Renew, server_key: bytes) -> bool:
     """Whether the holder of the request's key has signed it for the server with this public key, in PEM."""
     try:
-        read_public_key(request.key.encode()).verify(request.signature, _statement(request, servers_key), ec.ECDSA(SHA256()))
+        read_public_key(request.key.encode()).verify(request.signature, _bytes_to_sign(request, server_key), ec.ECDSA(SHA256()))
     except InvalidSignature:
         return False
     return True
 
 
-def _statement(request: Admit | Renew, servers_key: bytes) -> bytes:
+def _bytes_to_sign(request: Admit | Renew, server_key: bytes) -> bytes:
     """Returns the bytes that the signature covers. Their format must never change, because other versions verify it."""
     purpose = "admission" if isinstance(request, Admit) else "report"
-    return f"rostra {purpose} of {request.node} to\n".encode() + servers_key
+    return f"rostra {purpose} of {request.node} to\n".encode() + server_key
