@@ -225,7 +225,7 @@ async def test_the_proxy_is_chosen_anew_after_a_redirect(site: Site, monkeypatch
     monkeypatch.setenv("http_proxy", await site.proxy(RESPONSE))
     monkeypatch.setenv("NO_PROXY", first.removeprefix("http://"))
     site.responses = [f"HTTP/1.1 302 Found\r\nLocation: {second}/keys\r\n\r\n".encode()]
-    assert (await fetch.fetch(check_url(first), admit=lambda _: None)).json() == {}
+    assert (await fetch.fetch(check_url(first), check_target=lambda _: None)).json() == {}
     assert [(each.split()[1], "Proxy-Authorization" in each) for each in site.proxied] == [(f"{second}/keys", True)]
 
 
@@ -272,7 +272,7 @@ async def test_an_unusable_proxy_is_named_without_its_password(
 @pytest.mark.parametrize(("scheme", "proxy"), [("https", "http"), ("http", "http"), ("https", "socks5")])
 async def test_a_provider_that_the_proxy_cannot_serve_is_asked_directly(site, monkeypatch, caplog, scheme, proxy):
     monkeypatch.setenv(f"{scheme}_proxy", await site.proxy(RESPONSE.replace(b"200 OK", b"502 Bad Gateway"), proxy))
-    page = await fetch.fetch(check_url(await site.listen(scheme)), site.certificate.read_text(), admit=lambda _: None)
+    page = await fetch.fetch(check_url(await site.listen(scheme)), site.certificate.read_text(), check_target=lambda _: None)
     assert page.json() == {}
     assert ["Proxy" in each for each in site.requests] == [False]
     assert "connecting directly" in caplog.text

@@ -64,7 +64,7 @@ PROGRAMS_LOST: Final = Counter(
 TOPICS: Final = Gauge("rostra_catalog_published_topics_count", "Topics that are published")
 TOPIC_BYTES: Final = Gauge("rostra_catalog_published_bytes", "Estimated memory of the published topics and their last changes")
 WATCHES: Final = Gauge("rostra_catalog_watch_streams_count", "Watch streams")
-JOINING_NODES: Final = Gauge("rostra_catalog_newcomers_count", "New Watch streams queued until this server has capacity for them")
+PENDING_STREAMS: Final = Gauge("rostra_catalog_newcomers_count", "New Watch streams queued until this server has capacity for them")
 WRITES_PENDING: Final = Gauge("rostra_catalog_pending_writes_count", "Writes whose outcome is not known yet")
 READ_ROUNDS: Final = Counter(
     "rostra_catalog_read_rounds", "Rounds requested from consensus; a leader in this process needs none", ["consistency"]
@@ -94,7 +94,7 @@ BACKUP_LAG: Final = Gauge(
 )
 BACKUP_FAILURES: Final = Counter("rostra_backup_failures", "Failed scheduled backup attempts")
 RECONCILIATIONS: Final = Counter("rostra_catalog_duty_commands", "Commands proposed by reconciliation", ["kind"])
-ENDED_MEMBERS: Final = Counter("rostra_admission_removals", "Admitted nodes that were removed, or whose credential expired", ["reason"])
+REMOVED_MEMBERS: Final = Counter("rostra_admission_removals", "Admitted nodes that were removed, or whose credential expired", ["reason"])
 
 STATE_MACHINE: Final = ConsulMetrics(
     {
@@ -152,7 +152,7 @@ _COUNTED: Final = {
 STATE: Final = ConsulMetrics({name: (MetricKind.GAUGE, what) for name, what in _COUNTED.items()}, dict.fromkeys(_COUNTED, ("datacenter",)))
 
 
-def show_state(datacenter: str, store: Callable[[], Store | None], members: Callable[[], Iterable[Member] | None]) -> None:
+def watch_state(datacenter: str, store: Callable[[], Store | None], members: Callable[[], Iterable[Member] | None]) -> None:
     """Makes the gauges count records and members whenever they are read. Each function returns None while its data is unavailable."""
 
     def records(table: str) -> int | None:
@@ -161,7 +161,7 @@ def show_state(datacenter: str, store: Callable[[], Store | None], members: Call
     def checks(status: HealthStatus) -> float:
         return math.nan if (found := store()) is None else found.count_checks_in(status)
 
-    def living(*, servers: bool) -> int | None:
+    def count_live(*, servers: bool) -> int | None:
         found = members()
         alive = (each for each in found or () if each.status is MemberStatus.ALIVE)
         return None if found is None else sum(is_server(each.tags, datacenter) is servers for each in alive)
@@ -170,8 +170,8 @@ def show_state(datacenter: str, store: Callable[[], Store | None], members: Call
         STATE.watch(f"state.{name}", partial(records, table), datacenter=datacenter)
     for status in HealthStatus:
         CHECKS_BY_STATUS.labels(status.value).set_function(partial(checks, status))
-    STATE.watch("members.clients", partial(living, servers=False), datacenter=datacenter)
-    STATE.watch("members.servers", partial(living, servers=True), datacenter=datacenter)
+    STATE.watch("members.clients", partial(count_live, servers=False), datacenter=datacenter)
+    STATE.watch("members.servers", partial(count_live, servers=True), datacenter=datacenter)
 
 
 def write_applied(command: Command, seconds: float) -> None:
@@ -181,14 +181,14 @@ def write_applied(command: Command, seconds: float) -> None:
         WRITES.observe(name, seconds)
 
 
-def show_autopilot(state: AutopilotState | None, in_gossip: Iterable[Member] = ()) -> None:
+def record_autopilot(state: AutopilotState | None, in_gossip: Iterable[Member] = ()) -> None:
     """Sets the gauges for the servers' health. ``state`` is None if this server does not know it."""
     MISSING_VOTERS.set(math.nan if state is None else max(0, state.expected_voters(in_gossip) - sum(each.voter for each in state.servers)))
     AUTOPILOT.set("autopilot.healthy", math.nan if state is None else state.healthy * 1.0)
     AUTOPILOT.set("autopilot.failure_tolerance", math.nan if state is None else state.failure_tolerance)
 
 
-show_autopilot(None)
+record_autopilot(None)
 
 
 def count_tokens(by_auth_method: Mapping[str, int]) -> None:

@@ -26,9 +26,9 @@ from rostra.catalog.acl.servicer import AclServicer
 from rostra.catalog.admission.admissions import Admissions, AdmissionSettings, check_renewal
 from rostra.catalog.admission.link_provider import LinkProvider
 from rostra.catalog.admission.link_servicer import LinkServicer
+from rostra.catalog.admission.member_sweep import MemberSweep
 from rostra.catalog.admission.members import Members
 from rostra.catalog.admission.reports import Reports
-from rostra.catalog.admission.roll_call import RollCall
 from rostra.catalog.admission.secrets import SecretsKeeper, SecretsSettings
 from rostra.catalog.admission.servicer import SecretsServicer
 from rostra.catalog.agentless.expiry import VirtualExpiry
@@ -40,13 +40,13 @@ from rostra.catalog.agentless.writes import OrderedWrites
 from rostra.catalog.audit.audit_file import AuditFile, AuditSettings
 from rostra.catalog.audit.audit_log import AuditLog
 from rostra.catalog.authorization.access_control import AccessControl, AccessSettings
-from rostra.catalog.authorization.agreement import ServerAgreement, Surroundings
+from rostra.catalog.authorization.agreement import AgreementHooks, ServerAgreement
 from rostra.catalog.authorization.token_topics import TokenTopics
 from rostra.catalog.authorization.token_watches import TokenWatches
 from rostra.catalog.backup.announcer import announce
 from rostra.catalog.backup.first_restore import FirstBackup, FirstRestore
 from rostra.catalog.backup.servicer import SnapshotServicer
-from rostra.catalog.cluster.admitted import fits, is_admitted_server
+from rostra.catalog.cluster.admitted import is_admitted_server, matches_records
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
@@ -65,7 +65,7 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.node_operations import without_name_first
 from rostra.catalog.driver.read_rounds import ReadRounds
-from rostra.catalog.federation.datacenters import ConnectElsewhere, DatacenterRouter, nowhere
+from rostra.catalog.federation.datacenters import ConnectToServer, DatacenterRouter, cannot_connect
 from rostra.catalog.kv.key_names import check_new_names
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.links.channel import LinkChannel
@@ -77,11 +77,11 @@ from rostra.catalog.queries.servicer import QueryServicer
 from rostra.catalog.selection.small import SmallReads
 from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.write_service import ClientWrites, InProcessWriter, OpenWriter
+from rostra.catalog.serving.write_service import ClientWrites, InProcessWriter, UncheckedWriter
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.catalog.sessions.renewals import SessionRenewals
 from rostra.catalog.sessions.servicer import SessionServicer
-from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
+from rostra.catalog.streams.servicer import CatalogStreamServicer, cluster_changed_error
 from rostra.common.access.modes import enforces
 from rostra.common.hints import HintReader, read_scope
 from rostra.common.loop.beats import next_beat
@@ -187,7 +187,7 @@ class CatalogRole:
         consensus: ConsensusClient,
         gossip: GossipClient,
         settings: CatalogSettings,
-        connect_elsewhere: ConnectElsewhere = nowhere,
+        connect_elsewhere: ConnectToServer = cannot_connect,
         rng: random.Random | None = None,
         hint: HintReader | None = None,
     ) -> None:
@@ -225,12 +225,12 @@ class CatalogRole:
             has_gossip=lambda: self.members.is_current,
             unreached_servers=self._links.unreached,
         )
-        patience_s = self.leadership.patience_s
+        timeout_s = self.leadership.leader_wait_s
         self._authors = AuthorGate(consensus, lambda: self.driver.state)
         self.writes = CommandWriter(
             consensus,
             lambda: self.driver.state.results,
-            patience_s,
+            timeout_s,
             hold_s=hold_s,
             rng=rng,
             admit=self._admit,
@@ -241,7 +241,7 @@ class CatalogRole:
         self.reads = ReadRounds(
             consensus,
             self.driver.applied,
-            patience_s,
+            timeout_s,
             hold_s=hold_s,
             rng=rng,
             read_hint=lambda process_id: hint.mark(read_scope(self.driver.cluster_id, process_id)) if hint else None,
@@ -250,7 +250,7 @@ class CatalogRole:
     def _build_cluster(self) -> None:
         identity, gossip, rng = self._identity, self._gossip, self._rng
         is_open = self._settings.admission is None
-        self.members = MemberTracker(gossip, rng, lambda member: is_open or fits(self.driver.state.store, member))
+        self.members = MemberTracker(gossip, rng, lambda member: is_open or matches_records(self.driver.state.store, member))
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
@@ -298,7 +298,7 @@ class CatalogRole:
             seal_to=settings.seal_to,
         )
         self.in_process_writer: CatalogWriter = (
-            InProcessWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else OpenWriter(self.writes)
+            InProcessWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else UncheckedWriter(self.writes)
         )
 
     def _connect_link(self, link: OutgoingLink, address: str) -> aio.Channel:
@@ -313,10 +313,10 @@ class CatalogRole:
 
     def _build_subjects(self) -> None:
         parts = self._parts
-        self.outgoing_links.listen(lambda: parts.datacenters.take_links(self.outgoing_links.all(), self._connect_link))
+        self.outgoing_links.listen(lambda: parts.datacenters.set_links(self.outgoing_links.all(), self._connect_link))
         self.link_reader = LinkReader(parts, self.outgoing_links, self._settings.max_outgoing_links)
         self.small_reads = SmallReads(parts)
-        self.stream_servicer = CatalogStreamServicer(parts, self._links.hindrance)
+        self.stream_servicer = CatalogStreamServicer(parts, self._links.connectivity_problem)
         self.in_process_lists = self.stream_servicer.lists.large_reads
         agentless, heartbeats = self._settings.agentless, self.stream_servicer.heartbeats
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members, heartbeats, agentless)
@@ -341,7 +341,7 @@ class CatalogRole:
         admission = self._settings.admission
         heartbeats = self.stream_servicer.heartbeats
         members = Members(parts, self.members, self._consensus, self._gossip, heartbeats) if admission is not None else None
-        self.roll_call = RollCall(parts, self.members, self._consensus, admission.credential_lifetime_ns) if admission else None
+        self.member_sweep = MemberSweep(parts, self.members, self._consensus, admission.credential_lifetime_ns) if admission else None
         self.admissions = Admissions(parts, self.members, self._consensus, admission) if admission is not None else None
         self.link_provider = LinkProvider(parts, self.admissions, admission.max_links) if admission and self.admissions else None
         self.reports = Reports(parts, self.members, heartbeats) if admission is not None else None
@@ -352,14 +352,14 @@ class CatalogRole:
             self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions, members=members)
             self.replica = AccessReplica(parts, access.replica) if access.replica is not None else None
             return
-        around = Surroundings(
+        surroundings = AgreementHooks(
             has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
             node_enforces=self._gossip_enforces,
             is_leader=lambda: self.leadership.current.is_leader,
             close=self._disagree,
             configurations=self.leadership.configurations,
         )
-        self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, around, observer=self._settings.observer)
+        self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, surroundings, observer=self._settings.observer)
         self.agreement.decide()
 
     @property
@@ -413,8 +413,8 @@ class CatalogRole:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        forget = self.leadership.listen(self._leader_changed)
-        metrics.show_state(
+        unsubscribe = self.leadership.listen(self._leader_changed)
+        metrics.watch_state(
             self._identity.datacenter,
             lambda: self.driver.state.store if self.ready else None,
             lambda: self.members.members.values() if self.members.is_current else None,
@@ -430,7 +430,7 @@ class CatalogRole:
                 tasks.create_task(self._tick(), name="catalog: clock")
                 tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: checks that nobody runs")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
-                tasks.create_task(self._say_alive(), name="catalog: still here")
+                tasks.create_task(self._send_keepalives(), name="catalog: still here")
                 tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.announce_datacenters), name="catalog: datacenters")
                 tasks.create_task(self._parts.datacenters.run(), name="catalog: links to other datacenters")
                 tasks.create_task(self._report_links(), name="catalog: links to other clusters")
@@ -452,21 +452,21 @@ class CatalogRole:
                     tasks.create_task(self._back_up(), name="catalog: scheduled backups")
                     if self.access_leader is not None:
                         tasks.create_task(self.access_leader.run(), name="catalog: access control")
-                    if self.roll_call is not None:
-                        tasks.create_task(self.roll_call.run(), name="catalog: roll call")
+                    if self.member_sweep is not None:
+                        tasks.create_task(self.member_sweep.run(), name="catalog: roll call")
                     if self.admissions is not None:
-                        tasks.create_task(self.admissions.keep_own_token(), name="catalog: token of this node")
+                        tasks.create_task(self.admissions.maintain_own_record(), name="catalog: token of this node")
                     if self.secrets is not None:
                         tasks.create_task(self.secrets.run(), name="catalog: secrets of the cluster")
                     if self.replica is not None:
                         tasks.create_task(self.replica.run(), name="catalog: copies of access control")
         finally:
-            forget()
+            unsubscribe()
 
     async def stop(self) -> None:
         """Closes elections and watch streams with ``NotReady``, so that their clients connect to another server."""
         await self.sessions_servicer.stop()
-        self.stream_servicer.end_watches(NotReady("the catalog stops"))
+        self.stream_servicer.close_watches(NotReady("the catalog stops"))
         await asyncio.sleep(0)
         await self._parts.datacenters.close()
         await self._parts.leader.close()
@@ -498,7 +498,7 @@ class CatalogRole:
             self._parts.tokens.sweep(time.monotonic())
             self.console_servicer.sweep(time.monotonic())
             store = self.driver.state.store
-            self.driver.show_applied()
+            self.driver.update_metrics()
             metrics.NODES.set(len(store.nodes))
             metrics.SERVICES.set(len(store.services))
             metrics.CHECKS.set(len(store.checks))
@@ -510,7 +510,7 @@ class CatalogRole:
             metrics.count_tokens(store.access.tokens.by_auth_method)
             metrics.TOPICS.set(len(self.driver.publications))
             metrics.TOPIC_BYTES.set(self.driver.publications.size)
-            metrics.JOINING_NODES.set(len(self.stream_servicer.pending_streams))
+            metrics.PENDING_STREAMS.set(len(self.stream_servicer.pending_streams))
             metrics.WRITES_PENDING.set(len(self.writes))
             await next_beat(REPORT_S)
 
@@ -550,14 +550,14 @@ class CatalogRole:
         await self.outgoing_links.run(lambda: self.leadership.current.is_leader and not self._settings.observer, self.writes.write)
 
     async def _keep_time(self) -> None:
-        def judge_tokens() -> None:
+        def recheck_tokens() -> None:
             self._access_changed(self.driver.state.topics.of(ACCESS_TOPIC), None)
 
-        await LogTimeKeeper(self.driver, self.leadership, None if self._settings.observer else self.writes, judge_tokens).run()
+        await LogTimeKeeper(self.driver, self.leadership, None if self._settings.observer else self.writes, recheck_tokens).run()
 
-    async def _say_alive(self) -> None:
+    async def _send_keepalives(self) -> None:
         while True:
-            await self.stream_servicer.has_waiting.wait()
+            await self.stream_servicer.has_pending_barriers.wait()
             await next_beat(BARRIER_CONTACT_S)
             self.stream_servicer.report_to_waiting()
 
@@ -575,7 +575,7 @@ class CatalogRole:
 
     def _disagree(self, reason: str) -> None:
         self._disagreement = reason
-        self._close()
+        self._update_refusal()
 
     def _follow_divergence(self) -> None:
         """Closes the catalog while its state has entries that the cluster has lost. A restart of consensus alone does not reopen it."""
@@ -584,15 +584,15 @@ class CatalogRole:
         has_diverged = current.has_diverged or (self._has_diverged and not is_confirmed)
         if has_diverged != self._has_diverged:
             self._has_diverged = has_diverged
-            self._close()
+            self._update_refusal()
 
-    def _close(self) -> None:
+    def _update_refusal(self) -> None:
         refusal, kind = self._disagreement, KINDS[DIVERGED]
         if self._has_diverged:
             refusal = f"server {self._identity.name} refuses requests. {kind.text} {kind.advice}".removesuffix(".")
         self.access.close(refusal)
         if refusal:
-            self.stream_servicer.end_watches(NotServed(refusal))
+            self.stream_servicer.close_watches(NotServed(refusal))
 
     def _leader_changed(self) -> None:
         self._follow_divergence()
@@ -608,8 +608,8 @@ class CatalogRole:
         sender = Sender(name, node_id, is_sync=author.kind in (AuthorKind.AGENT, AuthorKind.LEADER))
         refuse_duplicate_id(command, sender, self.driver.state.store, self.members.named if self.members.is_current else None)
 
-    def _replaced(self, another: bool) -> None:
+    def _replaced(self, is_other_cluster: bool) -> None:
         self.writes.state_replaced()
         self.members.compare_all()
-        if another:
-            self.stream_servicer.end_watches(another_cluster())
+        if is_other_cluster:
+            self.stream_servicer.close_watches(cluster_changed_error())

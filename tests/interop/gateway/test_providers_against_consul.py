@@ -194,7 +194,7 @@ async def test_the_rules_of_nomad_tell_services_from_tasks(both: Both) -> None:
 
 
 async def test_both_get_their_keys_from_the_same_providers(both: Both, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_sets, "PAUSE_S", 0.0)
+    monkeypatch.setattr(key_sets, "MIN_FETCH_INTERVAL_S", 0.0)
     async with provider() as plain, provider(tmp_path) as secure:
         authority = "# Főtanúsítvány\n" + (tmp_path / "certificate.pem").read_text()
         secure.types["/keys"] = KEY_SET

@@ -103,7 +103,7 @@ def simulate(scenario: Scenario) -> Outcome:
     gc.disable()  # it would walk all hubs again and again
     try:
         rule = WITHOUT[scenario.without] if scenario.without else contextlib.nullcontext()
-        with mock.patch.object(reports, "IDLE_RATE", Fraction(reports.IDLE_RATE * hubs, scenario.agents)), rule:
+        with mock.patch.object(reports, "IDLE_REPORTS_PER_S", Fraction(reports.IDLE_REPORTS_PER_S * hubs, scenario.agents)), rule:
             return virtual_time.run(_Fleet(scenario, hubs).run())
     finally:
         gc.enable()

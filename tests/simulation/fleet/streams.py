@@ -1,6 +1,6 @@
 """Connections, and the Watch and Write streams of a modelled server, after ``rostra.catalog.streams.servicer``.
 
-``Reports`` and ``PendingStreams`` are the real ones. Topics have an index and no entries, and the network takes no time.
+``ReportScheduler`` and ``PendingStreams`` are the real ones. Topics have an index and no entries, and the network takes no time.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from grpc import aio
 from msgspec.structs import asdict
 
 from rostra.catalog.streams.pending_streams import PendingStreams
-from rostra.catalog.streams.reports import Listener, Reports
-from rostra.catalog.streams.servicer import WAKES_IN_A_TURN
+from rostra.catalog.streams.reports import ReportRecipient, ReportScheduler
+from rostra.catalog.streams.servicer import MAX_WAKES_PER_TURN
 from rostra.common.access.modes import AccessMode
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
@@ -86,7 +86,7 @@ class Call:
         self.channel, self.server, self.is_watch = channel, channel.server, is_watch
         self._unsent: list[Any] = []
         self._unread: asyncio.Queue[Any] = asyncio.Queue()
-        self.listener = Listener(partial(self.server.report_soon, self))
+        self.listener = ReportRecipient(partial(self.server.report_soon, self))
         self.entering: asyncio.Task[None] | None = None
         self.is_closed = self.has_views = False
         self.watch_id = self.barriers = self.place = 0
@@ -143,7 +143,7 @@ class Server(RaftNode):
         self.on_applied = self._publish
 
     def _boot(self) -> None:
-        self._reports, self._joining_nodes = Reports(), PendingStreams(self._pause)
+        self._reports, self._joining_nodes = ReportScheduler(), PendingStreams(self._pause)
         self._watches: dict[int, Call] = {}
         self._due: dict[Call, Contact] = {}
         self._is_reporting = False
@@ -200,7 +200,7 @@ class Server(RaftNode):
             self.queue.add(0.0, self._report_some)
 
     def _report_some(self) -> None:
-        for call in list(self._due)[: max(1, round(WAKES_IN_A_TURN / self.cluster.weight))]:
+        for call in list(self._due)[: max(1, round(MAX_WAKES_PER_TURN / self.cluster.weight))]:
             self._tell(call)
         self._is_reporting = bool(self._due)
         if self._due:
@@ -272,7 +272,7 @@ class Server(RaftNode):
                     call.barriers += 1
                     self.ask(Request(partial(self._reached, call, request.barrier.barrier)), request.barrier.timeout_ms / 1000)
                 case "pace":
-                    self._reports.pace(call.listener, request.pace.longest_ms, self.contact)
+                    self._reports.set_max_interval(call.listener, request.pace.longest_ms, self.contact)
                     self._tell(call)
 
     def _subscribe(self, call: Call, request: pb.Subscribe) -> pb.WatchResponse:

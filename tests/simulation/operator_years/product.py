@@ -59,7 +59,7 @@ def install(patch, site):
     patch.setattr("rostra.agent.tls.material.datetime", VirtualDatetime)
     patch.setattr("rostra.common.loop.time_slices.perf_counter", lambda: 0.0)
     patch.setattr("rostra.common.loop.time_slices.thread_time", lambda: 0.0)
-    patch.setattr("rostra.catalog.backup.destinations.LEFT_FREE_BYTES", (0, 0))
+    patch.setattr("rostra.catalog.backup.destinations.RESERVE_RANGE_BYTES", (0, 0))
     patch.setattr(rostra.agent.compose.admission, "server_context", lambda *arguments, **keywords: None)
     for name, module in tuple(sys.modules.items()):
         if name.startswith("rostra.agent.admission.") and hasattr(module, "client_context"):

@@ -1,4 +1,4 @@
-"""An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds."""
+"""An operator's years keep the rules. ``ROSTRA_YEARS_SEEDS=FIRST:NAME_TERMINATOR`` chooses other seeds."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from collections import defaultdict
 
 import pytest
 
-from rostra.catalog.backup.lost_cluster import NOTE_ENDING
+from rostra.catalog.backup.lost_cluster import NOTE_SUFFIX
 from rostra.common.admission.cluster_file import read_cluster_file
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.backup.schedule import prefix_and_time
@@ -434,7 +434,7 @@ class Years:
             self._install(name, expect=str(len(servers)))
         self._wait_until_admitted(*self._servers)
         self.site.sleep(2)
-        note = self.place / f"dc1-{self.site.logs[-1].cluster_id[:8]}-{NOTE_ENDING}"
+        note = self.place / f"dc1-{self.site.logs[-1].cluster_id[:8]}-{NOTE_SUFFIX}"
         self._wait_until(KNOWS_PAST, lambda: "" if note.exists() else "the place has no note")
         for client in clients:
             require(KNOWS_PAST, wrong_refusal(client, is_new_cluster=True))

@@ -20,7 +20,7 @@ from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.audit.audit_file import AuditSettings
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.backup.first_restore import FirstBackup
-from rostra.catalog.federation.datacenters import nowhere
+from rostra.catalog.federation.datacenters import cannot_connect
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
@@ -66,7 +66,7 @@ class World:
         self.admission = admission
         self.first_backup: FirstBackup | None = None
         self.agentless = AgentlessSettings()
-        self.connect_elsewhere = nowhere
+        self.connect_elsewhere = cannot_connect
         self.access_settings = access
         self.audit_settings = audit
         self.consensus = FakeConsensus()
@@ -118,7 +118,7 @@ class World:
 
     async def show_issuer(self) -> None:
         """Gossip shows that this server admits, and it has stored its own token."""
-        self.gossip.change(member(IDENTITY.name, server=True, id=IDENTITY.id, admit="8303:"))
+        self.gossip.change(member(IDENTITY.name, server=True, id=IDENTITY.id, check_target="8303:"))
         await self.until(lambda: IDENTITY.name in self.role.members.members and self.role.access.is_secret(ADMISSION.own_secret))
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 20.0) -> None:

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 import pytest
 
-from rostra.catalog.discovery.programs import report_interval_s
+from rostra.catalog.discovery.applications import report_interval_s
 from rostra.client import Client, LockLost, LockTaken, NotReachable, Service, sync
 from rostra.client.connection import Connection
 from rostra.client.locks import FLAGS, Lock

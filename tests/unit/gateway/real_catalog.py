@@ -78,7 +78,7 @@ class CatalogHub(SmallHub):
         consensus.do(command)
         for entry in consensus.log[self.state.applied_index :]:
             committed = CommittedEntry(entry.index, entry.term, entry.time_ns, entry.data)
-            driver._apply_read(committed, driver._read(committed))
+            driver._apply_decoded(committed, driver._decode(committed))
         _, outcome = driver._outcomes[-1]
         return outcome
 

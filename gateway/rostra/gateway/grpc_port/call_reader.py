@@ -70,7 +70,7 @@ class CallReader(ABC):
         self._topics = self._permissions.see((topic,))
         self._is_watch = False
         """Whether losing the leader interrupts a wait. A blocking read keeps waiting instead."""
-        self.is_cut_off = False
+        self.is_partitioned = False
         """Whether the last state sent to a stale watch had no leader."""
         self._interruption: asyncio.Timeout | None = None
 
@@ -84,10 +84,10 @@ class CallReader(ABC):
 
     def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
         """Interrupts the wait if the call must read again. Without a leader, a silent watch would wrongly suggest that nothing has changed.
-        A stale watch is interrupted only when an outage has outlasted the hold time (``is_cut_off``), and when that outage is over."""
+        A stale watch is interrupted only when an outage has outlasted the hold time (``is_partitioned``), and when that outage is over."""
         has_news = not has_leader
         if self._consistency is Consistency.STALE:
-            has_news = has_leader if self.is_cut_off else is_cut_off
+            has_news = has_leader if self.is_partitioned else is_cut_off
         if (has_news and self._is_watch) or not self._has_same_permissions():
             self._interrupt()
 

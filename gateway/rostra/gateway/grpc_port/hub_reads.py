@@ -37,7 +37,7 @@ class HubReader(CallReader):
         reading = reading or await self._read(subscribes=True)
         self._version = _version(reading)
         self._is_watch = True
-        self.is_cut_off = self._consistency is Consistency.STALE and not reading.contact.known_leader
+        self.is_partitioned = self._consistency is Consistency.STALE and not reading.contact.known_leader
         return self._state(reading)
 
     async def read(self, options: common_pb2.ReadOptions) -> ServiceState:

@@ -117,8 +117,10 @@ class AdmissionHandler:
         if terms.for_servers:
             response = self._with_servers(AdmissionResponse(heritage=reports.secrets()))
         else:
-            response = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host), is_edge=request.is_edge)
-        in_log = self._catalog.secrets.present if self._catalog.secrets else None
+            response = self._for_client(
+                reports.secrets(), request, reports.certificate_address(request.node, "", host), is_edge=request.is_edge
+            )
+        in_log = self._catalog.secrets.current if self._catalog.secrets else None
         return replace(response, epoch=in_log.epoch if in_log else 0)
 
     async def _admit_link(self, request: AdmitLink, host: str) -> AdmissionResponse:
@@ -145,7 +147,7 @@ class AdmissionHandler:
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
                 return replace(self._with_servers(AdmissionResponse(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
-        membership, secrets = await reports.take(
+        membership, secrets = await reports.accept(
             request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
         )
         if membership.is_link:
@@ -161,7 +163,7 @@ class AdmissionHandler:
         if secrets is not None and membership.is_server:
             response = self._with_servers(AdmissionResponse(heritage=secrets))
         else:
-            address = reports.own_address(request.node, request.advertised, host)
+            address = reports.certificate_address(request.node, request.advertised, host)
             response = self._for_client(secrets or reports.secrets(), request, address, is_edge=membership.is_edge)
         if secrets is None:
             return response

@@ -15,7 +15,7 @@ from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Copied, Policy, RemoveAccess, SetAccess, Token
 from rostra.errors import Conflict
 
-COPIED: Final = (AccessKind.POLICY, AccessKind.ROLE, AccessKind.TOKEN)
+REPLICATED_KINDS: Final = (AccessKind.POLICY, AccessKind.ROLE, AccessKind.TOKEN)
 """The replicated kinds, in the order in which they are written. Each may refer to the earlier ones."""
 BUILT_IN: Final = frozenset({MANAGEMENT_POLICY, ANONYMOUS_TOKEN})
 """The IDs of the built-in records. The read-only policy has the same ID as the anonymous token."""
@@ -60,4 +60,4 @@ def missing(tables: AccessTables, received: Mapping[AccessKind, Set[str]], *, to
     """
     if MANAGEMENT_POLICY not in received[AccessKind.POLICY] or (tokens and ANONYMOUS_TOKEN not in received[AccessKind.TOKEN]):
         raise Conflict("the primary datacenter has sent no built-in records: its access control has not begun")
-    return [(kind, key) for kind in COPIED for key, _ in tables.by_kind[kind].items() if key not in received[kind]]
+    return [(kind, key) for kind in REPLICATED_KINDS for key, _ in tables.by_kind[kind].items() if key not in received[kind]]

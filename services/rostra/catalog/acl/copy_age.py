@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Final
 
-FRESH_S: Final = 20.0
+PROOF_VALIDITY_S: Final = 20.0
 """How long a proof stays valid. A primary datacenter of version 0.4 sends one every 10 s, and an election on either side may delay it."""
-FIRST_PROOF_S: Final = 5.0
+FIRST_PROOF_GRACE_S: Final = 5.0
 """How long a server that has just started may be without a proof, so that a normal start reports no problem."""
 
 
@@ -20,15 +20,15 @@ class CopyAge:
     def __init__(self, now: float) -> None:
         self._proven_at: float | None = None
         """The time of the last proof, or None if this process knows of none."""
-        self._stale_at = now + FIRST_PROOF_S
+        self._stale_at = now + FIRST_PROOF_GRACE_S
         """The time at which the copies become stale, unless a new proof arrives."""
 
-    def proven(self, at: float) -> None:
+    def record_proof(self, at: float) -> None:
         """Records a proof. One that is older than the last is ignored."""
         if self._proven_at is None or at > self._proven_at:
-            self._proven_at, self._stale_at = at, at + FRESH_S
+            self._proven_at, self._stale_at = at, at + PROOF_VALIDITY_S
 
-    def failed(self, now: float) -> None:
+    def record_failure(self, now: float) -> None:
         """Records a replication failure. Without any proof so far, the copies become stale now, because they may have any age."""
         if self._proven_at is None:
             self._stale_at = min(self._stale_at, now)

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from typing import Final
 
-CONFIRM_S: Final = 600.0
+CONFIRMATION_DELAY_S: Final = 600.0
 """How long a wall-clock reading must stand to be confirmed. A clock that is ahead for less than this destroys no token."""
-AGREE_NS: Final = 60 * 10**9
+MAX_CLOCK_DIFFERENCE_NS: Final = 60 * 10**9
 """The log's time confirms the wall clock only if it is this close. Otherwise it may be wrong too."""
 
 
@@ -22,7 +22,7 @@ class RemovalDate:
         self._confirmed_ns = 0
         self._log_lead_ns: int | None = None
         """The offset of the log's time from the monotonic clock."""
-        self._waiting: tuple[int, float] | None = None
+        self._unconfirmed: tuple[int, float] | None = None
         """A wall-clock reading that is not confirmed yet, and the monotonic time at which it was taken."""
 
     def at(self, wall_ns: int, log_time_ns: int, now: float) -> int:
@@ -30,11 +30,11 @@ class RemovalDate:
         now_ns = round(now * 1e9)
         if self._log_lead_ns is None or self._log_lead_ns < log_time_ns - now_ns:
             self._log_lead_ns = log_time_ns - now_ns  # the log's time keeps running between entries
-        claimed_ns, since = self._waiting or (wall_ns, now)
+        claimed_ns, since = self._unconfirmed or (wall_ns, now)
         claimed_ns = min(claimed_ns, wall_ns)
-        if now - since >= CONFIRM_S:
+        if now - since >= CONFIRMATION_DELAY_S:
             self._confirmed_ns, claimed_ns, since = claimed_ns, wall_ns, now
-        self._waiting = claimed_ns, since
+        self._unconfirmed = claimed_ns, since
         self._confirmed_ns = min(self._confirmed_ns, wall_ns)
         time_ns = now_ns + self._log_lead_ns
-        return max(self._confirmed_ns, min(wall_ns, time_ns) if abs(wall_ns - time_ns) <= AGREE_NS else 0)
+        return max(self._confirmed_ns, min(wall_ns, time_ns) if abs(wall_ns - time_ns) <= MAX_CLOCK_DIFFERENCE_NS else 0)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from rostra.catalog.acl.expired_tokens import RemovalDate
-from rostra.catalog.acl.first_token import check_closed, check_first_token, is_bootstrapped, next_first_token
+from rostra.catalog.acl.first_token import check_first_token, is_bootstrapped, next_first_token, require_reset_file
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.files.disk_threads import on_disk
@@ -25,9 +25,9 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.catalog")
 
-TRY_AGAIN_S: Final = 1.0
+RETRY_DELAY_S: Final = 1.0
 """Pause after a write failed, and shortest time between two removals of expired tokens."""
-LONGEST_SLEEP_S: Final = 3600.0
+MAX_SLEEP_S: Final = 3600.0
 EXPIRY_POLL_INTERVAL_S: Final = 60.0
 """The longest sleep until the next token expires, because the clock may be set meanwhile."""
 MAX_REMOVALS: Final = 256
@@ -61,7 +61,7 @@ class AccessLeader:
         reset_index = await on_disk(self._read_reset_file)
         if request_id not in self._driver.state.results:
             if self._settings.first_tokens is not None:
-                check_closed(self._driver.state.store, reset_index)
+                require_reset_file(self._driver.state.store, reset_index)
             check_first_token(self._driver.state.store, token, reset_index)
         await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
         if not reset_index or self._settings.reset_file is None:
@@ -71,19 +71,21 @@ class AccessLeader:
         except OSError as error:  # its index is outdated now, so it permits nothing
             log.warning("the reset file cannot be removed", extra={"reason": str(error)})
         old = [
-            each.accessor_id for each in self._driver.state.store.access.tokens if _manages(each) and each.accessor_id != token.accessor_id
+            each.accessor_id
+            for each in self._driver.state.store.access.tokens
+            if _is_management_token(each) and each.accessor_id != token.accessor_id
         ]
         log.warning("access control was reset: the old management tokens are still valid", extra={"accessors": old})
 
     async def run(self) -> None:
         """Runs until cancelled."""
         wake = asyncio.Event()
-        forget = self._leadership.listen(wake.set)
+        unsubscribe = self._leadership.listen(wake.set)
         changes = asyncio.ensure_future(self._watch(wake))
         try:
             while True:
                 wake.clear()
-                sleep_s = await self._step() if self._leadership.current.is_leader else LONGEST_SLEEP_S
+                sleep_s = await self._step() if self._leadership.current.is_leader else MAX_SLEEP_S
                 try:
                     async with asyncio.timeout(sleep_s):
                         await wake.wait()
@@ -91,7 +93,7 @@ class AccessLeader:
                     pass
         finally:
             changes.cancel()
-            forget()
+            unsubscribe()
 
     async def _step(self) -> float:
         """Creates missing records and removes expired tokens. Returns the seconds until the next step."""
@@ -107,11 +109,11 @@ class AccessLeader:
             if str(error) != self._last_problem:
                 self._last_problem = str(error)
                 log.warning("access control cannot be written", extra={"reason": str(error)})
-            return TRY_AGAIN_S
+            return RETRY_DELAY_S
         self._last_problem = ""
         if not tokens.next_expiration_ns:
-            return LONGEST_SLEEP_S
-        return min(max((tokens.next_expiration_ns - date_ns) / 1e9, TRY_AGAIN_S), EXPIRY_POLL_INTERVAL_S)
+            return MAX_SLEEP_S
+        return min(max((tokens.next_expiration_ns - date_ns) / 1e9, RETRY_DELAY_S), EXPIRY_POLL_INTERVAL_S)
 
     async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
         """Removes the tokens one by one. ``ExpireTokens`` is not used, because it decides by the log's time, which may be ahead."""
@@ -152,5 +154,5 @@ class AccessLeader:
         return int(text[:20])
 
 
-def _manages(token: Token) -> bool:
+def _is_management_token(token: Token) -> bool:
     return any(link.id == MANAGEMENT_POLICY for link in token.policies)

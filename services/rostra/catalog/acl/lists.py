@@ -8,7 +8,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.acl import read_only
-from rostra.catalog.authorization.access_reads import shown
+from rostra.catalog.authorization.access_reads import with_link_names
 from rostra.catalog.store.access_tables import AccessTable, AccessTables
 from rostra.common.access.identities import SERVICE
 from rostra.common.filters import compile_filter
@@ -20,7 +20,7 @@ from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_behind
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2
 
-Test = Callable[[AccessRecord], bool]
+RecordPredicate = Callable[[AccessRecord], bool]
 
 
 class Filters(Struct, frozen=True):
@@ -36,7 +36,7 @@ class Filters(Struct, frozen=True):
     expression: str = ""
     invitations: bool = False
 
-    def test(self, kind: AccessKind) -> Test:
+    def predicate(self, kind: AccessKind) -> RecordPredicate:
         """Returns a function that selects records of this kind, in the form that responses have. Raises ``BadRequest`` for bad filters."""
         if sum(map(bool, (self.policy, self.role, self.auth_method, self.service))) > 1:
             raise BadRequest("can only filter by one of policy, role, or methodName at a time", field="policy")
@@ -61,8 +61,8 @@ class Filters(Struct, frozen=True):
 async def list_page(
     tables: AccessTables,
     kind: AccessKind,
-    test: Test,
-    show: Callable[[AccessRecord], AccessRecord] = lambda record: record,
+    predicate: RecordPredicate,
+    redact: Callable[[AccessRecord], AccessRecord] = lambda record: record,
     *,
     after: str = "",
     paged: bool = False,
@@ -70,26 +70,26 @@ async def list_page(
 ) -> tuple[Sequence[acl_pb2.AclRecord], str]:
     """Returns the matching records after the key ``after``, in key order, and the key at which the next page starts, if any.
 
-    Tokens include their secrets only with ``secrets``. ``show`` redacts what the caller may not see. With ``paged``, the result is limited
-    to one page.
+    Tokens include their secrets only with ``secrets``. ``redact`` redacts what the caller may not see. With ``paged``, the result is
+    limited to one page.
     """
     table: AccessTable[AccessRecord] = tables.by_kind[kind]
     built_in = read_only.unstored(tables) if kind is AccessKind.POLICY else None
 
     def listed(stored: AccessRecord) -> acl_pb2.AclRecord | None:
-        if not test(record := show(shown(tables, stored))):
+        if not predicate(record := redact(with_link_names(tables, stored))):
             return None
         return access_record_to_proto(replace(record, secret_id="") if isinstance(record, Token) and not secrets else record)
 
     records: list[acl_pb2.AclRecord] = []
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
-    await page.fill(records, entries_behind(lambda key: _behind(table, key, built_in), after), listed, await start_request())
+    await page.fill(records, entries_behind(lambda key: _records_after(table, key, built_in), after), listed, await start_request())
     return records, page.next
 
 
-def _behind(table: AccessTable[AccessRecord], after: str, built_in: Policy | None) -> Sequence[tuple[str, AccessRecord]]:
+def _records_after(table: AccessTable[AccessRecord], after: str, built_in: Policy | None) -> Sequence[tuple[str, AccessRecord]]:
     """Returns the next chunk of records after the key. ``built_in`` is merged in, because it is not stored in the table."""
-    chunk = table.behind(after, CHUNK)
+    chunk = table.after(after, CHUNK)
     if built_in is None or built_in.id <= after:
         return chunk
     return sorted([*chunk, (built_in.id, built_in)], key=lambda item: item[0])[:CHUNK]

@@ -12,9 +12,9 @@ import functools
 from collections.abc import Callable
 from typing import Any, Final
 
-from rostra.catalog.acl.copies import COPIED
+from rostra.catalog.acl.copies import REPLICATED_KINDS
 from rostra.catalog.authorization.access_control import ReplicaSettings
-from rostra.catalog.core.request_ids import claimed_id
+from rostra.catalog.core.request_ids import derived_accessor_id
 from rostra.catalog.federation.datacenters import CallKind, Stub, UnaryMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
@@ -27,7 +27,7 @@ from rostra.common.rpc.caller import TOKEN
 from rostra.errors import UNKNOWN_TOKEN, BadRequest, Conflict, PermissionDenied
 from rostra.v1 import acl_pb2
 
-ARRIVAL_S: Final = 1.0
+REPLICATION_WAIT_S: Final = 1.0
 """How long a forwarded write waits for its copy to arrive, so that the next request to this datacenter usually sees it."""
 GLOBAL_METHOD: Final = "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter"
 
@@ -48,13 +48,13 @@ class PrimaryWrites:
             return None
         if request.header.secondary:  # two datacenters that name each other as primary would otherwise forward forever
             raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
-        if not await self._belongs_there(request, settings):
+        if not await self._belongs_to_primary(request, settings):
             return None
         forwarded = as_forwarded(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
         response = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s, CallKind.WRITE)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(ARRIVAL_S):
+            async with asyncio.timeout(REPLICATION_WAIT_S):
                 while not self._has_arrived(request, response):
                     await self._driver.publications.changed((ACCESS_TOPIC,))
         return response
@@ -63,7 +63,7 @@ class PrimaryWrites:
     def _tables(self) -> AccessTables:
         return self._driver.state.store.access
 
-    async def _belongs_there(self, request: Any, settings: ReplicaSettings) -> bool:
+    async def _belongs_to_primary(self, request: Any, settings: ReplicaSettings) -> bool:
         match request:
             case acl_pb2.SetAclRecordRequest(record=record, create=create):
                 match record.WhichOneof("record"):
@@ -79,7 +79,11 @@ class PrimaryWrites:
                         return False
             case acl_pb2.DeleteAclRecordRequest(id=record_id):
                 kind = access_kind_from_proto(request.kind)
-                return kind in COPIED and (settings.copies_tokens or kind is not AccessKind.TOKEN) and await self._is_copy(kind, record_id)
+                return (
+                    kind in REPLICATED_KINDS
+                    and (settings.copies_tokens or kind is not AccessKind.TOKEN)
+                    and await self._is_copy(kind, record_id)
+                )
             case acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id):
                 return settings.copies_tokens and await self._is_copy(AccessKind.TOKEN, accessor_id)
             case acl_pb2.LogoutAclRequest():
@@ -131,7 +135,7 @@ def as_forwarded(request: Any) -> Any:
     forwarded.CopyFrom(request)
     if (request_id := request.header.request_id) and isinstance(request, acl_pb2.BootstrapAclRequest | acl_pb2.LoginAclRequest):
         credentials = (request.auth_method, request.bearer_token) if isinstance(request, acl_pb2.LoginAclRequest) else ()
-        forwarded.header.request_id = claimed_id(request_id, "forwarded", *credentials).bytes
+        forwarded.header.request_id = derived_accessor_id(request_id, "forwarded", *credentials).bytes
     return forwarded
 
 
@@ -147,8 +151,8 @@ def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
         @functools.wraps(method)
         async def wrapper(servicer: Any, request: Any, context: Any) -> Any:
             primary: PrimaryWrites = servicer.primary
-            elsewhere = await primary.forward(lambda channel: getattr(stub(channel), name), request, context.time_remaining())
-            return await method(servicer, request, context) if elsewhere is None else elsewhere
+            forwarded_response = await primary.forward(lambda channel: getattr(stub(channel), name), request, context.time_remaining())
+            return await method(servicer, request, context) if forwarded_response is None else forwarded_response
 
         return wrapper
 

@@ -39,7 +39,7 @@ def unstored(tables: AccessTables) -> Policy | None:
     return Policy(READ_ONLY_POLICY, NAME, "Grants every right to read", RULES, (), first.create_index, first.create_index)
 
 
-def is_meant(policy_id: str, name: str) -> bool:
+def is_referenced(policy_id: str, name: str) -> bool:
     """Whether this ID or name refers to the policy. If both are given, the ID decides."""
     return policy_id == READ_ONLY_POLICY if policy_id else name.lower() == NAME
 
@@ -50,7 +50,7 @@ def is_needed_by(record: AccessRecord) -> bool:
         case Policy():
             return record.id == READ_ONLY_POLICY
         case Role() | Token():
-            return any(is_meant(link.id, link.name) for link in record.policies)
+            return any(is_referenced(link.id, link.name) for link in record.policies)
         case BindingRule():
             return record.bind_type == "policy" and record.bind_name.lower().startswith(PREFIX)
         case _:

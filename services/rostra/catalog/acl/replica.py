@@ -23,7 +23,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.copies import COPIED, for_level_2, for_level_4, missing, to_remove, to_write
+from rostra.catalog.acl.copies import REPLICATED_KINDS, for_level_2, for_level_4, missing, to_remove, to_write
 from rostra.catalog.acl.copy_age import CopyAge
 from rostra.catalog.authorization.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
@@ -44,9 +44,9 @@ from rostra.version import COMMAND_LEVEL
 log = logging.getLogger("rostra.catalog")
 
 TROUBLE: Final = "copies_stale"
-TRY_AGAIN_S: Final = 2.0
+RETRY_DELAY_S: Final = 2.0
 """The pause after a refusal. If a server is merely unreachable, the next one is tried sooner."""
-SILENCE_S: Final = 30.0
+SILENCE_TIMEOUT_S: Final = 30.0
 """The timeout for the next message. The primary datacenter sends one at least every 10 seconds."""
 AGE_CHECK_INTERVAL_S: Final = 2.0
 """How often a server checks the age of the copies. A follower gets it from its leader."""
@@ -88,23 +88,23 @@ class AccessReplica:
         while True:
             if not self._leader.is_here:
                 with contextlib.suppress(RostraError):  # without a response, the last proof ages
-                    self._learn(await AccessReplicationClient(await self._leader.get()).status(AGE_CHECK_INTERVAL_S))
-            self._judge()
+                    self._adopt_leader_status(await AccessReplicationClient(await self._leader.get()).status(AGE_CHECK_INTERVAL_S))
+            self._update_trouble()
             await asyncio.sleep(AGE_CHECK_INTERVAL_S)
 
-    def _learn(self, reported: Replication) -> None:
+    def _adopt_leader_status(self, reported: Replication) -> None:
         """Adopts the status that the leader has reported."""
         if self._leader.is_here:  # this server has become the leader since the request was sent
             return
         if reported.last_success_ns:
             age_s = reported.success_age_ms / 1000 or (self._clock_ns() - reported.last_success_ns) / 1e9  # version 0.4 sends only the date
-            self._age.proven(_now() - max(0.0, age_s))
+            self._age.record_proof(_now() - max(0.0, age_s))
             self._status = replace(self._status, index=reported.index, last_success_ns=reported.last_success_ns)
         if reported.error:
-            self._age.failed(_now())
+            self._age.record_failure(_now())
         self._status = replace(self._status, last_error_ns=reported.last_error_ns, error=reported.error)
 
-    def _judge(self) -> None:
+    def _update_trouble(self) -> None:
         if self._age.is_stale(_now()):
             troubles.report(TROUBLE, _details(self._status), source=self)
         else:
@@ -112,7 +112,7 @@ class AccessReplica:
 
     async def _copy_while_leading(self) -> None:
         changed = asyncio.Event()
-        forget = self._leadership.listen(changed.set)
+        unsubscribe = self._leadership.listen(changed.set)
         try:
             while True:
                 changed.clear()
@@ -125,25 +125,25 @@ class AccessReplica:
                 try:
                     await self._copy(current.term)
                 except RostraError as error:
-                    self._failed(error)
-                    await asyncio.sleep(self._back_off.next_delay_s() if isinstance(error, Unavailable) else TRY_AGAIN_S)
+                    self._on_failure(error)
+                    await asyncio.sleep(self._back_off.next_delay_s() if isinstance(error, Unavailable) else RETRY_DELAY_S)
         finally:
-            forget()
+            unsubscribe()
 
-    def _failed(self, error: RostraError) -> None:
+    def _on_failure(self, error: RostraError) -> None:
         """Records a failure. Logs only the first one and each new refusal, because errors of unreachable servers differ in each attempt."""
         if not self._status.error or (str(error) != self._status.error and not isinstance(error, Unavailable)):
             log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
         self._status = replace(self._status, last_error_ns=self._clock_ns(), error=str(error))
-        self._age.failed(_now())
-        self._judge()
+        self._age.record_failure(_now())
+        self._update_trouble()
 
-    def _proven(self, index: int) -> None:
+    def _on_confirmed(self, index: int) -> None:
         self._status = replace(self._status, index=index, last_success_ns=self._clock_ns(), error="")
         metrics.ACCESS_COPIED.set(self._status.last_success_ns / 1e9)
-        self._age.proven(_now())
+        self._age.record_proof(_now())
         self._back_off.reset()
-        self._judge()
+        self._update_trouble()
 
     async def _store(self, records: Sequence[Copied], term: int) -> None:
         """Stores the records, without the fields that an older server in this datacenter does not know. The next leader copies those."""
@@ -159,7 +159,7 @@ class AccessReplica:
         settings, store = self._settings, self._driver.state.store
         header = common_pb2.RequestHeader(datacenter=settings.primary)
         request = acl_replication_pb2.WatchAclRecordsRequest(header=header, tokens=settings.copies_tokens, level=COMMAND_LEVEL)
-        keys: dict[AccessKind, set[str]] | None = {kind: set() for kind in COPIED}
+        keys: dict[AccessKind, set[str]] | None = {kind: set() for kind in REPLICATED_KINDS}
         removed: list[tuple[AccessKind, str]] = []
         async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as responses:
             while self._leadership.current.is_leader and self._leadership.current.term == term and self._driver.state.store is store:
@@ -176,17 +176,17 @@ class AccessReplica:
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
                 if self._datacenters.is_confirmed(settings.primary):  # a server of version 0.4 says "complete" without a leader too
-                    self._proven(changes.index)
+                    self._on_confirmed(changes.index)
                 elif self._age.is_stale(_now()):
-                    self._failed(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))
+                    self._on_failure(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))
 
     async def _next(self, responses: AsyncGenerator[Any, None]) -> AccessChanges:
         try:
             with acting_for(self._settings.token()):
-                async with asyncio.timeout(SILENCE_S):
+                async with asyncio.timeout(SILENCE_TIMEOUT_S):
                     return await changes_from_proto(await anext(responses))
         except TimeoutError:
-            raise Unavailable(f"the datacenter {self._settings.primary} was silent for {SILENCE_S:g} s") from None
+            raise Unavailable(f"the datacenter {self._settings.primary} was silent for {SILENCE_TIMEOUT_S:g} s") from None
         except StopAsyncIteration:
             raise Unavailable(f"the datacenter {self._settings.primary} has closed the stream") from None
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.catalog.acl.copies import COPIED, for_level_2
+from rostra.catalog.acl.copies import REPLICATED_KINDS, for_level_2
 from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.federation.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
@@ -26,16 +26,16 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import PAGE_BYTES
 from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
 
-HEARTBEAT_S: Final = 5.0
-CONFIRM_S: Final = 3.0
+HEARTBEAT_INTERVAL_S: Final = 5.0
+LEADER_TIMEOUT_S: Final = 3.0
 """How long an open stream waits for the leader. It then closes, so that the other datacenter can try a better server."""
-PAUSE_S: Final = 0.02
-SHARE: Final = 5
+MIN_PAUSE_S: Final = 0.02
+PAUSE_FACTOR: Final = 5
 """The pause after a round of changes, as a multiple of the round's duration, because each round scans all tokens."""
 MAX_PAUSE_S: Final = 1.0
 """The upper limit of that pause. A slow receiver or network also lengthens a round, and must not delay the next deletion."""
 
-Sent = dict[AccessKind, dict[str, int]]
+SentIndexes = dict[AccessKind, dict[str, int]]
 """The modify index of each record that a stream has sent, by kind and key. After a restore, each changed record has a different index."""
 
 
@@ -51,10 +51,10 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
         self, request: acl_replication_pb2.WatchAclRecordsRequest, context: Any
     ) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))  # a server that lags would undo changes
-        sent: Sent = {kind: {} for kind in COPIED if request.tokens or kind is not AccessKind.TOKEN}
+        sent: SentIndexes = {kind: {} for kind in REPLICATED_KINDS if request.tokens or kind is not AccessKind.TOKEN}
         index, clock = -1, asyncio.get_running_loop().time
         changed = asyncio.Event()
-        async with self._reads.waking(changed):
+        async with self._reads.notify_on_change(changed):
             await changed.wait()  # from now on, no change is missed
             while True:
                 changed.clear()
@@ -66,11 +66,11 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
                     async for message in self._changes(sent, request.level):
                         yield message
                 yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
-                await asyncio.sleep(min(max(PAUSE_S, SHARE * (clock() - started_at)), MAX_PAUSE_S))
+                await asyncio.sleep(min(max(MIN_PAUSE_S, PAUSE_FACTOR * (clock() - started_at)), MAX_PAUSE_S))
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HEARTBEAT_S):
+                    async with asyncio.timeout(HEARTBEAT_INTERVAL_S):
                         await changed.wait()
-                await self._reads.wait(Consistency.DEFAULT, CONFIRM_S)  # "complete" claims that this server misses no change
+                await self._reads.wait(Consistency.DEFAULT, LEADER_TIMEOUT_S)  # "complete" claims that this server misses no change
 
     @in_any_datacenter(acl_replication_pb2_grpc.AclReplicationServiceStub)
     async def GetAclReplication(
@@ -80,21 +80,21 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
         if replica is None:
             return acl_replication_pb2.GetAclReplicationResponse()
 
-        async def here() -> acl_replication_pb2.GetAclReplicationResponse:
+        async def serve_locally() -> acl_replication_pb2.GetAclReplicationResponse:
             return _status_to_proto(replica.status)
 
-        async def there(channel: aio.Channel) -> acl_replication_pb2.GetAclReplicationResponse:
+        async def call_leader(channel: aio.Channel) -> acl_replication_pb2.GetAclReplicationResponse:
             stub = acl_replication_pb2_grpc.AclReplicationServiceStub(channel)
             response: acl_replication_pb2.GetAclReplicationResponse = await response_of(stub.GetAclReplication(request, timeout=HOLD_S))
             return response
 
-        return await self._leader.run_on_leader(here, there, timeout_s(request.header))
+        return await self._leader.run_on_leader(serve_locally, call_leader, timeout_s(request.header))
 
     @property
     def _index(self) -> int:
         return self._state.topics.of(ACCESS_TOPIC)
 
-    async def _changes(self, sent: Sent, level: int) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
+    async def _changes(self, sent: SentIndexes, level: int) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
         """Yields the changes since ``sent``, in messages of about one page each, and updates ``sent``."""
         tables = self._state.store.access
         captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that the tables are consistent

@@ -20,7 +20,7 @@ from msgspec.structs import asdict, replace
 
 from rostra.catalog.acl import read_only
 from rostra.catalog.acl.copies import for_level_4
-from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
+from rostra.catalog.acl.first_token import REPEAT_WINDOW_NS, bootstrapped_token, check_secret
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
@@ -31,8 +31,8 @@ from rostra.catalog.admission.members import Members
 from rostra.catalog.admission.node_policies import checked_links, widening_warnings
 from rostra.catalog.audit.lines import Change
 from rostra.catalog.authorization.access_control import AccessSettings
-from rostra.catalog.authorization.access_reads import ResolvedToken, expanded, find_record, resolve, shown, without_secrets
-from rostra.catalog.core.request_ids import claimed_id
+from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, find_record, resolve, with_link_names, without_secrets
+from rostra.catalog.core.request_ids import derived_accessor_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
@@ -224,13 +224,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         if not is_identity(request.name):
             raise BadRequest("the name of an admitted node has only letters, digits, and inner . - _", field="name")
 
-        async def there(channel: aio.Channel) -> Any:
+        async def call_leader(channel: aio.Channel) -> Any:
             return await response_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
 
         with self._audit.record(Change("remove", "node", request.name), request.header.request_id) as recording:
             response: acl_pb2.RemoveAdmittedNodeResponse
             if request.name.lower() == self._node_name.lower():
-                response = await self._leader.run_on_leader(members.step_aside, there)
+                response = await self._leader.run_on_leader(members.hand_over_before_removal, call_leader)
             else:
                 done = await members.remove(request.name, revokes=request.revoke_invitation, author=client_author(caller.accessor_id))
                 response = acl_pb2.RemoveAdmittedNodeResponse(**asdict(done))
@@ -262,13 +262,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         kind = access_kind_from_proto(request.kind)
         meta, caller = await self._wait(request.options, request.header)
         record = find_record(self._tables, kind, request.id, request.name)
-        if record is None and kind is AccessKind.POLICY and read_only.is_meant(request.id, request.name):
+        if record is None and kind is AccessKind.POLICY and read_only.is_referenced(request.id, request.name):
             record = read_only.unstored(self._tables)
         if record is None or self._has_expired(record):
             raise NotFound(NOT_FOUND)
         response = acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
         if request.expanded and isinstance(record, Token):
-            found, settings = expanded(self._tables, record), self._settings
+            found, settings = expand_token(self._tables, record), self._settings
             expansion = Expansion(found.policies, found.roles, settings.denies_by_default, settings.down_policy, self._node_name)
             response.expansion.CopyFrom(expansion_to_proto(expansion))
         return response
@@ -278,15 +278,15 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         kind = access_kind_from_proto(request.kind)
         matches = Filters(
             request.policy, request.role, request.auth_method, request.service, request.options.filter, request.invitations
-        ).test(kind)
+        ).predicate(kind)
         meta, caller = await self._wait(request.options, request.header)
-        show = partial(_visible, caller=caller)
+        redact = partial(_visible, caller=caller)
 
-        def test(record: AccessRecord) -> bool:
+        def is_listed(record: AccessRecord) -> bool:
             return matches(record) and not self._has_expired(record)
 
         records, next_page = await list_page(
-            self._tables, kind, test, show, after=request.after, paged=request.paged, secrets=request.with_secrets
+            self._tables, kind, is_listed, redact, after=request.after, paged=request.paged, secrets=request.with_secrets
         )
         return acl_pb2.ListAclRecordsResponse(records=records, meta=meta, next=next_page)
 
@@ -315,10 +315,10 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         iss = request.iss if request.HasField("iss") else None
         callback = OidcCallback(request.state, request.code, request.client_nonce, iss, request.error)
-        method, links, meta = await self._logins.finish(request.auth_method, callback, _address_of(context))
+        method, links, meta = await self._logins.finish_login(request.auth_method, callback, _address_of(context))
         token = await self._log_in(method, links, meta, request.header, method.name, request.state, request.code, request.client_nonce)
-        whose = {"method": method.name, "person": links.name, "account": links.account}
-        log.info("login accepted", extra={**whose, "accessor": token.accessor_id})
+        log_fields = {"method": method.name, "person": links.name, "account": links.account}
+        log.info("login accepted", extra={**log_fields, "accessor": token.accessor_id})
         return acl_pb2.FinishOidcLoginResponse(token=token)
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
@@ -388,18 +388,22 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         """Creates the first management token on the leader, which has the reset file. An empty ``secret`` means a random one."""
         header = request.header
         header.request_id = header.request_id or uuid.uuid4().bytes  # a second attempt must return the token of the first one
-        wish = Token(str(claimed_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
+        requested = Token(
+            str(derived_accessor_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION
+        )
 
         async def respond(*, is_repeated: bool) -> acl_pb2.AclToken:
-            with self._audit.record(BeginAccess(wish), header.request_id) as recording:
+            with self._audit.record(BeginAccess(requested), header.request_id) as recording:
                 if not is_repeated:
                     await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
-                    await self._access_leader.bootstrap(wish, header.request_id)
-                made = made_token(self._state.store, wish, self._state.time_at(self._clock_ns()) - REPEAT_NS if is_repeated else 0)
-                recording.outcome = CommandOutcome(made.create_index)
-            return token_to_proto(shown(self._tables, made))
+                    await self._access_leader.bootstrap(requested, header.request_id)
+                created = bootstrapped_token(
+                    self._state.store, requested, self._state.time_at(self._clock_ns()) - REPEAT_WINDOW_NS if is_repeated else 0
+                )
+                recording.outcome = CommandOutcome(created.create_index)
+            return token_to_proto(with_link_names(self._tables, created))
 
-        async def there(channel: aio.Channel) -> acl_pb2.AclToken:
+        async def call_leader(channel: aio.Channel) -> acl_pb2.AclToken:
             call = getattr(acl_pb2_grpc.AclServiceStub(channel), method)
             token: acl_pb2.AclToken = (await response_of(call(request, timeout=HOLD_S))).token
             return token
@@ -407,13 +411,13 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has created
             return await respond(is_repeated=True)
-        return await self._leader.run_on_leader(partial(respond, is_repeated=False), there, timeout_s(header))
+        return await self._leader.run_on_leader(partial(respond, is_repeated=False), call_leader, timeout_s(header))
 
     async def _log_in(
         self, method: AuthMethod, links: Token, meta: Mapping[str, str], header: common_pb2.RequestHeader, *credentials: str
     ) -> acl_pb2.AclToken:
         """Creates the token for verified credentials."""
-        accessor_id = claimed_id(header.request_id or uuid.uuid4().bytes, "login", *credentials)
+        accessor_id = derived_accessor_id(header.request_id or uuid.uuid4().bytes, "login", *credentials)
         written = await self._write(self._writer(accessor_id).login(links, method, meta), header)
         assert isinstance(written, Token), "a login makes a token"
         return token_to_proto(written)
@@ -443,7 +447,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         record = self._tables.find(kind_of(command.record), access_key(command.record))
         if record is None:
             raise Conflict("the record was removed again")
-        return shown(self._tables, record)
+        return with_link_names(self._tables, record)
 
 
 def _visible(record: AccessRecord, caller: Caller) -> AccessRecord:

@@ -62,9 +62,11 @@ class AccessWriter:
             case Policy():
                 return SetAccess(replace(record, id=self._record_id(record.id, "Policy", create), origin=""), create)
             case Role():
-                return SetAccess(self._linked(replace(record, id=self._record_id(record.id, "Role", create))), create)
+                return SetAccess(self._with_resolved_links(replace(record, id=self._record_id(record.id, "Role", create))), create)
             case Token():
-                return SetAccess(self._linked(self._new_token(record, ttl_ns) if create else self._changed_token(record, ttl_ns)), create)
+                return SetAccess(
+                    self._with_resolved_links(self._new_token(record, ttl_ns) if create else self._changed_token(record, ttl_ns)), create
+                )
             case AuthMethod():
                 _check_variables(
                     "Auth Method", "TokenNameFormat", record.token_name_format, {*known_variables(record), *method_variables(record)}
@@ -104,7 +106,7 @@ class AccessWriter:
         """Returns the command that creates the token for a login through ``method``. ``meta`` is the client's free-form metadata."""
         ttl_ns = method.max_token_ttl_ns
         new = replace(
-            self._linked(links),
+            self._with_resolved_links(links),
             accessor_id=self._new_id(),
             secret_id=self._new_secret(),
             description=describe_login(meta),
@@ -159,23 +161,23 @@ class AccessWriter:
             raise BadRequest("Token Expiration TTL and Expiration Time cannot both be set", field="ExpirationTTL")
         if not ttl_ns and not expiration_ns:
             return 0
-        left_s = (ttl_ns or expiration_ns - self._time_ns) / 1e9
-        if left_s < 0:
+        remaining_s = (ttl_ns or expiration_ns - self._time_ns) / 1e9
+        if remaining_s < 0:
             raise BadRequest("ExpirationTime cannot be before CreateTime", field="ExpirationTime")
-        for is_wrong, word, limit_s in ((left_s < MIN_TTL_S, "less", MIN_TTL_S), (left_s > MAX_TTL_S, "more", MAX_TTL_S)):
+        for is_wrong, word, limit_s in ((remaining_s < MIN_TTL_S, "less", MIN_TTL_S), (remaining_s > MAX_TTL_S, "more", MAX_TTL_S)):
             if is_wrong:
-                limits = f"{format_go_duration(limit_s)} in the future (was {format_go_duration(left_s)})"
+                limits = f"{format_go_duration(limit_s)} in the future (was {format_go_duration(remaining_s)})"
                 raise BadRequest(f"ExpirationTime cannot be {word} than {limits}", field="ExpirationTime")
         return expiration_ns or self._time_ns + ttl_ns
 
-    def _linked(self, record: T) -> T:
+    def _with_resolved_links(self, record: T) -> T:
         """Returns the record with its links resolved to IDs, and without duplicates."""
         for templated in record.templated_policies:
             render(templated.template, templated.name)  # refuses unknown templates, and missing names
         linked = replace(
             record,
             policies=self._ids(record.policies, self._tables.policies, "policy"),
-            service_identities=merged(record.service_identities),
+            service_identities=merge_identities(record.service_identities),
             node_identities=tuple(dict.fromkeys(record.node_identities)),
             templated_policies=tuple(dict.fromkeys(record.templated_policies)),
             origin="",
@@ -254,15 +256,15 @@ def check_selector(selector: str, method_type: str = "") -> None:
         raise BadRequest(f"invalid Binding Rule: Selector is invalid: {reason}", field="Selector") from None
 
 
-def merged(identities: Iterable[ServiceIdentity]) -> tuple[ServiceIdentity, ...]:
+def merge_identities(identities: Iterable[ServiceIdentity]) -> tuple[ServiceIdentity, ...]:
     """Returns one identity per service, sorted by name, with the union of the datacenters. One without datacenters is valid in all."""
     found: dict[str, list[ServiceIdentity]] = {}
     for identity in identities:
         found.setdefault(identity.service, []).append(identity)
-    return tuple(ServiceIdentity(name, _joined(found[name])) for name in sorted(found))
+    return tuple(ServiceIdentity(name, _merged_datacenters(found[name])) for name in sorted(found))
 
 
-def _joined(same: Sequence[ServiceIdentity]) -> tuple[str, ...]:
+def _merged_datacenters(same: Sequence[ServiceIdentity]) -> tuple[str, ...]:
     if not all(identity.datacenters for identity in same):
         return ()
     return tuple(sorted({datacenter for identity in same for datacenter in identity.datacenters}))

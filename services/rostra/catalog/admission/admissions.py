@@ -66,9 +66,9 @@ SECOND_NS: Final = 10**9
 DEFAULT_TTL_NS: Final = 3600 * SECOND_NS
 MAX_TTL_NS: Final = 365 * 86400 * SECOND_NS
 MAX_ADDRESSES: Final = 5
-ARRIVAL_NS: Final = 15 * SECOND_NS
+ARRIVAL_GRACE_NS: Final = 15 * SECOND_NS
 """A node counts as alive for this long after its admission, because gossip does not know it yet."""
-TRY_AGAIN_S: Final = 0.25
+RETRY_DELAY_S: Final = 0.25
 
 
 class AdmissionSettings(Struct, frozen=True, kw_only=True):
@@ -220,10 +220,10 @@ class Admissions:
         await self._reads.wait(Consistency.DEFAULT)
         self.servers()  # without gossip, it is unknown who is alive
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
-            invited, terms = self.valid_invitation(secret, expires_s)
+            invitation_id, terms = self.valid_invitation(secret, expires_s)
             require_kind(terms, is_edge=is_edge)
-            membership = Membership(terms.for_servers, invited, key, host, fetches_keys=is_signed or is_edge, is_edge=is_edge)
-            token = self._token(node, node_secret, BY_INVITATION + invited, membership, () if is_edge else terms.policies)
+            membership = Membership(terms.for_servers, invitation_id, key, host, fetches_keys=is_signed or is_edge, is_edge=is_edge)
+            token = self._token(node, node_secret, BY_INVITATION + invitation_id, membership, () if is_edge else terms.policies)
             old = self._store.access.tokens.get(token.accessor_id)
             if old is not None and old.is_link:
                 raise PermissionDenied(f"a link has the name {node}: choose another with -node")
@@ -241,16 +241,18 @@ class Admissions:
                 if self.may_await_restore():
                     raise Unavailable("this server is checking its backups for a lost cluster")
             elif not is_own:
-                self._require_free(node, old, terms, host)
+                self._require_free_name(node, old, terms, host)
             try:
-                recording.outcome = CommandOutcome(await self.use_invitation(AdmitNode(token, invited, old.modify_index if old else 0)))
+                recording.outcome = CommandOutcome(
+                    await self.use_invitation(AdmitNode(token, invitation_id, old.modify_index if old else 0))
+                )
             except Conflict as error:
                 if self._store.access.member(node) == old:
                     raise
                 raise Unavailable(str(error)) from None
         return terms
 
-    async def keep_own_token(self) -> None:
+    async def maintain_own_record(self) -> None:
         """Stores this server's own record whenever it is missing or incomplete, as long as the server is in Raft. Runs until cancelled.
 
         This does not undo a removal, because that takes the server out of Raft first.
@@ -264,7 +266,7 @@ class Admissions:
                     await self._parts.writes.write(command)
             except RostraError as error:
                 log.debug("the token of this node cannot be stored yet", extra={"reason": error})
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     @property
     def _store(self) -> Store:
@@ -285,16 +287,21 @@ class Admissions:
         try:
             return await self._parts.writes.write(command)
         except PermissionDenied:
-            invited, now_ns = self._store.access.tokens.get(command.invitation_id), self._clock_ns()
+            invitation, now_ns = self._store.access.tokens.get(command.invitation_id), self._clock_ns()
             time_ns = self._parts.driver.state.time_ns
-            if invited is None or invited.is_expired(now_ns) or not invited.is_expired(time_ns) or time_ns - now_ns < BOUND_S * SECOND_NS:
+            if (
+                invitation is None
+                or invitation.is_expired(now_ns)
+                or not invitation.is_expired(time_ns)
+                or time_ns - now_ns < BOUND_S * SECOND_NS
+            ):
                 raise
         return await self._parts.writes.write(replace(command, date_ns=now_ns))
 
     def _is_recent(self, created_ns: int) -> bool:
         """Whether a record was created just now. ``created_ns`` is in the log's time, or a wall-clock date if the command had one."""
         now_ns = self._clock_ns()
-        return any(abs(each - created_ns) < ARRIVAL_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
+        return any(abs(each - created_ns) < ARRIVAL_GRACE_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
     async def _may_store_record(self) -> bool:
         identity = self._parts.identity
@@ -317,7 +324,7 @@ class Admissions:
         own = replace(known, is_server=True, key=known.key or settings.own_key, address=known.address or identity.address)
         return NoteMember(old.accessor_id, old.create_index, own)
 
-    def _token(self, node: str, secret: str, means: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
+    def _token(self, node: str, secret: str, origin: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
         """Builds a node's record. It has a membership, which needs level 4, only once the log has the secrets and thus that level.
 
         Without ``policies``, a server inherits those of the server that it replaces. A client inherits none, because its invitation would
@@ -329,7 +336,7 @@ class Admissions:
         return Token(
             node_accessor(node),
             secret,
-            f"node {node}, {means}",
+            f"node {node}, {origin}",
             policies=tuple(link for link in policies if link.id in access.policies),
             node_identities=(NodeIdentity(node, self._parts.identity.datacenter),),
             templated_policies=(TemplatedPolicy(DNS),),
@@ -349,7 +356,7 @@ class Admissions:
             raise PermissionDenied(f"the invitation expired on {datetime.fromtimestamp(expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC")
         raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
 
-    def _require_free(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
+    def _require_free_name(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
         """Raises ``Unavailable`` if the name belongs to another node that is alive or may return.
 
         A name in gossip proves nothing, and may be the joining node's own. A node without ``serfHealth`` counts as alive, unless it is a
@@ -357,17 +364,17 @@ class Admissions:
         """
         store = self._store
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))
-        lives = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
+        is_alive = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
         if old is None:
-            if lives and (health is None or not terms.for_servers):  # a leader of version 0.3 registers a server before its admission
+            if is_alive and (health is None or not terms.for_servers):  # a leader of version 0.3 registers a server before its admission
                 raise Unavailable(f"the catalog has a node with the name {name}: choose another with -node, or deregister that node")
             return
         known, advice = membership_of(store, old), f"choose another with -node, or run rostra node remove {name}"
         gone = (MemberStatus.FAILED, MemberStatus.LEFT)
-        elsewhere = any(each.status not in gone and not same_host(each.address, host) for each in self._members.named(name))
+        is_alive_elsewhere = any(each.status not in gone and not same_host(each.address, host) for each in self._members.named(name))
         if health is None and known.is_server and all(each.status in gone for each in self._members.named(name)):
-            lives = False
-        if lives or elsewhere or self._is_recent(old.create_time_ns):
+            is_alive = False
+        if is_alive or is_alive_elsewhere or self._is_recent(old.create_time_ns):
             raise Unavailable(f"a living node has the name {name}: {advice}")
         if terms.for_servers:
             return

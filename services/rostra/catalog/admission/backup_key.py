@@ -17,10 +17,10 @@ from rostra.common.role_clients.secrets import SavingServer
 from rostra.errors import BadRequest, Conflict
 
 
-def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
+def saving_servers(live_servers: Iterable[Member], mark: str) -> list[SavingServer]:
     """Returns the backup status that each server announces, sorted by name. ``mark`` is the current recovery mark."""
     found = []
-    for server in sorted(living, key=lambda each: each.name):
+    for server in sorted(live_servers, key=lambda each: each.name):
         report = report_in(server.tags)
         can_save = {"catalog", "consensus"}.isdisjoint(down_roles(server.tags))  # otherwise a rotation would wait for it
         found.append(

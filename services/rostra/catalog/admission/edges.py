@@ -18,10 +18,10 @@ from rostra.common.model.members import Member
 from rostra.common.model.troubles import awaits_restore
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
-SILENT_NS: Final = round(2 * EDGE_REPORT_S * 10**9)
+SILENT_AFTER_NS: Final = round(2 * EDGE_REPORT_S * 10**9)
 
 
-class Failures(Struct, frozen=True):
+class ReplicaFailures(Struct, frozen=True):
     """The case-folded names of the replicas whose heartbeats have stopped, and of those that cannot reach any server port."""
 
     overdue: frozenset[str] = frozenset()
@@ -62,10 +62,10 @@ def require_data(servers: Iterable[Member]) -> None:
         raise Unavailable(AWAITS_RESTORE)
 
 
-def edge_state(name: str, known: Membership, failures: Failures, now_ns: int) -> str:
+def edge_state(name: str, known: Membership, failures: ReplicaFailures, now_ns: int) -> str:
     """Returns ``reporting``, ``disconnected`` or ``silent``. A recent report makes up for missing heartbeats, because a server of
     version 0.6 does not forward them."""
-    limit_ns = HEARTBEAT_TIMEOUT_S * 10**9 if fold(name) in failures.overdue else SILENT_NS
+    limit_ns = HEARTBEAT_TIMEOUT_S * 10**9 if fold(name) in failures.overdue else SILENT_AFTER_NS
     if abs(now_ns - known.renewed_ns) >= limit_ns:
         return "silent"
     return "disconnected" if fold(name) in failures.disconnected else "reporting"

@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from rostra.catalog.admission.edges import Failures
-from rostra.catalog.cluster.presence import Presence
+from rostra.catalog.admission.edges import ReplicaFailures
+from rostra.catalog.cluster.presence import ReplicaPresence
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import fold
 from rostra.common.model.admission import HEARTBEAT_TIMEOUT_S
@@ -27,7 +27,7 @@ class Heartbeats:
 
     def __init__(self, parts: CatalogParts) -> None:
         self._parts = parts
-        self.presence = Presence()
+        self.presence = ReplicaPresence()
         self._term = 0
         self._last: dict[str, tuple[float, bool]] = {}
         """By case-folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
@@ -61,10 +61,10 @@ class Heartbeats:
                 self._refused_term = term
             return unknown
 
-    async def failures(self) -> Failures:
+    async def failures(self) -> ReplicaFailures:
         """Returns the failures that the leader has detected. If it does not respond, only the reports in the log count."""
         response = await self.survey()
-        return Failures(frozenset(response.overdue), frozenset(response.disconnected))
+        return ReplicaFailures(frozenset(response.overdue), frozenset(response.disconnected))
 
     def track(self, request: TrackReplicasRequest) -> TrackReplicasResponse:
         """Serves ``TrackReplicas``. Raises ``NotLeader`` on a follower."""

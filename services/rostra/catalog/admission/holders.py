@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
 from rostra.catalog.admission.invitations import changes_left
-from rostra.catalog.cluster.admitted import fits, membership_of
+from rostra.catalog.cluster.admitted import matches_records, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.store.access_tables import AccessTables, member_name
 from rostra.catalog.store.store import Store, fold
@@ -36,8 +36,8 @@ def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMem
         assert record is not None
         name, known = member_name(record), membership_of(store, record)
         member = tracker.members.get(name)
-        has_namesake = any(fold(each.node_name) == key and (node is None or fold(each.node_id) != fold(node.id)) for each in peers)
-        is_alive = member is not None and member.status is MemberStatus.ALIVE and fits(store, member) and not has_namesake
+        has_name_conflict = any(fold(each.node_name) == key and (node is None or fold(each.node_id) != fold(node.id)) for each in peers)
+        is_alive = member is not None and member.status is MemberStatus.ALIVE and matches_records(store, member) and not has_name_conflict
         if known.is_server:
             servers.add(key)
         address = known.address if node is None else node.address
@@ -52,8 +52,8 @@ async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
     One policy with such a permission is enough, because another policy that denies it can be deleted.
     """
     texts = {**TEMPLATES, **{key: each.rules for key, each in access.policies.items()}}
-    strong = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})
-    strong |= {key for key, role in access.roles.items() if _links_to(role, strong)}
+    privileged = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})
+    privileged |= {key for key, role in access.roles.items() if _links_to(role, privileged)}
     secrets, now_ns, found = access.cluster_secrets, time.time_ns(), []
     assert secrets is not None
     async for token in in_slices(list(access.tokens)):
@@ -63,12 +63,14 @@ async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
             bool(token.node_identities) and bool(member_name(token)) and not token.is_link
         )
         if token.invitation is not None and not is_built_in:
-            left = changes_left(token, secrets)
-            found.append(Holder("invitation", token.accessor_id, token.description, changes_left=left, is_edge=token.invitation.for_edges))
-        elif token.invitation is not None or _links_to(token, strong):
+            remaining = changes_left(token, secrets)
+            found.append(
+                Holder("invitation", token.accessor_id, token.description, changes_left=remaining, is_edge=token.invitation.for_edges)
+            )
+        elif token.invitation is not None or _links_to(token, privileged):
             found.append(Holder("rights" if is_built_in else "token", token.accessor_id, token.name or token.description))
     for key, method in access.auth_methods.items():
-        if rules := [each for each in access.binding_rules if each.auth_method.lower() == key and _binds_to(each, access, strong)]:
+        if rules := [each for each in access.binding_rules if each.auth_method.lower() == key and _binds_to(each, access, privileged)]:
             index = max(method.modify_index, *(each.modify_index for each in rules))
             found.append(Holder("auth method", method.name, method.type, index))
     return found
@@ -81,15 +83,15 @@ def _reveals(rules: str) -> bool:
         return False
 
 
-def _links_to(holder: Token | Role, strong: Set[str]) -> bool:
+def _links_to(holder: Token | Role, privileged: Set[str]) -> bool:
     links = (*holder.policies, *(holder.roles if isinstance(holder, Token) else ()))
-    return any(link.id.lower() in strong for link in links) or any(each.template in strong for each in holder.templated_policies)
+    return any(link.id.lower() in privileged for link in links) or any(each.template in privileged for each in holder.templated_policies)
 
 
-def _binds_to(rule: BindingRule, access: AccessTables, strong: Set[str]) -> bool:
+def _binds_to(rule: BindingRule, access: AccessTables, privileged: Set[str]) -> bool:
     """Whether the binding rule can grant a privileged policy or role. A name with a variable can match any name."""
     if rule.bind_type not in ("role", "policy"):
-        return rule.bind_type == "templated-policy" and rule.bind_name in strong
+        return rule.bind_type == "templated-policy" and rule.bind_name in privileged
     name = rule.bind_name.lower()
     record = access.roles.find(name) if rule.bind_type == "role" else access.policies.find(name)
-    return "${" in name or (record is not None and record.id.lower() in strong)
+    return "${" in name or (record is not None and record.id.lower() in privileged)

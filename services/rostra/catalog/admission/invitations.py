@@ -27,8 +27,8 @@ def description(fingerprint: bytes, *, for_servers: bool, is_for_files: bool, fo
 def invitation_of_files(access: AccessTables, *, for_servers: bool) -> Token | None:
     """Returns the invitation in ``cluster.json`` or, for clients, the one in the file ``invite``. Returns None if it was revoked."""
     wanted = description(b"", for_servers=for_servers, is_for_files=True).removesuffix(_CA)
-    lasting = (each for each in access.tokens if each.invitation is not None and not each.expiration_time_ns)
-    return next((each for each in lasting if each.description.partition(_CA)[0] == wanted), None)
+    permanent = (each for each in access.tokens if each.invitation is not None and not each.expiration_time_ns)
+    return next((each for each in permanent if each.description.partition(_CA)[0] == wanted), None)
 
 
 def changes_left(invitation: Token, secrets: ClusterSecrets) -> int:

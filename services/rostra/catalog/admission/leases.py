@@ -13,7 +13,7 @@ from rostra.catalog.store.store import fold
 from rostra.common.model.consensus import Configuration
 from rostra.common.model.identity import Identity
 
-KEPT_S: Final = 3600.0
+RECORD_RETENTION_S: Final = 3600.0
 """How long a record stays after a server's lease ends, or after a replica's last report. A pod never returns under its old name."""
 
 
@@ -24,8 +24,8 @@ def may_store_record(configuration: Configuration, own: Identity, store_id: str,
     """
     if not configuration.engine:
         return any(each.node_id == own.id for each in configuration.members)
-    namesakes = {(each.node_id, each.store_id) for each in configuration.members if fold(each.node_name) == fold(own.name)}
-    return (own.id, store_id) in namesakes and not (is_taken and len(namesakes) > 1)
+    same_name = {(each.node_id, each.store_id) for each in configuration.members if fold(each.node_name) == fold(own.name)}
+    return (own.id, store_id) in same_name and not (is_taken and len(same_name) > 1)
 
 
 class FormerMembers:
@@ -42,4 +42,4 @@ class FormerMembers:
         """
         leased = {fold(each.node_name) for each in configuration.members}
         self._since = {record: self._since.get(record, now) for record in records.items() if record[0] not in leased}
-        return [name for (name, _), since in self._since.items() if now - since >= KEPT_S]
+        return [name for (name, _), since in self._since.items() if now - since >= RECORD_RETENTION_S]

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence, Set
 from typing import Final
 
 from rostra.catalog.admission.admissions import Admissions
-from rostra.catalog.admission.edges import Failures, edge_state
+from rostra.catalog.admission.edges import ReplicaFailures, edge_state
 from rostra.catalog.admission.link_policies import LINK_SCOPE, is_pending, link_tokens, visibility_warnings
 from rostra.catalog.admission.node_policies import checked_links
 from rostra.catalog.audit.lines import Change
@@ -85,19 +85,19 @@ class LinkProvider:
             while True:
                 invitation_id, terms = self._invitation(secret, expires_s)
                 member = LINK_PREFIX + terms.link
-                known = Membership(
+                membership = Membership(
                     invitation_id=invitation_id, key=key, address=host, renewed_ns=self._clock_ns(), is_edge=True, is_link=True
                 )
-                if index := self._admitted_at(member, known):
+                if index := self._admitted_at(member, membership):
                     recording.outcome = CommandOutcome(index)
                     return member
-                await self._try_to_store(member, known, terms)
+                await self._try_to_store(member, membership, terms)
 
     async def check(self, secret: str, expires_s: int) -> None:
         """Raises what ``admit`` would raise for a new key, without using the invitation. Only a refusal is audited."""
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         try:
-            await self._granted(self._invitation(secret, expires_s)[1])
+            await self._granted_policies(self._invitation(secret, expires_s)[1])
         except RostraError:
             with acting_for(secret), self._parts.audit.record(self._change(secret)):
                 raise
@@ -135,7 +135,7 @@ class LinkProvider:
             raise PermissionDenied("this invitation is for a node, not a link: create one with rostra link invite")
         return invitation_id, terms
 
-    async def _granted(self, terms: Invitation) -> tuple[Link, ...]:
+    async def _granted_policies(self, terms: Invitation) -> tuple[Link, ...]:
         """Returns the policies for a new record. Raises unless the invitation can be used now."""
         if terms.uses:
             raise PermissionDenied("the invitation was already used: create a new one with rostra link invite")
@@ -153,7 +153,7 @@ class LinkProvider:
     async def _try_to_store(self, member: str, known: Membership, terms: Invitation) -> None:
         """Stores the record, unless a report or another request has changed the previous one meanwhile."""
         old = self._access.member(member)
-        policies = await self._granted(terms)
+        policies = await self._granted_policies(terms)
         record = Token(
             accessor_id=node_accessor(member),
             secret_id=str(uuid.uuid4()),  # never sent: with it, the reader could make calls that are not marked as a link's
@@ -190,7 +190,7 @@ class LinkProvider:
         policies = tuple(policy.name for policy in self._policies(token.offered_policies or token.policies))
         if known is None:
             return LinkSummary(name, INBOUND, "invited", policies=policies)
-        return LinkSummary(name, INBOUND, edge_state(name, known, Failures(), self._clock_ns()), known.renewed_ns, policies)
+        return LinkSummary(name, INBOUND, edge_state(name, known, ReplicaFailures(), self._clock_ns()), known.renewed_ns, policies)
 
     async def _delete(self, token: Token, author: Author) -> None:
         await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, token.accessor_id), author=author)

@@ -16,13 +16,13 @@ from typing import Final, NoReturn
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
-from rostra.catalog.admission.edges import Failures, edge_state
+from rostra.catalog.admission.edges import ReplicaFailures, edge_state
 from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.admission.invitations import invitation_of_files
 from rostra.catalog.admission.link_policies import LINK_SCOPE, link_tokens
 from rostra.catalog.admission.node_policies import NODE_SCOPE, checked_links
-from rostra.catalog.authorization.access_reads import shown
-from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
+from rostra.catalog.authorization.access_reads import with_link_names
+from rostra.catalog.cluster.admitted import is_admitted_server, matches_records, membership_of
 from rostra.catalog.cluster.autopilot import is_lost
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
@@ -41,7 +41,7 @@ from rostra.errors import Conflict, NotFound, NotLeader, RostraError
 
 log = logging.getLogger("rostra.catalog")
 
-RETRY_S: Final = 0.1
+RETRY_DELAY_S: Final = 0.1
 
 
 class Members:
@@ -56,19 +56,19 @@ class Members:
         self._consensus = consensus
         self._gossip = gossip
 
-    def listed(self, after: str, failures: Failures, *, only_edges: bool = False) -> Iterator[tuple[str, AdmittedNode]]:
+    def listed(self, after: str, failures: ReplicaFailures, *, only_edges: bool = False) -> Iterator[tuple[str, AdmittedNode]]:
         """Yields the nodes after the case-folded name ``after``, in order, each with its case-folded name."""
 
-        def following(name: str) -> str:
+        def next_name(name: str) -> str:
             tokens = self._store.access.tokens
             names = tokens.members.irange(name, inclusive=(False, True))
             return next(
                 (each for each in names if not only_edges or ((found := tokens.get(tokens.members[each])) and found.is_replica)), ""
             )
 
-        while after := following(after):
+        while after := next_name(after):
             if (record := self._store.access.member(after)) is not None:
-                yield after, self._shown(record, failures)
+                yield after, self._describe(record, failures)
 
     async def set_policies(self, name: str, wanted: Sequence[Link], author: Author) -> AdmittedNode:
         """Replaces the policies of the node's token.
@@ -82,7 +82,7 @@ class Members:
             raise NotFound("no admitted node has this name; rostra node list shows the names")
         changed = replace(record, policies=policies, roles=tuple(link for link in record.roles if link.id in self._store.access.roles))
         await self._write(SetAccess(replace(changed, membership=None)), author)  # the state machine keeps the stored membership
-        return self._shown(changed, await self.heartbeats.failures())
+        return self._describe(changed, await self.heartbeats.failures())
 
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
         """Removes a node from Raft, the catalog and gossip and, with ``revokes``, revokes its invitation. Every step is idempotent.
@@ -98,15 +98,15 @@ class Members:
         known = Membership() if record is None else membership_of(self._store, record)
         services = sorted({each.name for each in self._store.services_on(fold(name))} - {CONSUL_SERVICE}) if record is not None else []
         is_server = is_unlisted or await self._leave_raft(name) or known.is_server
-        invited = self._store.access.tokens.get(known.invitation_id)
+        invitation = self._store.access.tokens.get(known.invitation_id)
         if known.is_server and not known.invitation_id:  # it has started with the secrets of cluster.json
-            invited = invitation_of_files(self._store.access, for_servers=True)
-        invitation_id = invited.accessor_id if invited is not None and _admits(invited) else ""
+            invitation = invitation_of_files(self._store.access, for_servers=True)
+        invitation_id = invitation.accessor_id if invitation is not None and _is_usable_invitation(invitation) else ""
         if revokes and invitation_id:
             await self._write(RemoveAccess(AccessKind.TOKEN, invitation_id), author)
         if record is not None:
             await self._write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), author)
-            metrics.ENDED_MEMBERS.labels("removed").inc()
+            metrics.REMOVED_MEMBERS.labels("removed").inc()
             log.info("removed a node", extra={"node": member_name(record)})
             await self._write(Deregistration(name), author)
         for member in self._tracker.named(name):
@@ -114,7 +114,7 @@ class Members:
                 await self._gossip.force_leave(member.name)
         return NodeRemoval(record is not None, is_server, invitation_id, revokes and bool(invitation_id), tuple(services), known.is_edge)
 
-    async def step_aside(self) -> NoReturn:
+    async def hand_over_before_removal(self) -> NoReturn:
         """Transfers leadership so that another server can remove this one, and then raises ``NotLeader``.
 
         A server cannot finish its own removal once it is out of Raft.
@@ -140,7 +140,7 @@ class Members:
     async def _remove_link(self, record: Token, *, revokes: bool, author: Author) -> NodeRemoval:
         """Removes a link, which has no node. Its own invitation is used up, but ``revokes`` deletes a newer one that could readmit it."""
         name, tokens = link_name(record), await link_tokens(self._store.access)
-        invitation_id = next((each.accessor_id for each in tokens if each.invited_link == name and _admits(each)), "")
+        invitation_id = next((each.accessor_id for each in tokens if each.invited_link == name and _is_usable_invitation(each)), "")
         is_revoked = revokes and bool(invitation_id)
         if is_revoked:
             await self._write(RemoveAccess(AccessKind.TOKEN, invitation_id), author)
@@ -168,7 +168,7 @@ class Members:
             except Conflict:
                 if clock() >= deadline:
                     raise
-            await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(RETRY_DELAY_S)
 
     async def _remove_from_raft(self, members: Sequence[RaftMember], configuration: Configuration) -> None:
         index = configuration.index
@@ -177,11 +177,11 @@ class Members:
                 await self._consensus.transfer_leadership()
             index = await self._consensus.remove(member, only_at_index=index)
 
-    def _shown(self, record: Token, failures: Failures) -> AdmittedNode:
+    def _describe(self, record: Token, failures: ReplicaFailures) -> AdmittedNode:
         name, known = member_name(record), membership_of(self._store, record)
         node = self._store.nodes.get(fold(name))
         address = known.address if node is None else node.address
-        policies = shown(self._store.access, record).policies
+        policies = with_link_names(self._store.access, record).policies
         state = edge_state(name, known, failures, time.time_ns()) if known.is_edge else self._state(name)
         return AdmittedNode(
             name, known.is_server, address, known.renewed_ns, known.invitation_id, state, policies, known.is_edge, known.is_link
@@ -193,10 +193,10 @@ class Members:
         member = self._tracker.members.get(name)
         if member is None:
             return "absent"
-        return "unverified" if member.status is MemberStatus.ALIVE and not fits(self._store, member) else member.status.value
+        return "unverified" if member.status is MemberStatus.ALIVE and not matches_records(self._store, member) else member.status.value
 
 
-def _admits(token: Token) -> bool:
+def _is_usable_invitation(token: Token) -> bool:
     terms = token.invitation
     return terms is not None and not token.is_expired(time.time_ns()) and not 0 < terms.max_uses <= terms.uses
 
@@ -208,13 +208,13 @@ def _require_quorum(configuration: Configuration, name: str) -> None:
     """
     voters: list[RaftMember] = [each for each in configuration.members if each.voter]
     others = [each for each in voters if fold(each.node_name) != fold(name)]
-    heard = sum(each.node_id == configuration.leader_id or not is_lost(each) for each in others)
+    reachable = sum(each.node_id == configuration.leader_id or not is_lost(each) for each in others)
     if len(others) == len(voters):
         return
     if configuration.engine and not others:
         raise Conflict(f"{name} is the only server that runs: first start another one")
-    if not configuration.engine and heard <= len(others) // 2:
+    if not configuration.engine and reachable <= len(others) // 2:
         raise Conflict(
-            f"without {name} the cluster would have no quorum: {heard} of the other {len(others)} voters are responding. "
+            f"without {name} the cluster would have no quorum: {reachable} of the other {len(others)} voters are responding. "
             "First add a server, or remove one that has failed"
         )

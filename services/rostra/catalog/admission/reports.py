@@ -46,7 +46,7 @@ class Reports:
         assert cluster_secrets is not None
         return cluster_secrets
 
-    async def take(
+    async def accept(
         self, node: str, secret: str, report: Membership, *, is_signed: bool, is_quiet: bool = False, member_of: str = ""
     ) -> tuple[Membership, ClusterSecrets | None]:
         """Authenticates and records a report. Returns the stored membership, and the secrets in the log.
@@ -60,11 +60,12 @@ class Reports:
         # Read together, so that a node never gets secrets that were created after its removal.
         token, cluster_secrets = store.access.member(node), store.access.cluster_secrets
         if token is not None and token.is_link:
-            return await self._take_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
-        if token is None and not secret and self._is_new_to(member_of):  # only links send no secret, and a refusal empties their caches
+            return await self._accept_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
+        # only links send no secret, and a refusal empties their caches
+        if token is None and not secret and self._is_unrelated_cluster(member_of):
             raise Unavailable(CLUSTER_RECREATED)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
-            reason = CLUSTER_RECREATED if self._is_new_to(member_of) else "it was removed, or its credential has ended"
+            reason = CLUSTER_RECREATED if self._is_unrelated_cluster(member_of) else "it was removed, or its credential has ended"
             raise PermissionDenied(f"{node} is no member of the cluster: {reason}")
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
@@ -82,13 +83,13 @@ class Reports:
         return known, cluster_secrets
 
     async def sign_off(self, name: str) -> None:
-        """Removes the record of a replica that ``take`` has authenticated. It uses the same command as an expiry, which all versions
+        """Removes the record of a replica that ``accept`` has authenticated. It uses the same command as an expiry, which all versions
         know."""
         record = self._parts.driver.state.store.access.member(name)
         if record is not None and record.is_replica:
             await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id))
 
-    async def _take_from_link(self, record: Token, report: Membership, *, is_signed: bool, is_quiet: bool) -> Membership:
+    async def _accept_from_link(self, record: Token, report: Membership, *, is_signed: bool, is_quiet: bool) -> Membership:
         """Authenticates a link by its key alone. Frequent reports are not recorded, so that another cluster cannot fill the log."""
         known, now_ns = record.membership, time.time_ns()
         assert known is not None
@@ -99,7 +100,7 @@ class Reports:
             await self._parts.writes.write(NoteMember(record.accessor_id, record.create_index, noted))
         return known
 
-    def _is_new_to(self, member_of: str) -> bool:
+    def _is_unrelated_cluster(self, member_of: str) -> bool:
         """Whether this cluster is neither the node's nor a continuation of it.
 
         If the node does not know its cluster, this is true while the servers are waiting for the restore of a backup.
@@ -111,19 +112,19 @@ class Reports:
         secrets = self._parts.driver.state.store.access.cluster_secrets
         return member_of not in (self.cluster, *map(cluster_tag, secrets.ancestors if secrets else ()))
 
-    def own_address(self, node: str, advertised: str, host: str) -> str:
+    def certificate_address(self, node: str, advertised: str, host: str) -> str:
         """Returns the IP address for a client's certificate, or an empty string if there is none.
 
         That is the advertised address if no other member has it, and otherwise the ``host`` that the request came from. It is never a
         server's address. While gossip is unavailable, the members' addresses come from the catalog.
         """
         store = self._parts.driver.state.store
-        advertised, host = _as_in_gossip(advertised), _as_in_gossip(host)
+        advertised, host = _normalized_ip(advertised), _normalized_ip(host)
         if self._members.is_current:
             members = [(each.name, each.address) for each in self._members.members.values()]
         else:
             members = [
-                (each.name, _as_in_gossip(each.address) if ":" in each.address else each.address)  # only IPv6 has several forms
+                (each.name, _normalized_ip(each.address) if ":" in each.address else each.address)  # only IPv6 has several forms
                 for each in store.nodes
                 if fold(each.name) in store.access.tokens.members
             ]
@@ -134,7 +135,7 @@ class Reports:
         return ""
 
 
-def _as_in_gossip(address: str) -> str:
+def _normalized_ip(address: str) -> str:
     """Returns an IP address as gossip shows it: in its shortest form, without a zone. Empty for anything else."""
     try:
         return str(ipaddress.ip_address(address.partition("%")[0]))

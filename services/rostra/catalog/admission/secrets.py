@@ -18,8 +18,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 from prometheus_client import Gauge
 
-from rostra.catalog.admission.older_clients import give_keys
-from rostra.catalog.admission.patience import Patience
+from rostra.catalog.admission.older_clients import push_keys
+from rostra.catalog.admission.slow_clients import SlowClients
 from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
@@ -40,22 +40,22 @@ log = logging.getLogger("rostra.catalog")
 
 POLL_INTERVAL_S: Final = 0.25
 """The pause between attempts while work remains. It grows by this amount for every thousand members."""
-REFUSED_S: Final = 5.0
+UNSUPPORTED_RETRY_S: Final = 5.0
 """The pause after the log has refused the first secrets, because a server that gossip does not show is too old."""
-STUCK_S: Final = 120.0
+STUCK_AFTER_S: Final = 120.0
 """A step that takes longer than this is reported in ``rostra status``. 5,000 clients spread their reports over 50 s."""
-STUCK: Final = "change_waits"
+STUCK_TROUBLE: Final = "change_waits"
 
 _EPOCH: Final = Gauge("rostra_secrets_epoch", "The epoch of the gossip keys and the CA in the Raft log; 0: it has none")
 _WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the nodes that do not have the current secrets yet")
 
 
 class SecretsSettings(Struct, frozen=True):
-    """``with_new_authority`` performs the first step of a CA rotation. ``on_disk`` reads the secrets from this server's files."""
+    """``with_new_authority`` performs the first step of a CA rotation. ``read_files`` reads the secrets from this server's files."""
 
     with_new_authority: Callable[[ClusterSecrets], ClusterSecrets]
     certificate_lifetime_s: float
-    on_disk: Callable[[], ClusterSecrets]
+    read_files: Callable[[], ClusterSecrets]
 
 
 class SecretsKeeper:
@@ -68,27 +68,27 @@ class SecretsKeeper:
         self.in_files: ClusterSecrets | None = None
         """The secrets in this server's files, reread as long as the log has none. None if they could not be read."""
         with suppress(RostraError):
-            self.in_files = settings.on_disk()
+            self.in_files = settings.read_files()
         self._parts = parts
         self._members = members
         self._consensus = consensus
         self._gossip = gossip
         self._changed = asyncio.Event()
-        self._announced = 0
-        self._finished = 0
+        self._announced_epoch = 0
+        self._finished_epoch = 0
         """The epoch that all followers have, if no rotation is in progress."""
-        self._served: tuple[tuple[bytes, ...], set[str]] = ((), set())
+        self._pushed_keys: tuple[tuple[bytes, ...], set[str]] = ((), set())
         """The gossip keys that were last pushed, and the clients of version 0.3 that have received them."""
         self._step_since = (0, 0.0)
-        self._patience = Patience(settings.certificate_lifetime_s / 2)
+        self._slow_clients = SlowClients(settings.certificate_lifetime_s / 2)
         self._lost: ClusterSecrets | None = None
         """The secrets that the log has lost, until they are stored again."""
 
     @property
-    def present(self) -> ClusterSecrets | None:
+    def current(self) -> ClusterSecrets | None:
         return self._parts.driver.state.store.access.cluster_secrets
 
-    def why_none(self) -> str:
+    def why_no_secrets(self) -> str:
         """Returns why the log has no secrets."""
         if older := self._older_servers():
             return f"the secrets can be changed when all servers have version 0.4: upgrade {', '.join(older)}"
@@ -97,15 +97,15 @@ class SecretsKeeper:
     async def followers(self) -> list[Follower]:
         """Returns the followers with their current state. Raises ``NotReady`` if gossip is unavailable or the log has no secrets."""
         voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
-        if not self._members.is_current or (secrets := self.present) is None:
+        if not self._members.is_current or (secrets := self.current) is None:
             raise NotReady("the leader cannot reach its gossip")
-        served = self._served[1] if self._served[0] == secrets.gossip_keys else ()
+        served = self._pushed_keys[1] if self._pushed_keys[0] == secrets.gossip_keys else ()
         renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
         found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
-        for name in self._patience.update(secrets.epoch, found, self._reported, time.monotonic()):
+        for name in self._slow_clients.update(secrets.epoch, found, self._reported_epoch, time.monotonic()):
             log.warning("a client does not take the new secrets: going on as if it were off", extra={"node": name, "epoch": secrets.epoch})
         if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has joined since
-            self._finished = 0
+            self._finished_epoch = 0
             self._changed.set()
         return found
 
@@ -114,12 +114,12 @@ class SecretsKeeper:
 
         Skipped clients stay listed even when they fail in gossip, which a new key causes.
         """
-        skipped, living = self._patience.skipped, {each.name: each for each in followers}
+        skipped, by_name = self._slow_clients.skipped, {each.name: each for each in followers}
         awaited = [each for each in followers if each.is_server or each.name not in skipped]
-        others = (living.get(name) or Follower(name, is_alive=False, epoch=self._reported(name) or 0) for name in sorted(skipped))
+        others = (by_name.get(name) or Follower(name, is_alive=False, epoch=self._reported_epoch(name) or 0) for name in sorted(skipped))
         return awaited, [each for each in others if not each.is_server]
 
-    def _reported(self, name: str) -> int | None:
+    def _reported_epoch(self, name: str) -> int | None:
         record = self._parts.driver.state.store.access.member(name)
         return None if record is None else record.membership.epoch if record.membership else 0
 
@@ -132,14 +132,14 @@ class SecretsKeeper:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        forget = self._parts.leadership.listen(self._changed.set)
+        unsubscribe = self._parts.leadership.listen(self._changed.set)
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follow_log(), name="catalog: changes of the secrets")
                 await self._work()
         finally:
-            forget()
-            troubles.clear(STUCK)
+            unsubscribe()
+            troubles.clear(STUCK_TROUBLE)
 
     async def _follow_log(self) -> None:
         while True:
@@ -151,37 +151,37 @@ class SecretsKeeper:
             self._changed.clear()
             pause_s = POLL_INTERVAL_S * (1 + len(self._members.members) // 1000)
             try:
-                if await self._do_what_is_due():
+                if await self._step():
                     with suppress(TimeoutError):  # until the log has secrets, gossip may change the keys in the files
-                        async with asyncio.timeout(pause_s if self.present is None else None):
+                        async with asyncio.timeout(pause_s if self.current is None else None):
                             await self._changed.wait()
                     continue
             except RostraError as error:
                 log.debug("the secrets cannot be kept yet", extra={"reason": error})
-                pause_s = REFUSED_S if isinstance(error, Unsupported) else pause_s
+                pause_s = UNSUPPORTED_RETRY_S if isinstance(error, Unsupported) else pause_s
             await asyncio.sleep(pause_s)
 
-    async def _do_what_is_due(self) -> bool:
+    async def _step(self) -> bool:
         """Does the work that is due, and returns whether none is left."""
-        secrets, is_leader = self.present, self._parts.leadership.current.is_leader
+        secrets, is_leader = self.current, self._parts.leadership.current.is_leader
         if secrets is None:
-            self.in_files = await on_disk(self.settings.on_disk)
+            self.in_files = await on_disk(self.settings.read_files)
             if is_leader:
-                await self._store_first()
+                await self._store_initial_secrets()
             return not is_leader
-        if secrets.epoch != self._announced and await self._store_lost():
+        if secrets.epoch != self._announced_epoch and await self._restore_lost_secrets():
             return False
         _EPOCH.set(secrets.epoch)
         if not is_leader:
-            self._finished, self._step_since = 0, (0, 0.0)
-            self._patience.forget()
-            self._show_waiting(secrets.epoch, ())
-        leads = is_leader and secrets.epoch != self._finished
-        if secrets.epoch != self._announced or (leads and not self._has_tag(secrets.epoch)):  # gossip loses the tag when it restarts
+            self._finished_epoch, self._step_since = 0, (0, 0.0)
+            self._slow_clients.reset()
+            self._report_waiting(secrets.epoch, ())
+        leads = is_leader and secrets.epoch != self._finished_epoch
+        if secrets.epoch != self._announced_epoch or (leads and not self._has_tag(secrets.epoch)):  # gossip loses the tag when it restarts
             await self._gossip.set_tags({EPOCH_TAG: str(secrets.epoch)}, (), LAN)
-            self._announced = secrets.epoch
+            self._announced_epoch = secrets.epoch
         if leads:
-            await self._lead()
+            await self._advance_rotation()
         return not leads
 
     def _has_tag(self, epoch: int) -> bool:
@@ -192,7 +192,7 @@ class SecretsKeeper:
         servers = (each for each in self._members.members.values() if is_server(each.tags, self._parts.identity.datacenter))
         return sorted(each.name for each in servers if each.status is not MemberStatus.LEFT and is_before_reports(each.tags))
 
-    async def _store_first(self) -> None:
+    async def _store_initial_secrets(self) -> None:
         """Writes the secrets from the leader's files to the log.
 
         Until then, gossip keys are changed through gossip. A leader whose gossip has not met the other servers may have missed such a
@@ -202,17 +202,17 @@ class SecretsKeeper:
             return
         if self._members.settled or len((await self._consensus.get_configuration()).members) == 1:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
-            self.in_files = await on_disk(self.settings.on_disk)
-            if self.present is None:
+            self.in_files = await on_disk(self.settings.read_files)
+            if self.current is None:
                 await self.write(self.in_files)
 
-    async def _store_lost(self) -> bool:
+    async def _restore_lost_secrets(self) -> bool:
         """Writes this server's secrets to a log that was rolled back, such as by an etcd restore. Returns whether the log was behind.
 
         The nodes no longer trust the log's older secrets, which may also have leaked. Each write raises the epoch by one, so this repeats
         until the epoch exceeds the former one, which makes every node report.
         """
-        newest = self._lost or await on_disk(self.settings.on_disk)
+        newest = self._lost or await on_disk(self.settings.read_files)
         if self._lost is None:
             if self._epoch >= newest.epoch:
                 return False
@@ -227,27 +227,27 @@ class SecretsKeeper:
 
     @property
     def _epoch(self) -> int:
-        return 0 if self.present is None else self.present.epoch
+        return 0 if self.current is None else self.current.epoch
 
-    async def _lead(self) -> None:
-        followers, secrets = await self.followers(), self.present
+    async def _advance_rotation(self) -> None:
+        followers, secrets = await self.followers(), self.current
         assert secrets is not None
         awaited, _ = self.split(followers)
         waiting = [each.name for each in awaited if not each.has_all]
-        self._show_waiting(secrets.epoch, waiting)
-        if (following := next_step(secrets, awaited)) != secrets:
-            await self.write(following)
+        self._report_waiting(secrets.epoch, waiting)
+        if (advanced := next_step(secrets, awaited)) != secrets:
+            await self.write(advanced)
         elif older := [each.name for each in followers if each.is_older and not each.has_keys]:
-            served = self._served[1] if self._served[0] == secrets.gossip_keys else set()
-            self._served = secrets.gossip_keys, served | await give_keys(self._gossip, older, secrets.gossip_keys)
+            served = self._pushed_keys[1] if self._pushed_keys[0] == secrets.gossip_keys else set()
+            self._pushed_keys = secrets.gossip_keys, served | await push_keys(self._gossip, older, secrets.gossip_keys)
         elif not waiting:
-            self._finished = secrets.epoch
+            self._finished_epoch = secrets.epoch
 
-    def _show_waiting(self, epoch: int, waiting: Sequence[str]) -> None:
+    def _report_waiting(self, epoch: int, waiting: Sequence[str]) -> None:
         _WAITING.set(len(waiting))
         if self._step_since[0] != epoch:
             self._step_since = epoch, time.monotonic()
-        if waiting and epoch > 1 and time.monotonic() - self._step_since[1] > STUCK_S:
-            troubles.report(STUCK, f"Nodes that have not followed: {len(waiting):,}, such as {waiting[0]}.")
+        if waiting and epoch > 1 and time.monotonic() - self._step_since[1] > STUCK_AFTER_S:
+            troubles.report(STUCK_TROUBLE, f"Nodes that have not followed: {len(waiting):,}, such as {waiting[0]}.")
         else:
-            troubles.clear(STUCK)
+            troubles.clear(STUCK_TROUBLE)

@@ -22,7 +22,7 @@ from rostra.catalog.admission.invitations import replacement
 from rostra.catalog.admission.secrets import POLL_INTERVAL_S, SecretsKeeper
 from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
 from rostra.catalog.audit.lines import Change
-from rostra.catalog.backup.mark import recovery_mark
+from rostra.catalog.backup.recovery_mark import recovery_mark
 from rostra.catalog.cluster.admitted import is_admitted_server
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.restore_trust import is_management
@@ -31,7 +31,7 @@ from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
-from rostra.catalog.store.access_tables import ONLY, member_name
+from rostra.catalog.store.access_tables import SINGLETON_KEY, member_name
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN, RESERVED, Token
@@ -50,7 +50,7 @@ from rostra.v1 import common_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceServicer, SecretsServiceStub
 
 GOSSIP_KEY_BYTES: Final = 32
-NOT_ADMITTING: Final = "this cluster does not keep its secrets: only a secure cluster does (rostra init)"
+NOT_SECURE: Final = "this cluster does not keep its secrets: only a secure cluster does (rostra init)"
 
 
 class SecretsServicer(Servicer, SecretsServiceServicer):
@@ -77,8 +77,8 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     @in_any_datacenter(SecretsServiceStub)
     async def GetSecrets(self, request: secrets_pb2.GetSecretsRequest, context: Any) -> Any:
         caller = await self._fresh_caller(request.header)
-        if self._is_for_leader():
-            return await self._at_leader("GetSecrets", request, context)
+        if self._must_forward():
+            return await self._forward_to_leader("GetSecrets", request, context)
         caller.require(Resource.KEYRING, Level.READ)
         return secrets_pb2.GetSecretsResponse(status=await self._status(caller))
 
@@ -88,12 +88,12 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         if not is_authority and request.kind != secrets_pb2.SECRET_KIND_GOSSIP_KEY:
             raise BadRequest("kind: expected the gossip key or the authority", field="kind")
         caller = await self._fresh_caller(request.header)
-        if self._is_for_leader():
-            return await self._at_leader("BeginSecretChange", request, context)
+        if self._must_forward():
+            return await self._forward_to_leader("BeginSecretChange", request, context)
         with self._audit.record(Change("rotate", "authority" if is_authority else "gossip key"), request.header.request_id) as recording:
             caller.require(Resource.ACL if is_authority else Resource.KEYRING, Level.WRITE)
             while True:
-                keeper, old = self._secrets()
+                keeper, old = self._require_secrets()
                 if not is_authority:
                     new = with_new_key(old, os.urandom(GOSSIP_KEY_BYTES))
                 else:
@@ -108,12 +108,12 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         if request.action not in {each.value for each in KeyAction}:
             raise BadRequest("action: expected install, use or remove", field="action")
         action, caller = KeyAction(request.action), await self._fresh_caller(request.header)
-        if self._is_for_leader():
-            return await self._at_leader("ChangeGossipKey", request, context)
+        if self._must_forward():
+            return await self._forward_to_leader("ChangeGossipKey", request, context)
         with self._audit.record(Change(action.name.lower(), "gossip key"), request.header.request_id) as recording:
             caller.require(Resource.KEYRING, Level.WRITE)
-            followers = await self._secrets()[0].followers()
-            keeper, old = self._secrets()
+            followers = await self._require_secrets()[0].followers()
+            keeper, old = self._require_secrets()
             new = with_single_step(old, action, request.key, followers)
             recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
         with contextlib.suppress(TimeoutError):
@@ -125,13 +125,13 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     @in_any_datacenter(SecretsServiceStub)
     async def ChangeBackupKey(self, request: secrets_pb2.ChangeBackupKeyRequest, context: Any) -> Any:
         caller = await self._fresh_caller(request.header)
-        if self._is_for_leader():
-            return await self._at_leader("ChangeBackupKey", request, context)
+        if self._must_forward():
+            return await self._forward_to_leader("ChangeBackupKey", request, context)
         with self._audit.record(Change("rotate", "backup key"), request.header.request_id) as recording:
             caller.require(Resource.ACL, Level.WRITE)  # the holder of the key can read all secrets
-            await self._secrets()[0].followers()  # without gossip, the settings of the servers are unknown
+            await self._require_secrets()[0].followers()  # without gossip, the settings of the servers are unknown
             while True:
-                keeper, old = self._secrets()
+                keeper, old = self._require_secrets()
                 new = with_backup_key(old, request.key, self._saving_servers())
                 with contextlib.suppress(Conflict):  # the leader has just taken a step
                     recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
@@ -148,13 +148,13 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     async def ListSecretHolders(self, request: secrets_pb2.ListSecretHoldersRequest, context: Any) -> Any:
         caller = await self._fresh_caller(request.header)
         caller.require(Resource.ACL, Level.READ)
-        self._secrets()
+        self._require_secrets()
         write_indexes = self._state.store.access.write_indexes  # first, so that a write during the search counts as a later one
         configuration = await self._consensus.get_configuration(from_leader=True)
         holders = await access_holders(self._state.store.access, caller.accessor_id)
         if not self._members.is_current:
             raise NotReady("this server's gossip has not named the members yet")
-        store, (_, secrets) = self._state.store, self._secrets()
+        store, (_, secrets) = self._state.store, self._require_secrets()
         holders = [*member_holders(store, self._members, configuration.members), *holders]
         own = store.access.tokens.get(caller.accessor_id)
         return secrets_pb2.ListSecretHoldersResponse(
@@ -193,7 +193,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         """Returns the caller's token if it is suitable for ``admin.env``: a permanent management token. Raises ``PermissionDenied`` if
         not."""
         caller.require(Resource.ACL, Level.WRITE)
-        self._secrets()
+        self._require_secrets()
         access = self._state.store.access
         token = access.tokens.get(caller.accessor_id)
         if token is None or token.accessor_id == ANONYMOUS_TOKEN or member_name(token) or not is_management(token, access.roles):
@@ -211,12 +211,12 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return await self._access.caller()
 
-    def _is_for_leader(self) -> bool:
+    def _must_forward(self) -> bool:
         """Whether the request must go to the leader. Until the log has secrets it does not, because the leader may be too old to serve
         it."""
         return self._state.store.access.cluster_secrets is not None and not self._leader.is_here
 
-    async def _at_leader(self, method: str, request: Any, context: Any) -> Any:
+    async def _forward_to_leader(self, method: str, request: Any, context: Any) -> Any:
         stub = SecretsServiceStub(await self._leader.get())
         before = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
         try:
@@ -224,22 +224,22 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         finally:
             CLIENT.reset(before)
 
-    def _secrets(self) -> tuple[SecretsKeeper, ClusterSecrets]:
+    def _require_secrets(self) -> tuple[SecretsKeeper, ClusterSecrets]:
         """Returns the keeper and the current secrets. Raises ``Conflict`` if the log has none."""
         if self._keeper is None:
-            raise Conflict(NOT_ADMITTING)
-        if (secrets := self._keeper.present) is None:
-            raise Conflict(self._keeper.why_none())
+            raise Conflict(NOT_SECURE)
+        if (secrets := self._keeper.current) is None:
+            raise Conflict(self._keeper.why_no_secrets())
         return self._keeper, secrets
 
     async def _status(self, caller: Caller) -> secrets_pb2.SecretsStatus:
         try:
-            keeper, _ = self._secrets()
+            keeper, _ = self._require_secrets()
         except Conflict as error:
             return secrets_pb2.SecretsStatus(refusal=str(error))
         followers, skipped = keeper.split(await keeper.followers())
-        _, secrets = self._secrets()
-        record = self._state.store.access.secrets.get(ONLY)
+        _, secrets = self._require_secrets()
+        record = self._state.store.access.secrets.get(SINGLETON_KEY)
         return secrets_pb2.SecretsStatus(
             epoch=secrets.epoch,
             gossip_keys=secrets.gossip_keys if caller.allows(Resource.KEYRING, Level.READ) else (),

@@ -73,9 +73,15 @@ def next_step(secrets: ClusterSecrets, followers: Sequence[Follower]) -> Cluster
 
 
 def followers_of(
-    store: Store, members: Mapping[str, Member], voters: Collection[str], served: Collection[str], renews_after_ns: int, now_ns: int
+    store: Store,
+    members: Mapping[str, Member],
+    voters: Collection[str],
+    older_clients_with_keys: Collection[str],
+    renews_after_ns: int,
+    now_ns: int,
 ) -> list[Follower]:
-    """Returns the voters and the live members, sorted by name. ``served`` has the clients of version 0.3 that have the current keys.
+    """Returns the voters and the live members, sorted by name. ``older_clients_with_keys`` has the clients of version 0.3 that have the
+    current keys.
 
     A node also counts as live while the catalog says so, because a new leader's gossip may not know it yet. A gossip member that was not
     admitted does not count: under the name of an offline member, it could block the very rotation that locks it out.
@@ -93,13 +99,26 @@ def followers_of(
     for key, name in sorted((voting | alive).items()):
         if (record := store.access.member(name)) is None and key not in voting:
             continue
-        noted = (record and record.membership) or Membership()
-        if noted.is_edge and key not in voting:  # a replica's token can register a node with a serfHealth check
+        membership = (record and record.membership) or Membership()
+        if membership.is_edge and key not in voting:  # a replica's token can register a node with a serfHealth check
             continue
-        is_server, is_current = noted.is_server or key in voting, noted.epoch == secrets.epoch
-        if not (is_server or noted.fetches_keys) and key in known and is_before_reports(known[key].tags):
-            renews_ns = (noted.renewed_ns or now_ns) + renews_after_ns
-            found.append(Follower(name, False, True, True, noted.epoch, name in served, is_current or not secrets.trusts_former, renews_ns))
+        is_server, is_current = membership.is_server or key in voting, membership.epoch == secrets.epoch
+        if not (is_server or membership.fetches_keys) and key in known and is_before_reports(known[key].tags):
+            renews_ns = (membership.renewed_ns or now_ns) + renews_after_ns
+            found.append(
+                Follower(
+                    name,
+                    False,
+                    True,
+                    True,
+                    membership.epoch,
+                    name in older_clients_with_keys,
+                    is_current or not secrets.trusts_former,
+                    renews_ns,
+                )
+            )
         else:
-            found.append(Follower(name, is_server, key in alive, False, noted.epoch, is_current and noted.fetches_keys, is_current))
+            found.append(
+                Follower(name, is_server, key in alive, False, membership.epoch, is_current and membership.fetches_keys, is_current)
+            )
     return found

@@ -20,7 +20,7 @@ from rostra.catalog.agentless.node_view import NodeView
 from rostra.catalog.agentless.plans import Plan
 from rostra.catalog.agentless.timers import GRACE_S, STEP, SWEEP_S, TTL_FACTOR, VirtualTimers
 from rostra.catalog.agentless.writes import WHOLE_NODE, OrderedWrites
-from rostra.catalog.cluster.presence import Presence
+from rostra.catalog.cluster.presence import ReplicaPresence
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.tables import Key
@@ -46,7 +46,7 @@ class VirtualExpiry:
     ``presence`` tracks the gateway replicas, which relay the applications' heartbeats to the leader.
     """
 
-    def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: Presence) -> None:
+    def __init__(self, timers: VirtualTimers, writes: OrderedWrites, presence: ReplicaPresence) -> None:
         self._presence = presence
         self._timers = timers
         self._writes = writes
@@ -68,12 +68,12 @@ class VirtualExpiry:
         while self._pending < MAX_WRITES and (key := next(due, None)) is not None:
             check = self._timers.refresh(store, key, now)
             if not key[1]:
-                self._sweep(store, key[0], term)
+                self._sweep_node(store, key[0], term)
             elif check is not None and key not in self._timers.queue:  # a check that is queued again has just changed
                 self._expire(store, key, check, term, now)
         if has_more:
             return now
-        return max(self._timers.queue.next_end or now + SWEEP_S, now + PAUSE_S) if store.virtual.nodes else None
+        return max(self._timers.queue.next_deadline or now + SWEEP_S, now + PAUSE_S) if store.virtual.nodes else None
 
     def _expire(self, store: Store, key: Key, check: Check, term: int, now: float) -> None:
         """Marks an expired check critical. If it is already critical, removes its instance."""
@@ -93,9 +93,9 @@ class VirtualExpiry:
             command = Transaction((CheckOperation(CatalogVerb.DELETE_CAS, check), removal))
         else:
             command = result_command(check, HealthStatus.CRITICAL, expired_output(self._timers.with_output(check).output))
-        self._write(store, key[0], ids, command, term, partial(_report, check, self._presence))
+        self._write(store, key[0], ids, command, term, partial(_log_expiry, check, self._presence))
 
-    def _sweep(self, store: Store, node: str, term: int) -> None:
+    def _sweep_node(self, store: Store, node: str, term: int) -> None:
         """Removes the node if it is empty. Otherwise assigns an ID if it has none, as with nodes stored by version 0.7."""
         usage, stored = store.virtual.nodes.get(node), store.nodes.get(node)
         if usage is None or stored is None:
@@ -107,11 +107,11 @@ class VirtualExpiry:
             report = partial(log.debug, "virtual node got its ID", extra={"node": node})
             self._write(store, node, (WHOLE_NODE,), Registration(with_id(stored)), term, report)
 
-    def _write(self, store: Store, node: str, ids: Sequence[str], command: Command, term: int, report: Callable[[], None]) -> None:
+    def _write(self, store: Store, node: str, ids: Sequence[str], command: Command, term: int, on_success: Callable[[], None]) -> None:
         def finish(done: asyncio.Future[CommandOutcome]) -> None:
             self._pending -= 1
             if done.result().error is None:
-                report()
+                on_success()
 
         self._pending += 1
         self._writes.start(NodeView(store, Node(node, "")), ids, Plan(command), term=term, author=LEADER).add_done_callback(finish)
@@ -122,7 +122,7 @@ def result_command(check: Check, status: HealthStatus, output: str) -> Transacti
     return Transaction((CheckOperation(CatalogVerb.CAS, replace(check, status=status, output=output)),))
 
 
-def _report(check: Check, presence: Presence) -> None:
+def _log_expiry(check: Check, presence: ReplicaPresence) -> None:
     fields = {"node": check.node, "service": check.service_id, "check": check.check_id}
     if check.status is HealthStatus.CRITICAL:
         metrics.AGENTLESS_REMOVED.inc()

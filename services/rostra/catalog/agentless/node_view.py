@@ -56,19 +56,19 @@ class NodeView:
 
     def listed_services(self, service_id: str, after: str) -> Iterable[Service]:
         if not service_id:
-            return self._after(self.store.services, after)
+            return self._records_after(self.store.services, after)
         service = self.service(service_id)
         return (service,) if service is not None and fold(service_id) > fold(after) else ()
 
     def listed_checks(self, concerning: Sequence[str], after: str) -> Iterable[Check]:
         if not concerning:
-            return map(self._with_output, self._after(self.store.checks, after))
+            return map(self._with_output, self._records_after(self.store.checks, after))
         checks = {fold(check.check_id): check for service_id in {"", *concerning} for check in self.checks_of(service_id)}
         return (self._with_output(checks[check_id]) for check_id in sorted(checks) if check_id > fold(after))
 
-    def _after(self, table: Table[Key, R], after: str) -> Iterator[R]:
+    def _records_after(self, table: Table[Key, R], after: str) -> Iterator[R]:
         """Yields this node's records whose IDs sort after ``after``, in order."""
-        for (node, _), record in entries_behind(lambda key: table.behind(key, CHUNK), (self.node.name, fold(after))):
+        for (node, _), record in entries_behind(lambda key: table.after(key, CHUNK), (self.node.name, fold(after))):
             if node != self.node.name:
                 return
             yield record

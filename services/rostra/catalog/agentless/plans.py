@@ -54,22 +54,22 @@ def plan_service(view: NodeView, service: Service, checks: Sequence[Check], *, r
     for field, name in (("Name", service.name), ("ID", service.id)):
         if fold(name) in (CONSUL_SERVICE, RUNNER_SERVICE):
             raise BadRequest(f'{field} "{name}" is reserved for agents', field=field)
-    checks = [_supported(check) for check in checks]
+    checks = [_validated(check) for check in checks]
     if not service.address and not view.node.address:
         advice = "set it, or set agentless.client_address on the replicas so that they use the client's address"
         raise BadRequest(f"Address is required at a gateway replica: {advice}", field="Address")
     old = view.service(service.id)
     if old is None or not has_moved(view, old, service):
         return _plan(view, service, checks, replace_checks=replace_checks)
-    if rival := _describe_rival(view, old, service):
+    if conflict := _describe_conflict(view, old, service):
         advice = "use a unique ID" if view.node.address else "use a unique ID, or set agentless.client_address on the replicas"
-        raise Conflict(f'ID "{service.id}" belongs to {rival} at {old.address or view.node.address}: {advice}')
+        raise Conflict(f'ID "{service.id}" belongs to {conflict} at {old.address or view.node.address}: {advice}')
     return _plan(view, service, checks, is_move=True)
 
 
 def plan_check(view: NodeView, service: Service, check: Check) -> Plan | None:
     """Plans the addition of a check, which may be a maintenance check, to a registered service."""
-    return _plan(view, service, [check if check.type == MAINTENANCE else _supported(check)])
+    return _plan(view, service, [check if check.type == MAINTENANCE else _validated(check)])
 
 
 def has_moved(view: NodeView, old: Service, new: Service) -> bool:
@@ -77,7 +77,7 @@ def has_moved(view: NodeView, old: Service, new: Service) -> bool:
     return (old.address or view.node.address) != (new.address or view.node.address)
 
 
-def _describe_rival(view: NodeView, old: Service, new: Service) -> str:
+def _describe_conflict(view: NodeView, old: Service, new: Service) -> str:
     """Describes ``old`` for an error message if ``new`` must not replace it.
 
     Returns an empty string if ``old`` may be replaced: it is a dead predecessor of ``new``, or nothing shows that it is running.
@@ -96,10 +96,10 @@ def _describe_rival(view: NodeView, old: Service, new: Service) -> str:
 def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool = False, is_move: bool = False) -> Plan | None:
     """Compares the requested service and checks with the stored ones, and returns the command that makes them equal."""
     node = view.node.name
-    present = {fold(check.check_id): check for check in view.checks_of(service.id)}
-    before = {} if is_move else present
+    stored_checks = {fold(check.check_id): check for check in view.checks_of(service.id)}
+    before = {} if is_move else stored_checks
     after = {} if replace_checks else {key: check for key, check in before.items() if not is_unconfirmed(check)}
-    predecessors = _dead_owners(view, service, [check for check in checks if fold(check.check_id) not in present])
+    predecessors = _find_predecessors(view, service, [check for check in checks if fold(check.check_id) not in stored_checks])
     for check in checks:
         key = fold(check.check_id)
         after[key] = _with_status(view, service, check, before.get(key))
@@ -110,9 +110,9 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
         replace(each, node=node, service_id=service.id, service_name=service.name, service_tags=service.tags) for each in after.values()
     ]
     # A failing check is removed and added again, which restarts its removal timer at every leader and runner.
-    kept = {key: check for key, check in before.items() if key in after and not _is_failing(check)}
-    changed = tuple(check for check in bound_checks if not _is_stored(check, kept.get(fold(check.check_id))))
-    removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in kept]
+    retained = {key: check for key, check in before.items() if key in after and not _is_failing(check)}
+    changed = tuple(check for check in bound_checks if not _is_stored(check, retained.get(fold(check.check_id))))
+    removals = [Deregistration(node, check_id=check.check_id) for key, check in before.items() if key not in retained]
     removals += (Deregistration(node, service_id) for service_id in predecessors)
     if is_move:  # also invalidates the sessions that depend on the old instance
         removals.append(Deregistration(node, service.id))
@@ -120,7 +120,7 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
     if _is_stored(service, old) and not changed and not removals:
         return None
     registration = Registration(with_id(view.node), skip_node_update=True, service=None if service is old else service, checks=changed)
-    replaced = chain(present.values(), *map(view.checks_of, predecessors))
+    replaced = chain(stored_checks.values(), *map(view.checks_of, predecessors))
     return Plan(
         CommandGroup((*removals, registration)),
         instances=int(old is None and not predecessors),
@@ -133,7 +133,7 @@ def _is_failing(check: Check) -> bool:
     return check.status is HealthStatus.CRITICAL and check.type != MAINTENANCE
 
 
-def _dead_owners(view: NodeView, service: Service, checks: Sequence[Check]) -> tuple[str, ...]:
+def _find_predecessors(view: NodeView, service: Service, checks: Sequence[Check]) -> tuple[str, ...]:
     """Returns the IDs of the instances that own these check IDs.
 
     Raises ``Conflict`` unless all of them are dead predecessors of ``service``.
@@ -141,12 +141,12 @@ def _dead_owners(view: NodeView, service: Service, checks: Sequence[Check]) -> t
     taken = [stored for check in checks if (stored := view.check(check.check_id)) is not None]
     for check in taken:
         owner = view.service(check.service_id)
-        if owner is None or _describe_rival(view, owner, service):
+        if owner is None or _describe_conflict(view, owner, service):
             raise Conflict(f'CheckID "{check.check_id}" belongs to another instance: use a unique ID')
     return tuple(dict.fromkeys(check.service_id for check in taken))
 
 
-def _supported(check: Check) -> Check:
+def _validated(check: Check) -> Check:
     """Returns the check with its defaults. Raises ``BadRequest`` if it needs an agent, or could publish a secret."""
     definition = check.definition
     if not definition.ttl_s and (reason := refusal_of(definition)):

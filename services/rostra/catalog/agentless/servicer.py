@@ -16,7 +16,7 @@ from grpc import aio
 
 from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.agentless.node_view import NodeView
-from rostra.catalog.agentless.registry import Call, Registry
+from rostra.catalog.agentless.registry import NodeCall, Registry
 from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
@@ -59,24 +59,24 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
 
     @in_any_datacenter(AgentlessServiceStub)
     async def ChangeVirtualNode(self, request: agentless_pb2.ChangeVirtualNodeRequest, context: Any) -> Any:
-        return await self._at_leader(
+        return await self._dispatch_on_leader(
             "ChangeVirtualNode", _kind(request), request, agentless_pb2.ChangeVirtualNodeResponse, CHANGE_ATTEMPT_S
         )
 
     @in_any_datacenter(AgentlessServiceStub)
     async def SendHeartbeat(self, request: agentless_pb2.SendHeartbeatRequest, context: Any) -> Any:
-        return await self._at_leader("SendHeartbeat", "update_ttl", request, agentless_pb2.SendHeartbeatResponse, ATTEMPT_S)
+        return await self._dispatch_on_leader("SendHeartbeat", "update_ttl", request, agentless_pb2.SendHeartbeatResponse, ATTEMPT_S)
 
     @in_any_datacenter(AgentlessServiceStub)
     async def GetVirtualNode(self, request: agentless_pb2.GetVirtualNodeRequest, context: Any) -> Any:
         match _kind(request):
             case "list_services":
-                view, guard = await self._fresh(request)
+                view, guard = await self._fresh_view(request)
                 return agentless_pb2.GetVirtualNodeResponse(list_services=await messages.list_services(view, guard, request.list_services))
             case "wait_for_service":
                 return agentless_pb2.GetVirtualNodeResponse(wait_for_service=await self._wait_for_service(request))
             case kind:  # only the leader has the latest outputs of checks
-                return await self._at_leader("GetVirtualNode", kind, request, agentless_pb2.GetVirtualNodeResponse, ATTEMPT_S)
+                return await self._dispatch_on_leader("GetVirtualNode", kind, request, agentless_pb2.GetVirtualNodeResponse, ATTEMPT_S)
 
     async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> Any:
         replica = request.replica
@@ -84,20 +84,20 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
             raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
         if len(request.heartbeats) > MAX_CARRIED:
             raise BadRequest(f"a report can have at most {MAX_CARRIED} heartbeats", field="heartbeats")
-        return await self._run_on_leader("ReportReplica", request, partial(self._take_report, request), CHANGE_ATTEMPT_S)
+        return await self._run_on_leader("ReportReplica", request, partial(self._handle_report, request), CHANGE_ATTEMPT_S)
 
-    async def _take_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
+    async def _handle_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
         presence, replica, now = self._heartbeats.presence, request.replica, asyncio.get_running_loop().time()
         name, version = printable(replica.name), printable(replica.version)
         presence.report(ConnectedReplica(name=name, version=version, is_gateway=replica.is_gateway, address=client_addresses()[0]), now)
         response = agentless_pb2.ReportReplicaResponse(takes_heartbeats=True)
-        if await self._is_admitted():
+        if await self._may_slow_timers():
             response.expects_pace = request.keeps_pace and bool(self._state.store.virtual.nodes)
             presence.note_pace(name, min(request.delay_ms / 1000, MAX_DELAY_S), now, expects_more=response.expects_pace)
         response.ttl_ms.extend(await self._registry.renew_all(request.heartbeats))
         return response
 
-    async def _is_admitted(self) -> bool:
+    async def _may_slow_timers(self) -> bool:
         """Whether the caller may slow down the TTL timers by reporting that its heartbeats are delayed.
 
         Reaching this port is not enough, because it also accepts agents, and the anonymous token if DNS uses it.
@@ -112,52 +112,52 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         is_replica = token is not None and (token.is_replica or access.cluster_secrets is None)
         return is_replica or caller.permissions.allows(Resource.NODE, Level.WRITE, VIRTUAL_PREFIX)
 
-    async def _at_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
-        call = Call(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
+    async def _dispatch_on_leader(self, method: str, kind: str, request: Any, response_type: Any, attempt_s: float) -> Any:
+        call = NodeCall(_node(request.client_address), request.header.request_id, getattr(request, "sender_address", ""))
         call.is_late = getattr(request, "late_ms", 0) > 0
 
-        async def here() -> Any:
+        async def run_locally() -> Any:
             self._heartbeats.presence.note_gateway(asyncio.get_running_loop().time())
             response = response_type(**{kind: await getattr(self._registry, kind)(call, getattr(request, kind))})
             if call.index:
                 response.index = call.index
             return response
 
-        return await self._run_on_leader(method, request, here, attempt_s)
+        return await self._run_on_leader(method, request, run_locally, attempt_s)
 
-    async def _run_on_leader(self, method: str, request: Any, here: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
-        """Calls ``here`` if this server is the leader. Otherwise forwards the request to the leader."""
+    async def _run_on_leader(self, method: str, request: Any, run_locally: Callable[[], Awaitable[Any]], attempt_s: float) -> Any:
+        """Calls ``run_locally`` if this server is the leader. Otherwise forwards the request to the leader."""
 
-        async def there(channel: aio.Channel) -> Any:
-            before = CLIENT.set(client_addresses()[0])  # for the leader's audit log
+        async def forward(channel: aio.Channel) -> Any:
+            reset_token = CLIENT.set(client_addresses()[0])  # for the leader's audit log
             try:
                 async with self._until_another_leader():
                     return await AgentlessClient(OneServer(channel, self._to_leader)).forward(method, request, attempt_s)
             finally:
-                CLIENT.reset(before)
+                CLIENT.reset(reset_token)
 
-        return await self._leader.run_on_leader(here, there, timeout_s(request.header))
+        return await self._leader.run_on_leader(run_locally, forward, timeout_s(request.header))
 
     @asynccontextmanager
     async def _until_another_leader(self) -> AsyncIterator[None]:
         """Interrupts the block with ``NotLeader`` when another leader is elected, so that a frozen leader does not use up the timeout."""
         leader = self._leadership.current.leader
 
-        def notice() -> None:
+        def on_leader_change() -> None:
             if self._leadership.current.leader not in ("", leader) and not limit.expired():
                 limit.reschedule(0)
 
         try:
             async with asyncio.timeout(None) as limit:
-                forget = self._leadership.listen(notice)
+                stop_listening = self._leadership.listen(on_leader_change)
                 try:
                     yield
                 finally:
-                    forget()
+                    stop_listening()
         except TimeoutError:
             raise NotLeader from None
 
-    async def _fresh(self, request: agentless_pb2.GetVirtualNodeRequest) -> tuple[NodeView, Guard]:
+    async def _fresh_view(self, request: agentless_pb2.GetVirtualNodeRequest) -> tuple[NodeView, Guard]:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         guard = Guard(await self._access.caller())
         return NodeView(self._state.store, _node(request.client_address)), guard
@@ -166,7 +166,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         known = request.wait_for_service.known
 
         async def read() -> catalog_pb2.Service:
-            return messages.read_service(*await self._fresh(request), known.id)
+            return messages.read_service(*await self._fresh_view(request), known.id)
 
         with suppress(TimeoutError):
             async with asyncio.timeout(messages.requested_wait_s(request.wait_for_service)):

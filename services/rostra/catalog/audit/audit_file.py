@@ -24,8 +24,8 @@ log = logging.getLogger("rostra.audit")
 MAX_QUEUE_BYTES: Final = 16 * 1024 * 1024
 MAX_BATCH_BYTES: Final = 64 * 1024
 """Maximum size of one write to the file, unless a single line is longer."""
-TRY_AGAIN_S: Final = 1.0
-STOP_S: Final = 2.0
+RETRY_INTERVAL_S: Final = 1.0
+STOP_TIMEOUT_S: Final = 2.0
 """How long a stopping catalog waits for the last lines to be written."""
 
 
@@ -49,7 +49,7 @@ class AuditFile:
         self._settings = settings
         self._file: RotatingFile | None = None
         self._lines: deque[bytes] = deque()
-        self._more = asyncio.Event()
+        self._has_lines = asyncio.Event()
         self._lost = 0
         # Only the event loop changes _queued_bytes, and only the thread changes _written_bytes, so they need no lock.
         self._queued_bytes = 0
@@ -69,7 +69,7 @@ class AuditFile:
             return
         self._lines.append(line)
         self._queued_bytes += len(line)
-        self._more.set()
+        self._has_lines.set()
 
     async def open(self) -> None:
         """Opens the file. Raises ``Unavailable`` if that fails: an agent that must record all writes does not start without it."""
@@ -83,16 +83,16 @@ class AuditFile:
         loop, thread = asyncio.get_running_loop(), DiskThreads(1, "audit log")
         try:
             while True:
-                await self._more.wait()
-                self._more.clear()
+                await self._has_lines.wait()
+                self._has_lines.clear()
                 if not await loop.run_in_executor(thread, self._write):
-                    await asyncio.sleep(TRY_AGAIN_S)
-                    self._more.set()
+                    await asyncio.sleep(RETRY_INTERVAL_S)
+                    self._has_lines.set()
                 elif self._lost:
                     log.error("the audit log has lost lines", extra={"path": self._settings.path, "lines": self._lost})
                     self._lost = 0
         finally:
-            await asyncio.wait([loop.run_in_executor(thread, self._finish)], timeout=STOP_S)
+            await asyncio.wait([loop.run_in_executor(thread, self._finish)], timeout=STOP_TIMEOUT_S)
             thread.shutdown(wait=False)
 
     def _open(self) -> None:

@@ -62,7 +62,7 @@ class AuditLog:
             with self.record(write, request_id):
                 raise
 
-    def end(self, write: Command | Change, request_id: bytes, writer: Writer, started_ns: int, outcome: CommandOutcome) -> None:
+    def add_line(self, write: Command | Change, request_id: bytes, writer: Writer, started_ns: int, outcome: CommandOutcome) -> None:
         """Adds the line of a write, unless it only reads."""
         error = outcome.error
         was_tried = not isinstance(error, Unavailable | Busy) or isinstance(error, UnknownOutcome)
@@ -106,7 +106,7 @@ class TaskRecording(Recording):
             self.outcome = CommandOutcome(0, error) if isinstance(error, RostraError) else CLIENT_LEFT
         caller = self._caller or self._audit.caller_now(TOKEN.get())  # a new token may have become known meanwhile
         address, agent = client_addresses()
-        self._audit.end(self._write, self._request_id, _writer(caller, address, agent), self._started_ns, self.outcome)
+        self._audit.add_line(self._write, self._request_id, _writer(caller, address, agent), self._started_ns, self.outcome)
 
 
 class StreamRecording:
@@ -130,15 +130,15 @@ class StreamRecording:
         self._started_ns = audit.clock_ns()
 
     def __call__(self, outcome: CommandOutcome) -> None:
-        self._end(outcome)
+        self._record(outcome)
         self._on_done(outcome)
 
-    def leave(self) -> None:
+    def abandon(self) -> None:
         """Records an unknown outcome, because the stream closed before the write finished."""
-        self._end(CLIENT_LEFT)
+        self._record(CLIENT_LEFT)
 
-    def _end(self, outcome: CommandOutcome) -> None:
-        self._audit.end(self._command, self._request_id, self._writer, self._started_ns, outcome)
+    def _record(self, outcome: CommandOutcome) -> None:
+        self._audit.add_line(self._command, self._request_id, self._writer, self._started_ns, outcome)
 
 
 def _writer(caller: Caller | None, address: str, agent: str) -> Writer:

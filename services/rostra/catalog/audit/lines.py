@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from msgspec import Struct, json
 
-from rostra.catalog.core.request_ids import shown_id
+from rostra.catalog.core.request_ids import audit_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.store.access_tables import kind_of
 from rostra.common.model.access import (
@@ -130,7 +130,7 @@ def encode_line(
     writer: Writer, touched: Sequence[Change], request_id: bytes, started_ns: int, ended_ns: int, outcome: CommandOutcome
 ) -> bytes:
     """Returns the line for one write, including its newline. ``started_ns`` and ``ended_ns`` are nanoseconds since 1970."""
-    response: dict[str, Any] = {"outcome": _word(outcome)}
+    response: dict[str, Any] = {"outcome": _outcome_name(outcome)}
     if outcome.index:
         response["index"] = outcome.index
     if reason := _reason(outcome):
@@ -142,7 +142,7 @@ def encode_line(
     if writer.agent:
         request["agent_addr"] = writer.agent
     payload = {
-        "id": shown_id(request_id),
+        "id": audit_id(request_id),
         "version": "1",
         "type": "WriteEvent",
         "timestamp": _time(started_ns),
@@ -211,7 +211,7 @@ def _kind(name: str) -> str:
     return name.lower().replace("_", " ")
 
 
-def _word(outcome: CommandOutcome) -> str:
+def _outcome_name(outcome: CommandOutcome) -> str:
     """Returns the value of the line's "outcome" field."""
     match outcome.error:
         case None if outcome.transaction is not None and outcome.transaction.errors:

@@ -17,7 +17,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.authorization.access_reads import ResolvedToken, expanded, linked_ids, resolve, resolve_digest
+from rostra.catalog.authorization.access_reads import ResolvedToken, expand_token, linked_ids, resolve, resolve_digest
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.access_tables import changed_key
 from rostra.catalog.store.visibility import CATALOG, KEYS, SESSIONS, visible_set
@@ -104,7 +104,7 @@ class AccessControl:
         self.key_list_policy = settings is not None and settings.key_list_policy
         self._state = state
         self._catch_up = catch_up
-        self._reports = settings is not None and settings.report_only
+        self._report_only = settings is not None and settings.report_only
         self._denies_by_default = settings is not None and settings.denies_by_default
         self._grants = Grants(datacenter, Level.DENY if self._denies_by_default else Level.WRITE, log.warning, changed_key)
         self.clock_ns = clock_ns
@@ -112,13 +112,13 @@ class AccessControl:
         """The caller and the expiration time of each token that was used since the last change."""
         self._permissions: dict[Hashable, Permissions] = {}
         """The permissions of the cached tokens, keyed by their links."""
-        self._as_of: tuple[CatalogState, int] | None = None
-        self._report = Refusals()
+        self._cache_version: tuple[CatalogState, int] | None = None
+        self._log_refusal = Refusals()
 
     @property
     def is_open(self) -> bool:
         """Whether a token without permissions may do everything except manage ACLs."""
-        return self._reports or not self._denies_by_default
+        return self._report_only or not self._denies_by_default
 
     def close(self, refusal: str) -> None:
         """Refuses every request that needs a permission, with this reason. An empty reason lifts the refusal."""
@@ -144,8 +144,8 @@ class AccessControl:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
             if (found := self.caller_now(secret)) is not None:
                 return found
-        if self._reports and (stranger := self._caller_of(self._stranger())) is not None:
-            return stranger
+        if self._report_only and (fallback := self._caller_of(self._unknown_token_stand_in())) is not None:
+            return fallback
         raise UnknownToken()
 
     def caller_now(self, secret: str) -> Caller | None:
@@ -155,20 +155,20 @@ class AccessControl:
         if self.refusal:
             return None
         state = self._state()
-        as_of = (state, state.topics.of(ACCESS_TOPIC))
-        if as_of != self._as_of or len(self._callers) > MAX_CALLERS:
+        version = (state, state.topics.of(ACCESS_TOPIC))
+        if version != self._cache_version or len(self._callers) > MAX_CALLERS:
             self._callers.clear()
             self._permissions.clear()
-            self._as_of = as_of
+            self._cache_version = version
         known = self._callers.get(secret)
         if known is not None and (not known[1] or self.clock_ns() < known[1]):
             return known[0]
-        token = self._valid(digest(secret or ANONYMOUS_SECRET))
+        token = self._valid_token(digest(secret or ANONYMOUS_SECRET))
         if token is None or self.awaits_restore:
             return None
         permissions = self._permissions.get(token.links)
         if permissions is None:
-            resolved = expanded(state.store.access, token)
+            resolved = expand_token(state.store.access, token)
             permissions = self._grants.permissions(resolved.token, resolved.policies, resolved.roles)
             if permissions is None:
                 return None
@@ -192,8 +192,8 @@ class AccessControl:
         Raises ``NotReady`` if one of its policies is long and has not been parsed yet. Await ``prepare`` in that case.
         """
         resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
-        if resolved is None and self._reports:
-            resolved = self._stranger()
+        if resolved is None and self._report_only:
+            resolved = self._unknown_token_stand_in()
         if resolved is None:
             return None
         caller = self._caller_of(resolved)
@@ -204,7 +204,7 @@ class AccessControl:
             policies=resolved.policies,
             roles=resolved.roles,
             denies_by_default=self._denies_by_default,
-            report_only=self._reports,
+            report_only=self._report_only,
             visible_catalog=visible_set(caller, CATALOG),
             visible_sessions=visible_set(caller, SESSIONS),
             visible_keys=visible_set(caller, KEYS),
@@ -212,7 +212,7 @@ class AccessControl:
 
     def token_now(self, secret_digest: bytes) -> Token | None:
         """Returns the stored token that ``grants_now`` describes for this digest."""
-        return self._valid(secret_digest) or (self._stranger().token if self._reports else None)
+        return self._valid_token(secret_digest) or (self._unknown_token_stand_in().token if self._report_only else None)
 
     def linked_ids(self, token: Token) -> frozenset[str]:
         """Returns the keys of ``ACCESS_TOPIC`` on which a token's permissions depend, apart from the token's own key."""
@@ -238,18 +238,18 @@ class AccessControl:
         """Whether a token has this secret."""
         return self._resolve(text) is not None
 
-    def _stranger(self) -> ResolvedToken:
+    def _unknown_token_stand_in(self) -> ResolvedToken:
         """Logs the use of an unknown token in report-only mode, and returns a token without permissions to use instead.
 
         The anonymous token is also unknown until the leader has access control enabled.
         """
-        self._report(f"{UNKNOWN_TOKEN}: a request has an unknown or expired token")
+        self._log_refusal(f"{UNKNOWN_TOKEN}: a request has an unknown or expired token")
         return ResolvedToken(Token(ANONYMOUS_TOKEN), (), ())
 
     def _resolve(self, secret: str) -> ResolvedToken | None:
         return resolve(self._state().store.access, secret, self.clock_ns())
 
-    def _valid(self, secret_digest: bytes) -> Token | None:
+    def _valid_token(self, secret_digest: bytes) -> Token | None:
         token = self._state().store.access.tokens.find(secret_digest)
         return None if token is None or token.is_expired(self.clock_ns()) else token
 
@@ -259,4 +259,8 @@ class AccessControl:
 
     def _caller_with(self, accessor_id: str, permissions: Permissions) -> Caller:
         level = Level.LIST if self.key_list_policy else Level.READ
-        return ReportingCaller(accessor_id, permissions, self._report, level) if self._reports else Caller(accessor_id, permissions, level)
+        return (
+            ReportingCaller(accessor_id, permissions, self._log_refusal, level)
+            if self._report_only
+            else Caller(accessor_id, permissions, level)
+        )

@@ -33,7 +33,7 @@ HIDDEN: Final = "<hidden>"
 """Consul's placeholder for a secret that the caller may not see."""
 SECRET_SETTINGS: Final = frozenset({"ServiceAccountJWT", "OIDCClientSecret"})
 """Settings of auth methods that are credentials."""
-LOOKUP_WORDS = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind.TOKEN: "token", AccessKind.BINDING_RULE: "binding rule"}
+UUID_KIND_NAMES = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind.TOKEN: "token", AccessKind.BINDING_RULE: "binding rule"}
 """The kinds of record that are identified by a UUID, with their names in error messages."""
 
 
@@ -55,15 +55,17 @@ def resolve_digest(tables: AccessTables, secret_digest: bytes, time_ns: int) -> 
     token = tables.tokens.find(secret_digest)
     if token is None or token.is_expired(time_ns):
         return None
-    return expanded(tables, token)
+    return expand_token(tables, token)
 
 
-def expanded(tables: AccessTables, token: Token) -> ResolvedToken:
+def expand_token(tables: AccessTables, token: Token) -> ResolvedToken:
     """Returns the token with its roles, and the policies of both."""
     roles = tuple(_linked(tables.roles, token.roles))
     links = dict.fromkeys(link.id for link in _policy_links(token, roles))
     return ResolvedToken(
-        shown(tables, token), tuple(_linked(tables.policies, map(Link, links))), tuple(shown(tables, role) for role in roles)
+        with_link_names(tables, token),
+        tuple(_linked(tables.policies, map(Link, links))),
+        tuple(with_link_names(tables, role) for role in roles),
     )
 
 
@@ -75,7 +77,7 @@ def linked_ids(tables: AccessTables, token: Token) -> frozenset[str]:
     return frozenset(each.id for each in found)
 
 
-def shown(tables: AccessTables, record: A) -> A:
+def with_link_names(tables: AccessTables, record: A) -> A:
     """Returns the record as responses show it: its links include names, and links to deleted records are omitted."""
     if isinstance(record, Role):
         return replace(record, policies=_named(tables.policies, record.policies))
@@ -102,10 +104,10 @@ def find_record(tables: AccessTables, kind: AccessKind, record_id: str, name: st
     if not record_id and kind in (AccessKind.POLICY, AccessKind.ROLE):
         found: AccessRecord | None = tables.by_kind[kind].find(name.lower())
     else:
-        if kind in LOOKUP_WORDS:
-            check_lookup(record_id, LOOKUP_WORDS[kind])
+        if kind in UUID_KIND_NAMES:
+            check_lookup(record_id, UUID_KIND_NAMES[kind])
         found = tables.find(kind, record_id)
-    return None if found is None else shown(tables, found)
+    return None if found is None else with_link_names(tables, found)
 
 
 def _policy_links(token: Token, roles: Sequence[Role]) -> Sequence[Link]:

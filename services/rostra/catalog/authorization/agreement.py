@@ -18,7 +18,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.catalog.driver.configurations import Configurations
-from rostra.catalog.federation.datacenters import ConnectElsewhere
+from rostra.catalog.federation.datacenters import ConnectToServer
 from rostra.common.access.modes import AccessMode, disagreement
 from rostra.common.loop.beats import until_beat_s
 from rostra.common.model.identity import Identity
@@ -33,7 +33,7 @@ RETRY_S: Final = 0.25
 """Delay before a server is queried again."""
 
 
-class Server(Struct):
+class PeerServer(Struct):
     """Another server of the cluster."""
 
     member: RaftMember
@@ -44,7 +44,7 @@ class Server(Struct):
     is_up: bool = False
 
 
-class Surroundings(Struct, frozen=True, kw_only=True):
+class AgreementHooks(Struct, frozen=True, kw_only=True):
     """The callbacks through which ``ServerAgreement`` reads and controls its catalog."""
 
     has_records: Callable[[], bool]
@@ -64,20 +64,20 @@ class ServerAgreement:
     """
 
     def __init__(
-        self, identity: Identity, consensus: ConsensusClient, connect: ConnectElsewhere, around: Surroundings, *, observer: bool = False
+        self, identity: Identity, consensus: ConsensusClient, connect: ConnectToServer, hooks: AgreementHooks, *, observer: bool = False
     ) -> None:
         self._identity = identity
         self._consensus = consensus
         self._connect = connect
-        self._around = around
+        self._hooks = hooks
         self._observer = observer
-        self._servers: dict[str, Server] = {}
+        self._servers: dict[str, PeerServer] = {}
         self._queried_all = asyncio.Event()
         self._wake = asyncio.Event()
-        self._has_list = False
+        self._has_configuration = False
         self._is_alone = False
         """Whether no other server votes. A server that is still joining cannot know that."""
-        self._is_cleared = False
+        self._is_confirmed_off = False
         """Whether the other servers have confirmed that access control is off, so that the ACL records are no longer in use."""
         self._refusal = ""
 
@@ -87,32 +87,32 @@ class ServerAgreement:
             async with asyncio.timeout(timeout_s):
                 await self._queried_all.wait()
         except TimeoutError:
-            raise NotServed(self._undecided) from None
+            raise NotServed(self._undecided_message) from None
 
     def decide(self) -> None:
         """Closes or opens the catalog. Call it after ACL records have changed, before any data is sent."""
-        if self._has_list and all(server.was_queried for server in self._servers.values()):
+        if self._has_configuration and all(server.was_queried for server in self._servers.values()):
             self._queried_all.set()
-            self._is_cleared |= self._is_alone or any(server.mode is not None for server in self._servers.values())
+            self._is_confirmed_off |= self._is_alone or any(server.mode is not None for server in self._servers.values())
         refusal = self._find_refusal()
         if refusal != self._refusal:
             self._refusal = refusal
-            self._around.close(refusal)
+            self._hooks.close(refusal)
             self._wake.set()
 
     def _find_refusal(self) -> str:
         own = f"catalog of node {self._identity.name}"
-        if self._around.node_enforces():
+        if self._hooks.node_enforces():
             return disagreement(own, f"gossip of node {self._identity.name}")
         for server in self._enforcing():
             return disagreement(own, f"catalog of node {server.member.node_name or server.member.address}")
-        return self._undecided if self._around.has_records() and not self._is_cleared else ""
+        return self._undecided_message if self._hooks.has_records() and not self._is_confirmed_off else ""
 
     @property
-    def _undecided(self) -> str:
+    def _undecided_message(self) -> str:
         return f"the catalog of node {self._identity.name} lacks the acl block, and no other server has said yet that access control is off"
 
-    def _enforcing(self) -> list[Server]:
+    def _enforcing(self) -> list[PeerServer]:
         return [server for server in self._servers.values() if server.mode is AccessMode.ON]
 
     async def run(self) -> None:
@@ -123,12 +123,12 @@ class ServerAgreement:
             while True:
                 self._wake.clear()
                 with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
-                    has_joined = self._around.is_leader() or self._around.has_records()
+                    has_joined = self._hooks.is_leader() or self._hooks.has_records()
                     # Until access control is confirmed to be off, query consensus directly: the configuration must be newer than
                     # ``has_joined``.
-                    reports = self._around.configurations if self._is_cleared and not self._refusal else None
+                    reports = self._hooks.configurations if self._is_confirmed_off and not self._refusal else None
                     configuration = await (reports or self._consensus).get_configuration(timeout_s=INTERVAL_S)
-                    self._take(configuration, has_joined=has_joined)
+                    self._update_servers(configuration, has_joined=has_joined)
                     await self._hand_over(configuration)
                 for address in following.keys() - self._servers.keys():
                     following.pop(address).cancel()
@@ -142,15 +142,15 @@ class ServerAgreement:
                     else:
                         log.info("this catalog serves requests again")
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(until_beat_s(INTERVAL_S if self._has_list else RETRY_S)):
+                    async with asyncio.timeout(until_beat_s(INTERVAL_S if self._has_configuration else RETRY_S)):
                         await self._wake.wait()
 
-    def _take(self, configuration: Configuration, *, has_joined: bool) -> None:
+    def _update_servers(self, configuration: Configuration, *, has_joined: bool) -> None:
         others = {each.address: each for each in configuration.members if self._observer or each.node_id != self._identity.id}
-        self._servers = {address: self._servers.get(address) or Server(member) for address, member in others.items()}
+        self._servers = {address: self._servers.get(address) or PeerServer(member) for address, member in others.items()}
         for address, member in others.items():
             self._servers[address].member = member
-        self._has_list = True
+        self._has_configuration = True
         self._is_alone = has_joined and bool(configuration.members) and not any(each.voter for each in others.values())
 
     async def _hand_over(self, configuration: Configuration) -> None:
@@ -159,12 +159,12 @@ class ServerAgreement:
         A leader that refuses all requests would let every session expire, because it also refuses renewals.
         """
         successor = next((each.member for each in self._enforcing() if each.member.voter and each.is_up), None)
-        if successor is not None and not self._observer and self._around.is_leader():
+        if successor is not None and not self._observer and self._hooks.is_leader():
             log.warning("this catalog lacks the acl block: handing over leadership")
             # etcd chooses the successor itself
             await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)
 
-    async def _follow(self, server: Server) -> None:
+    async def _follow(self, server: PeerServer) -> None:
         while True:
             with contextlib.suppress(RostraError):
                 async with self._connect(server.member.address, self._identity.datacenter) as channel:
@@ -175,7 +175,7 @@ class ServerAgreement:
             self._mark_queried(server)
             await asyncio.sleep(INTERVAL_S)
 
-    async def _listen(self, server: Server, client: CatalogStreamClient) -> None:
+    async def _listen(self, server: PeerServer, client: CatalogStreamClient) -> None:
         """Records the server's access mode, and returns when the stream to it closes."""
         with contextlib.suppress(RostraError):
             async with client.write() as stream:
@@ -184,6 +184,6 @@ class ServerAgreement:
                 await stream.receive()
         server.is_up = False
 
-    def _mark_queried(self, server: Server) -> None:
+    def _mark_queried(self, server: PeerServer) -> None:
         server.was_queried = True
         self.decide()

@@ -131,7 +131,7 @@ class _CommandCheck:
     def refusals(self, transaction: Transaction) -> Iterable[OperationError]:
         for number, operation in enumerate(transaction.operations):
             try:
-                self._operate(operation)
+                self._check_operation(operation)
             except PermissionDenied as refused:
                 yield OperationError(number, str(refused))
 
@@ -158,14 +158,14 @@ class _CommandCheck:
         is_gone = service is None and check is None and bool(command.service_id or command.check_id)
         if is_gone and self._is_repeated and self._caller.allows_any(Resource.SERVICE, WRITE):
             self.required_write = True  # the first attempt removed the record, and with it the name of its service
-        elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(command.node)):
+        elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._stored_name(command.node)):
             self._require_on_node(Resource.NODE, command.node)
             if check is not None and check.status is not HealthStatus.PASSING:  # removing a failing check makes the instance healthier
-                self._obey_deny(command.node, check.service_id)
+                self._refuse_if_denied(command.node, check.service_id)
         else:
             self._require_stored(Resource.SERVICE, service.name, (Resource.NODE, command.node))
 
-    def _operate(self, operation: Operation) -> None:
+    def _check_operation(self, operation: Operation) -> None:
         """Checks one operation of a transaction.
 
         Reads need no permission, but see ``check_command``. Comparing a key needs read permission, because the error would reveal the key's
@@ -202,7 +202,7 @@ class _CommandCheck:
         """Requires write permission on the node, and on any stored node with the same ID, which would be renamed and lose its services."""
         known = self._store.node_with_id(node.id) if node.id else None
         self._require(Resource.NODE, node.name)
-        for name in {self._known_name(node.name), node.name if known is None else known.name} - {node.name}:
+        for name in {self._stored_name(node.name), node.name if known is None else known.name} - {node.name}:
             self._require_stored(Resource.NODE, name)
 
     def _write_service(self, node: str, service: Service) -> None:
@@ -222,10 +222,14 @@ class _CommandCheck:
         whose token has been deleted.
         """
         old = self._store.checks.get((fold(node), fold(check.check_id or check.name)))
-        if old is not None and self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(node)) and _is_result(check, old):
+        if (
+            old is not None
+            and self._caller.permissions.allows(Resource.NODE, WRITE, self._stored_name(node))
+            and _changes_only_result(check, old)
+        ):
             self._require_on_node(Resource.NODE, node)
             if check.status.severity < old.status.severity:
-                self._obey_deny(node, old.service_id)
+                self._refuse_if_denied(node, old.service_id)
             return
         for service_id in dict.fromkeys((fold(check.service_id), fold(check.service_id if old is None else old.service_id))):
             key = (fold(node), service_id)
@@ -237,7 +241,7 @@ class _CommandCheck:
         if has_foreign_id(check):
             self._require_on_node(Resource.NODE, node)
 
-    def _obey_deny(self, node: str, service_id: str) -> None:
+    def _refuse_if_denied(self, node: str, service_id: str) -> None:
         """Refuses the command if an explicit rule denies the service. The default policy does not count."""
         service = self._store.services.get((fold(node), fold(service_id)))
         if service is not None:
@@ -248,7 +252,7 @@ class _CommandCheck:
     def _write_stored_session(self, session_id: str) -> None:
         known = self._store.sessions.get(fold(session_id))
         if known is not None:
-            self._require_stored(_resource_of(known), self._known_name(known.node))
+            self._require_stored(_resource_of(known), self._stored_name(known.node))
 
     def _write_query(self, query: PreparedQuery) -> None:
         """Requires write permission on a prepared query's name.
@@ -286,7 +290,7 @@ class _CommandCheck:
         self._caller.require_all(resource, WRITE, prefix)
 
     def _require_on_node(self, resource: Resource, node: str) -> None:
-        self._require_stored(resource, self._known_name(node), (resource, node))
+        self._require_stored(resource, self._stored_name(node), (resource, node))
 
     def _require_stored(self, resource: Resource, name: str, if_missing: tuple[Resource, str] | None = None) -> None:
         """Like ``_require``, for a name that came from the store. The error reveals the name only if the caller may read it.
@@ -302,13 +306,13 @@ class _CommandCheck:
             self._require(*if_missing)
         raise PermissionDenied(f"{self._caller.refusal(resource, WRITE, None)} on a record that it may not read")
 
-    def _known_name(self, node: str) -> str:
+    def _stored_name(self, node: str) -> str:
         """Returns the node's name as it is spelled in the store."""
         known = self._store.nodes.get(fold(node))
         return node if known is None else known.name
 
 
-def _is_result(check: Check, old: Check) -> bool:
+def _changes_only_result(check: Check, old: Check) -> bool:
     """Whether ``check`` differs from ``old`` only in status and output. The fields that are not compared are set by the catalog."""
     given = (check.check_id or check.name, check.name, check.notes, check.service_id, check.type or check_type(check.definition))
     return given == (old.check_id, old.name, old.notes, old.service_id, old.type) and check.definition == old.definition

@@ -17,9 +17,9 @@ from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.model.topics import Entry, token_topic
 from rostra.errors import NotReady
 
-KEEP_S: Final = 60.0
+IDLE_TIMEOUT_S: Final = 60.0
 """How long a topic without watchers keeps its publisher."""
-MAX_NEW: Final = 4096
+MAX_NEW_PUBLISHERS: Final = 4096
 """After this many new publishers, those without watchers are dropped immediately. A caller can request any number of unknown tokens."""
 
 
@@ -43,7 +43,7 @@ class TokenTopics:
         self._publishers: dict[str, TokenPublisher] = {}
         self._dependents: Dependents[TokenPublisher] = Dependents()
         self._idle_since: dict[str, float] = {}
-        self._trim_at = MAX_NEW
+        self._trim_at = MAX_NEW_PUBLISHERS
         self._preparing: set[asyncio.Task[None]] = set()
 
     def open(self, secret_digest: bytes) -> TokenPublisher:
@@ -56,18 +56,18 @@ class TokenTopics:
         if publisher is None:
             if len(self._publishers) >= self._trim_at:
                 self.sweep(0.0, keep_s=-math.inf)
-                self._trim_at = len(self._publishers) + MAX_NEW
+                self._trim_at = len(self._publishers) + MAX_NEW_PUBLISHERS
             publisher = self._publishers[topic.name] = TokenPublisher(topic, self._index(), (), encode_entry)
             self._dependents.note(publisher, (topic.name,))
-            self._renew(publisher, publisher.index, is_new=True)
+            self._republish(publisher, publisher.index, is_new=True)
         return publisher
 
     def changed(self, index: int, keys: Collection[str] | None) -> None:
         """Republishes the tokens that an ACL change affects. ``keys`` are the changed keys of ``ACCESS_TOPIC``, or None for all."""
         for publisher in self._dependents.of(keys):
-            self._renew(publisher, index, is_new=keys is None)
+            self._republish(publisher, index, is_new=keys is None)
 
-    def sweep(self, now: float, keep_s: float = KEEP_S) -> None:
+    def sweep(self, now: float, keep_s: float = IDLE_TIMEOUT_S) -> None:
         """Drops publishers that had no watcher for ``keep_s``."""
         for name, publisher in tuple(self._publishers.items()):
             if publisher.watched:
@@ -77,12 +77,12 @@ class TokenTopics:
                 self._dependents.remove(publisher)
                 del self._publishers[name], self._idle_since[name]
 
-    def _renew(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
+    def _republish(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
         """Publishes the current state of a token. If a long policy must be parsed first, a background task publishes it afterwards."""
         try:
             grants = self._access.grants_now(bytes.fromhex(publisher.topic.name))
         except NotReady:
-            task = asyncio.get_running_loop().create_task(self._renew_later(publisher), name="catalog: long policy")
+            task = asyncio.get_running_loop().create_task(self._republish_after_parsing(publisher), name="catalog: long policy")
             self._preparing.add(task)
             task.add_done_callback(self._preparing.discard)
             return
@@ -92,13 +92,13 @@ class TokenTopics:
         publisher.cancel_expiry()
         if grants is not None and grants.token.expiration_time_ns:
             left_s = (grants.token.expiration_time_ns - self._access.clock_ns()) / 1e9
-            publisher.expiry = asyncio.get_running_loop().call_later(left_s, self._renew, publisher, 0)
+            publisher.expiry = asyncio.get_running_loop().call_later(left_s, self._republish, publisher, 0)
         if is_new or index <= publisher.index:
             publisher.reset(self._index(), () if grants is None else [Entry("", index, grants)])
         else:
             publisher.publish(index, [Entry("", index, grants)])
 
-    async def _renew_later(self, publisher: TokenPublisher) -> None:
+    async def _republish_after_parsing(self, publisher: TokenPublisher) -> None:
         await self._access.prepare(bytes.fromhex(publisher.topic.name))
         if self._publishers.get(publisher.topic.name) is publisher:
-            self._renew(publisher, self._index(), is_new=True)
+            self._republish(publisher, self._index(), is_new=True)

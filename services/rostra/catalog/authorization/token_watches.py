@@ -26,9 +26,9 @@ MAX_BATCH: Final = 1024
 """Maximum number of tokens that one request adds, that it removes, and that one response describes."""
 MAX_RESPONSE_BYTES: Final = 256 * 1024
 """A response is sent as soon as its grants reach this size."""
-MAX_KEPT_BYTES: Final = 16 * 1024 * 1024
+MAX_CACHE_BYTES: Final = 16 * 1024 * 1024
 """Maximum size of the cache of encoded grants. The cache is also cleared whenever an ACL record changes."""
-KEPT_BYTES: Final = 1024
+CACHE_OVERHEAD_BYTES: Final = 1024
 """Memory that a cache entry takes in addition to its encoded grants."""
 
 
@@ -39,14 +39,14 @@ class SendTokens(Struct, frozen=True):
     size: int
 
 
-class _Shared(Struct, frozen=True):
+class _SharedGrants(Struct, frozen=True):
     """The encoded grants of all tokens that link to the same policies and roles, and the IDs of those policies and roles."""
 
     data: bytes
     depends_on: frozenset[str]
 
 
-class _Watched:
+class _WatchedToken:
     """One token on one stream. ``timer`` queues an update when the token expires."""
 
     __slots__ = ("digest", "number", "stream", "timer")
@@ -64,10 +64,10 @@ class TokenWatches:
     def __init__(self, access: AccessControl, index: Callable[[], int]) -> None:
         self.index = index
         self._access = access
-        self._dependents: Dependents[_Watched] = Dependents()
-        self._shared: dict[object, _Shared] = {}
+        self._dependents: Dependents[_WatchedToken] = Dependents()
+        self._shared: dict[object, _SharedGrants] = {}
         self._shared_bytes = 0
-        self._pending: dict[_Watched, None] = {}
+        self._pending: dict[_WatchedToken, None] = {}
         """Tokens with a long policy that must be parsed first."""
         self._preparing: asyncio.Task[None] | None = None
 
@@ -75,9 +75,9 @@ class TokenWatches:
         """Queues updates for the tokens that an ACL change affects. ``keys`` are the changed keys of ``ACCESS_TOPIC``, or None for all."""
         self._forget_shared()
         for watched in self._dependents.of(keys):
-            watched.stream.mark(watched)
+            watched.stream.queue_update(watched)
 
-    def describe(self, watched: _Watched, state: pb.TokenState) -> bytes | None:
+    def describe(self, watched: _WatchedToken, state: pb.TokenState) -> bytes | None:
         """Fills ``state`` with the token's current state, and tracks the records that it depends on. Returns its encoded grants, if any."""
         self._stop_waiting(watched)
         token = self._access.token_now(watched.digest)
@@ -94,29 +94,29 @@ class TokenWatches:
         state.accessor_id, state.expiration_time_ns = token.accessor_id, token.expiration_time_ns
         if token.expiration_time_ns:
             left_s = (token.expiration_time_ns - self._access.clock_ns()) / 1e9
-            watched.timer = asyncio.get_running_loop().call_later(left_s, watched.stream.mark, watched)
+            watched.timer = asyncio.get_running_loop().call_later(left_s, watched.stream.queue_update, watched)
         return shared.data
 
-    def forget(self, watched: _Watched) -> None:
+    def forget(self, watched: _WatchedToken) -> None:
         self._stop_waiting(watched)
         self._dependents.remove(watched)
 
-    def _stop_waiting(self, watched: _Watched) -> None:
+    def _stop_waiting(self, watched: _WatchedToken) -> None:
         self._pending.pop(watched, None)
         if watched.timer is not None:
             watched.timer.cancel()
             watched.timer = None
 
-    def _shared_of(self, token: Token, secret_digest: bytes) -> _Shared | None:
+    def _shared_of(self, token: Token, secret_digest: bytes) -> _SharedGrants | None:
         shared = self._shared.get(token.links)
         if shared is None:
             grants = self._access.grants_now(secret_digest)
             if grants is None or grants.token.accessor_id != token.accessor_id:  # it has just expired
                 return None
-            if self._shared_bytes > MAX_KEPT_BYTES:
+            if self._shared_bytes > MAX_CACHE_BYTES:
                 self._forget_shared()
-            shared = self._shared[token.links] = _Shared(shared_grants(grants), self._access.linked_ids(token))
-            self._shared_bytes += len(shared.data) + KEPT_BYTES
+            shared = self._shared[token.links] = _SharedGrants(shared_grants(grants), self._access.linked_ids(token))
+            self._shared_bytes += len(shared.data) + CACHE_OVERHEAD_BYTES
         return shared
 
     def _forget_shared(self) -> None:
@@ -129,7 +129,7 @@ class TokenWatches:
             await self._access.prepare(watched.digest)
             if watched in self._pending:
                 del self._pending[watched]
-                watched.stream.mark(watched)
+                watched.stream.queue_update(watched)
 
 
 class StreamTokens:
@@ -141,15 +141,15 @@ class StreamTokens:
     def __init__(self, watches: TokenWatches, wake: Callable[[], None]) -> None:
         self._watches = watches
         self._wake = wake
-        self._tokens: dict[int, _Watched] = {}
-        self._due: dict[_Watched, None] = {}
+        self._tokens: dict[int, _WatchedToken] = {}
+        self._due: dict[_WatchedToken, None] = {}
 
     @property
     def is_quiet(self) -> bool:
         """Whether nothing is left to send."""
         return not self._due
 
-    def take(self, request: pb.WatchTokens) -> None:
+    def handle(self, request: pb.WatchTokens) -> None:
         """Adds and removes tokens as requested. Raises ``BadRequest`` or ``Busy``, after which the stream must be closed."""
         if max(len(request.add), len(request.remove)) > MAX_BATCH:
             raise BadRequest(f"tokens.add and tokens.remove have at most {MAX_BATCH} items each", field="tokens")
@@ -159,10 +159,10 @@ class StreamTokens:
             self._remove(each.number)
             if len(self._tokens) >= MAX_TOKENS:
                 raise Busy(f"a stream watches at most {MAX_TOKENS} tokens")
-            watched = self._tokens[each.number] = _Watched(self, each.number, each.secret)
-            self.mark(watched)
+            watched = self._tokens[each.number] = _WatchedToken(self, each.number, each.secret)
+            self.queue_update(watched)
 
-    def mark(self, watched: _Watched) -> None:
+    def queue_update(self, watched: _WatchedToken) -> None:
         """Queues the token's state for one of the next messages."""
         if not self._due:
             self._wake()

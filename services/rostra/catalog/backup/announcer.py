@@ -20,7 +20,7 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.catalog")
 
 POLL_INTERVAL_S: Final = 1.0
-RESPONSE_S: Final = 2.0
+GOSSIP_TIMEOUT_S: Final = 2.0
 
 
 async def announce(
@@ -43,7 +43,7 @@ async def announce(
         tags = {tag: text for tag, text in {**owned, CLUSTER_TAG: cluster_tag(cluster_id())}.items() if text}
         if own is not None and any(own.tags.get(tag) != tags.get(tag) for tag in (*owned, *tags)):
             try:
-                await gossip.set_tags(tags, list(owned), LAN, RESPONSE_S)
+                await gossip.set_tags(tags, list(owned), LAN, GOSSIP_TIMEOUT_S)
             except RostraError as error:
                 log.debug("the state of the backups cannot be announced", extra={"reason": error})
         await next_beat(POLL_INTERVAL_S)

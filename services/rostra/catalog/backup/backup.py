@@ -133,7 +133,7 @@ class PartMaker:
         self._unbatched_cluster = unbatched_cluster
         self._complete: list[bytes] = []
         """The parts that ``add`` has not returned yet."""
-        self._held: list[bytes] = []
+        self._part_frames: list[bytes] = []
         """The encoded frames of the part that is being filled."""
         self._size = 0
         self._weight = 0
@@ -146,7 +146,7 @@ class PartMaker:
         """The nodes whose coordinate will be stored if the file contains one."""
 
     def add(self, record: Record | KeyRun) -> Sequence[bytes]:
-        """Adds a record, and returns the frames of each part that is now complete. Compress them with ``packed``."""
+        """Adds a record, and returns the frames of each part that is now complete. Compress them with ``compress_frames``."""
         if isinstance(record, KeyRun):
             self._add_keys(record.keys)
         elif type(record) is KeyValue:
@@ -160,20 +160,20 @@ class PartMaker:
         complete, self._complete = self._complete, []
         return complete
 
-    def rest(self) -> Sequence[bytes]:
+    def remaining_parts(self) -> Sequence[bytes]:
         """Returns the parts that ``add`` has not returned. Call it at the end of the file. There is at least one, which may be empty."""
-        self._end_batch()
-        return [*self._complete, b"".join(self._held)]
+        self._flush_batch()
+        return [*self._complete, b"".join(self._part_frames)]
 
-    def further(self, records: Iterator[Record]) -> Iterator[bytes]:
-        """Yields the frames of the parts for records that are not in the file. Call it after ``rest``."""
-        self._complete, self._held, self._size, self._weight = [], [], 0, 0
+    def extra_parts(self, records: Iterator[Record]) -> Iterator[bytes]:
+        """Yields the frames of the parts for records that are not in the file. Call it after ``remaining_parts``."""
+        self._complete, self._part_frames, self._size, self._weight = [], [], 0, 0
         for record in records:
-            self._hold(to_frame(record))
+            self._append_frame(to_frame(record))
             if self._complete:
                 yield self._complete.pop()
-        if self._held:
-            yield b"".join(self._held)
+        if self._part_frames:
+            yield b"".join(self._part_frames)
 
     def first_part(self, applied_index: int) -> RestorePart:
         """Returns an empty part with the fields that all parts share. Call it after the whole file has been read.
@@ -194,20 +194,20 @@ class PartMaker:
         for record in keys:
             size = len(record.key) + len(record.value)
             if size > BATCH_BYTES:
-                self._end_batch()
+                self._flush_batch()
                 self._level = max(self._level, 3 if len(record.value) > SMALL_VALUE_BYTES else 2)
-                self._hold(to_frame(record))
+                self._append_frame(to_frame(record))
             else:
                 self._batch.append(record)
                 self._batch_size += size
                 if self._batch_size >= BATCH_BYTES or len(self._batch) >= BATCH_KEYS:
-                    self._end_batch()
+                    self._flush_batch()
             if record.lock_index and not record.session:
                 self._delay_lock(record.key)
 
     def _delay_lock(self, key: bytes) -> None:
         if self._reader.is_from_consul:
-            self._hold(command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key)))
+            self._append_frame(command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key)))
 
     def _add_other(self, record: Record) -> None:
         is_from_consul = self._reader.is_from_consul
@@ -232,10 +232,10 @@ class PartMaker:
             self.access.append(record)
             self._level = max(self._level, level_of_record(record))
         self._level = max(self._level, _level_of(frame))
-        self._end_batch()
-        self._hold(frame)
+        self._flush_batch()
+        self._append_frame(frame)
 
-    def _end_batch(self) -> None:
+    def _flush_batch(self) -> None:
         if self._batch:
             self._level = max(self._level, 2)
             if self._reader.cluster == self._unbatched_cluster:
@@ -243,17 +243,17 @@ class PartMaker:
             else:
                 data = encode_frame(to_batch(self._batch))
                 self._has_batches = True
-            self._hold_encoded(data, weight=max(1, len(self._batch) // KEYS_AS_FRAME))
+            self._append_encoded(data, weight=max(1, len(self._batch) // KEYS_AS_FRAME))
             self._batch, self._batch_size = [], 0
 
-    def _hold(self, frame: command_pb2.StateFrame) -> None:
-        self._hold_encoded(encode_frame(frame), weight=1)
+    def _append_frame(self, frame: command_pb2.StateFrame) -> None:
+        self._append_encoded(encode_frame(frame), weight=1)
 
-    def _hold_encoded(self, data: bytes, weight: int) -> None:
-        if self._held and (self._size + len(data) > PART_BYTES or self._weight + weight > PART_FRAMES):
-            self._complete.append(b"".join(self._held))
-            self._held, self._size, self._weight = [], 0, 0
-        self._held.append(data)
+    def _append_encoded(self, data: bytes, weight: int) -> None:
+        if self._part_frames and (self._size + len(data) > PART_BYTES or self._weight + weight > PART_FRAMES):
+            self._complete.append(b"".join(self._part_frames))
+            self._part_frames, self._size, self._weight = [], 0, 0
+        self._part_frames.append(data)
         self._size += len(data)
         self._weight += weight
 
@@ -279,10 +279,10 @@ def without_batches(part: RestorePart) -> RestorePart:
             has_batch = True
         else:
             frames.append(LENGTH.pack(len(data)) + data)
-    return replace(part, frames=packed(b"".join(frames)) if has_batch else part.frames, has_key_batches=False)
+    return replace(part, frames=compress_frames(b"".join(frames)) if has_batch else part.frames, has_key_batches=False)
 
 
-def packed(frames: bytes) -> bytes:
+def compress_frames(frames: bytes) -> bytes:
     """Returns the frames in zlib format.
 
     Large values are stored uncompressed if a sample shows that they are already compressed or encrypted. Trying to compress them would take

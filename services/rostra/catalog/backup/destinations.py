@@ -21,7 +21,7 @@ from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.system import sync_file
 
 MB: Final = 1_000_000
-LEFT_FREE_BYTES: Final = (300 * MB, 3000 * MB)
+RESERVE_RANGE_BYTES: Final = (300 * MB, 3000 * MB)
 """A backup leaves a tenth of the Raft log's disk free, clamped to this range. With less free space, ``rostra status`` warns."""
 
 
@@ -52,9 +52,9 @@ def destination_at(text: str) -> DirectoryDestination | BucketDestination:
 def check_room(draft: IO[bytes], final_size: int, data_dir: Path | None) -> None:
     """Raises ``NoRoom`` unless the draft can grow to this size. The log's disk also needs room for a snapshot of the same state."""
     disk = os.fstatvfs(draft.fileno())
-    least, most = LEFT_FREE_BYTES
+    least, most = RESERVE_RANGE_BYTES
     free, needed = disk.f_bavail * disk.f_frsize, final_size - draft.tell()
-    reserve = 0 if _is_elsewhere(draft, data_dir) else max(least, min(disk.f_blocks * disk.f_frsize // 10, most)) + final_size
+    reserve = 0 if _is_on_other_disk(draft, data_dir) else max(least, min(disk.f_blocks * disk.f_frsize // 10, most)) + final_size
     if disk.f_blocks and free < needed + reserve:
         demand = f"leaves {reserve // MB} MB to the log" if reserve else f"needs at least {-(-final_size // MB)} MB"
         raise NoRoom(f"the disk has {free // MB} MB free, and a backup {demand}", needed + reserve - free)
@@ -162,7 +162,7 @@ class BucketDestination(Bucket):
         self._connect().put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data, ContentMD5=_md5(io.BytesIO(data)))
 
 
-def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:
+def _is_on_other_disk(draft: IO[bytes], data_dir: Path | None) -> bool:
     """Whether the draft is known to be on a different disk than the Raft log.
 
     Subvolumes and overlays of one disk have different device numbers but the same size, so both must differ.

@@ -15,9 +15,9 @@ from contextlib import aclosing
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from rostra.catalog.backup.jump import Jump
+from rostra.catalog.backup.index_jump import IndexJump
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.store.access_tables import ONLY
+from rostra.catalog.store.access_tables import SINGLETON_KEY
 from rostra.common.backup.records import RestoreProgress
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import changing_directory
@@ -27,8 +27,8 @@ from rostra.errors import BadRequest, RostraError
 
 log = logging.getLogger("rostra.catalog")
 
-PIECE_BYTES: Final = 1 << 20
-TRY_AGAIN_S: Final = 1.0
+CHUNK_BYTES: Final = 1 << 20
+RETRY_INTERVAL_S: Final = 1.0
 PROGRESS_EVERY_S: Final = 5.0
 
 
@@ -55,46 +55,48 @@ class FirstRestore:
         while True:
             try:
                 await self._restore()
-                await on_disk(self._delete)
+                await on_disk(self._delete_copy)
                 break
             except (BadRequest, OSError) as error:
                 raise RostraError(f"-init-from: {self._file} cannot be restored: {error}") from None
             except RostraError as error:
                 if str(error) != logged:
                     log.warning("the backup is not restored yet: trying again", extra={"reason": (logged := str(error))})
-                await asyncio.sleep(TRY_AGAIN_S)
+                await asyncio.sleep(RETRY_INTERVAL_S)
         self._parts.driver.awaits_restore = self._parts.access.awaits_restore = False
         log.info("the catalog has the backup, and serves")
 
     async def _restore(self) -> None:
-        from rostra.catalog.backup.restore_upload import admitting_of, restore  # imported late: only a restore needs it
+        from rostra.catalog.backup.restore_upload import admission_context, restore  # imported late: only a restore needs it
 
         parts, driver = self._parts, self._parts.driver
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)
         # The token in admin.env must be created first, because restoring the file disables the ACL bootstrap.
-        while (cluster_secrets := driver.state.store.access.cluster_secrets) is None or ONLY not in driver.state.store.access.bootstraps:
+        while (
+            cluster_secrets := driver.state.store.access.cluster_secrets
+        ) is None or SINGLETON_KEY not in driver.state.store.access.bootstraps:
             await driver.publications.changed((ACCESS_TOPIC,))
         if self._cluster in cluster_secrets.ancestors:
             return
-        steps = restore(self._chunks(), lambda: driver.state, parts.writes.write, admitting_of(parts), jump=Jump.UNLESS_CLEAR)
+        steps = restore(self._chunks(), lambda: driver.state, parts.writes.write, admission_context(parts), jump=IndexJump.UNLESS_CLEAR)
         async with aclosing(steps):
             async for step in steps:
                 if isinstance(step, RestoreProgress):
-                    self._show("restoring", step.done_bytes, step.total_bytes)
+                    self._log_progress("restoring", step.done_bytes, step.total_bytes)
 
     async def _chunks(self) -> AsyncIterator[bytes]:
         with await on_disk(self._file.open, "rb") as file:
             done, size = 0, os.fstat(file.fileno()).st_size
-            while data := await on_disk(file.read, PIECE_BYTES):
-                self._show("checking", done, size)
+            while data := await on_disk(file.read, CHUNK_BYTES):
+                self._log_progress("checking", done, size)
                 done += len(data)
                 yield data
 
-    def _show(self, step: str, done: int, total: int) -> None:
+    def _log_progress(self, step: str, done: int, total: int) -> None:
         if not done or asyncio.get_running_loop().time() >= self._logged_at + PROGRESS_EVERY_S:
             self._logged_at = asyncio.get_running_loop().time()
             log.info("progress of the first restore", extra={"step": step, "percent": 100 * done // max(total, 1)})
 
-    def _delete(self) -> None:
+    def _delete_copy(self) -> None:
         with changing_directory(self._file.parent):
             self._file.unlink()

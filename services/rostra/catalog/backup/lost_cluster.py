@@ -17,7 +17,7 @@ from rostra.common.backup.newest import SHORT_ID
 from rostra.common.backup.schedule import prefix_and_time
 from rostra.common.model.cluster_ids import is_renamed
 
-NOTE_ENDING: Final = "began-empty.txt"
+NOTE_SUFFIX: Final = "began-empty.txt"
 NOTE: Final = b"""\
 The cluster in the name of this file has begun empty, beside the backups of another cluster.
 rostra status is critical until you do one of these:
@@ -27,7 +27,7 @@ rostra status is critical until you do one of these:
 """
 
 
-class Past(NamedTuple):
+class Ancestry(NamedTuple):
     """The IDs of the earlier clusters that this cluster knows about."""
 
     restored: Sequence[str] = ()
@@ -37,7 +37,7 @@ class Past(NamedTuple):
     one."""
 
 
-def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Past, now_s: float) -> Stored | None:
+def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, ancestry: Ancestry, now_s: float) -> Stored | None:
     """Returns the newest backup of another cluster of this datacenter among ``files``.
 
     Returns None if there is none, or if ``cluster`` already continues an earlier cluster. A cluster that has a note started empty itself.
@@ -45,19 +45,19 @@ def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, past: Pa
     """
     of_cluster = re.compile(rf"{re.escape(datacenter)}-([0-9a-f]{{{SHORT_ID}}})-(.+)")
     backups: dict[Stored, str] = {}
-    empty = set()
+    started_empty = set()
     for file in files:
         if (found := of_cluster.fullmatch(file.name)) is None or found[1] == cluster[:SHORT_ID]:
             continue
-        if found[2] == NOTE_ENDING:
-            empty.add(found[1])
+        if found[2] == NOTE_SUFFIX:
+            started_empty.add(found[1])
         elif named := prefix_and_time(file.name):
             backups[file._replace(time_s=named[1])] = found[1]
     if not backups or is_renamed(cluster):
         return None
-    if empty.issuperset(backups.values()):
-        empty.clear()
-    if any(each[:SHORT_ID] not in empty for each in past.restored):
+    if started_empty.issuperset(backups.values()):
+        started_empty.clear()
+    if any(each[:SHORT_ID] not in started_empty for each in ancestry.restored):
         return None
-    last = newest_first((file for file, owner in backups.items() if owner not in empty), now_s)[0]
-    return None if any(each.startswith(backups[last]) for each in past.in_secrets) else last
+    last = newest_first((file for file, owner in backups.items() if owner not in started_empty), now_s)[0]
+    return None if any(each.startswith(backups[last]) for each in ancestry.in_secrets) else last

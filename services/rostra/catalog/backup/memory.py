@@ -42,7 +42,7 @@ def require_memory(summary: Summary, root: Path = Path("/")) -> None:
 
 def _free_memory(root: Path) -> Iterator[tuple[int, str]]:
     """Yields the free bytes under each readable memory limit, with a description of that limit."""
-    machine, own = _figures(root / "proc/meminfo"), _figures(root / "proc/self/status")
+    machine, own = _read_counters(root / "proc/meminfo"), _read_counters(root / "proc/self/status")
     if "MemAvailable" in machine:
         yield machine["MemAvailable"] + machine.get("SwapFree", 0), "the machine"
     for kind, used, name in ((resource.RLIMIT_AS, "VmSize", "ulimit -v"), (resource.RLIMIT_DATA, "VmData", "ulimit -d")):
@@ -61,11 +61,11 @@ def _free_in_cgroups(root: Path, controllers: str, group: Path) -> Iterator[tupl
         directory = root / mount / each
         with contextlib.suppress(OSError, ValueError):  # a group without a limit has no such file, or "max" in it
             limit, used = int((directory / limit_file).read_text()), int((directory / usage_file).read_text())
-            figures = _figures(directory / "memory.stat")
-            yield limit - used + sum(figures.get(name, 0) for name in caches), f"the limit of {limit // MIB} MiB (cgroup)"
+            counters = _read_counters(directory / "memory.stat")
+            yield limit - used + sum(counters.get(name, 0) for name in caches), f"the limit of {limit // MIB} MiB (cgroup)"
 
 
-def _figures(path: Path) -> dict[str, int]:
+def _read_counters(path: Path) -> dict[str, int]:
     """Returns the values in a file with lines such as ``VmData: 12 kB``, in bytes."""
     rows = [row for row in map(str.split, _lines(path)) if len(row) > 1 and row[1].isdecimal()]
     return {row[0].rstrip(":"): int(row[1]) * (1024 if row[2:] == ["kB"] else 1) for row in rows}

@@ -1,7 +1,7 @@
 """Reports what a restore did to the tokens and other ACL records of a secure cluster, in which nodes must be admitted.
 
 The report compares the backup file with the records before and after the restore, so it does not duplicate the rules in ``restore_trust``.
-Its warnings depend on the file's ``Origin``: this cluster, a lost cluster that this one replaces, or an unrelated cluster.
+Its warnings depend on the file's ``BackupOrigin``: this cluster, a lost cluster that this one replaces, or an unrelated cluster.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.catalog.core.restore_trust import Origin, is_admission, is_management, origin_of
+from rostra.catalog.core.restore_trust import BackupOrigin, is_admission, is_management, origin_of
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of, link_name
 from rostra.common.backup.reader import MAX_LISTED
 from rostra.common.backup.records import REVIVABLE, Finding, TokenChange, finding, shown
@@ -25,12 +25,12 @@ from rostra.common.model.links import ClusterLink
 
 log = logging.getLogger("rostra.catalog")
 
-COMES: Final = "comes"
-GOES: Final = "goes"
+ADDED: Final = "comes"
+REMOVED: Final = "goes"
 STAYS_DELETED: Final = "stays deleted"
 KEEPS_PERMISSIONS: Final = "keeps its present rights"
 
-OWN_CLUSTER: Final = "Its clients need a new invitation. To keep them, bootstrap a new cluster with -init-from FILE"
+INIT_FROM_ADVICE: Final = "Its clients need a new invitation. To keep them, bootstrap a new cluster with -init-from FILE"
 
 
 class TrustReport:
@@ -49,8 +49,8 @@ class TrustReport:
         self._terms = terms
         self._origin = origin_of(terms, cluster_secrets)
         self._is_guarded = is_guarded
-        self._ordinary: Counter[str] = Counter()
-        self._ranks: tuple[list[TokenChange], ...] = ([], [], [])
+        self._ordinary_counts: Counter[str] = Counter()
+        self._tokens_by_rank: tuple[list[TokenChange], ...] = ([], [], [])
         self._links: list[str] = []
 
     async def compare(self, saved: Sequence[AccessRecord], before: AccessTables, after: AccessTables) -> None:
@@ -60,12 +60,12 @@ class TrustReport:
             if not isinstance(record, Token):
                 self._compare_grant(record, after.find(kind_of(record), access_key(record)))
             elif change := self._change_of(record, before, after):
-                self._note(record, change, manages=is_management(record, roles))
+                self._add_token(record, change, is_management_token=is_management(record, roles))
         async for token in in_slices(list(before.tokens)):
-            if not _has(after, token):
-                self._note(token, GOES, manages=is_management(token, before.roles))
-        self.tokens = [each for rank in self._ranks for each in rank]
-        self._warn()
+            if not _has_token(after, token):
+                self._add_token(token, REMOVED, is_management_token=is_management(token, before.roles))
+        self.tokens = [each for rank in self._tokens_by_rank for each in rank]
+        self._add_warnings()
         async for each in in_slices(self.tokens[:MAX_LISTED]):
             fields = {"accessor": each.accessor_id, "description": each.description, "change": each.change}
             log.log(logging.WARNING if each.is_management else logging.INFO, "token after a restore", extra=fields)
@@ -75,14 +75,14 @@ class TrustReport:
     def _change_of(self, token: Token, before: AccessTables, after: AccessTables) -> str:
         now = after.tokens.get(access_key(token))
         if now is None or now.secret_id != token.secret_id:
-            return "" if self._origin is Origin.OTHER and is_admission(token) else STAYS_DELETED
-        if not _has(before, token):
-            return COMES
+            return "" if self._origin is BackupOrigin.OTHER and is_admission(token) else STAYS_DELETED
+        if not _has_token(before, token):
+            return ADDED
         return KEEPS_PERMISSIONS if now.links != token.links else ""
 
     def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
         if now is None:
-            self.findings.append(_with_flag(finding(saved, "it was deleted after the backup, and stays deleted"), saved))
+            self.findings.append(_with_revive_advice(finding(saved, "it was deleted after the backup, and stays deleted"), saved))
         elif replace(now, create_index=saved.create_index, modify_index=saved.modify_index) == saved or access_key(saved).startswith(
             RESERVED
         ):
@@ -90,25 +90,25 @@ class TrustReport:
         elif isinstance(now, Policy | Role) and now.name.endswith(access_key(now)):
             self.findings.append(finding(saved, f"its name is in use, so it is now {now.name}", is_kept=True))
         else:
-            self.findings.append(_with_flag(finding(saved, "it differs from the file, and stays as it is now"), saved))
+            self.findings.append(_with_revive_advice(finding(saved, "it differs from the file, and stays as it is now"), saved))
 
-    def _note(self, token: Token, change: str, *, manages: bool) -> None:
+    def _add_token(self, token: Token, change: str, *, is_management_token: bool) -> None:
         if token.is_replica and change == STAYS_DELETED:  # replicas come and go
             return
-        if token.is_link and change == COMES:
+        if token.is_link and change == ADDED:
             self._links.append(shown(link_name(token)))
-        rank = 0 if manages else 2 if is_admission(token) else 1
-        self._ranks[rank].append(TokenChange(shown(token.accessor_id), shown(token.description), change, manages))
-        self._ordinary[change] += rank == 1
+        rank = 0 if is_management_token else 2 if is_admission(token) else 1
+        self._tokens_by_rank[rank].append(TokenChange(shown(token.accessor_id), shown(token.description), change, is_management_token))
+        self._ordinary_counts[change] += rank == 1
 
-    def _warn(self) -> None:
+    def _add_warnings(self) -> None:
         """Summarizes the changes as warnings. An agent of version 0.3 forwards only these, and not ``tokens``."""
         warn = self.warnings.append
         if not self._is_guarded:
             count = Counter(each.change for each in self.tokens)
             warn(
-                f"Not every server has version 0.4, so all tokens are those of the file: {count[COMES]} that this cluster did not have are "
-                f"valid, also revoked ones, and {count[GOES]} are gone. Revoke them again. Clients that were admitted after the backup "
+                f"Not every server has version 0.4, so all tokens are those of the file: {count[ADDED]} that this cluster did not have are "
+                f"valid, also revoked ones, and {count[REMOVED]} are gone. Revoke them again. Clients that were admitted after the backup "
                 "need a new invitation"
             )
         if self._links:
@@ -116,23 +116,23 @@ class TrustReport:
                 f"Restored links through which other clusters read this one: {', '.join(sorted(self._links)[:MAX_LISTED])}. If one was "
                 "revoked after the backup, run rostra link revoke again"
             )
-        if self._origin is Origin.THIS:
-            if self._ordinary[STAYS_DELETED] and not self._terms.revives_tokens:
-                warn(f"Ordinary tokens that stay deleted: {self._ordinary[STAYS_DELETED]}. To bring them back, add -revive-tokens")
-        elif self._origin is Origin.LOST:
+        if self._origin is BackupOrigin.THIS:
+            if self._ordinary_counts[STAYS_DELETED] and not self._terms.revives_tokens:
+                warn(f"Ordinary tokens that stay deleted: {self._ordinary_counts[STAYS_DELETED]}. To bring them back, add -revive-tokens")
+        elif self._origin is BackupOrigin.LOST:
             warn(
                 "The file is of a cluster whose log was lost. Nodes and tokens that were removed after the backup have been restored. "
                 "Remove them"
             )
         else:
             if self._terms.authority:
-                warn(f"The file is of a cluster with another authority. {OWN_CLUSTER}")
+                warn(f"The file is of a cluster with another authority. {INIT_FROM_ADVICE}")
             else:
                 warn(
                     "The file counts as that of another cluster, because it has no authority and its cluster is not known here. Its "
                     "tokens are valid now. Its agents and their services are skipped, and return when they are admitted"
                 )
-            if any(each.change == COMES for each in self._ranks[0]):
+            if any(each.change == ADDED for each in self._tokens_by_rank[0]):
                 warn("The management tokens of the file are valid here now. Delete those that you do not need")
 
 
@@ -154,10 +154,10 @@ def link_warnings(saved: Sequence[ClusterLink], before: AccessTables, after: Acc
     return warnings
 
 
-def _with_flag(skipped: Finding, record: AccessRecord) -> Finding:
+def _with_revive_advice(skipped: Finding, record: AccessRecord) -> Finding:
     return replace(skipped, problem=f"{skipped.problem}. To restore it, add -{REVIVABLE[type(record)].flag} {skipped.name}")
 
 
-def _has(access: AccessTables, token: Token) -> bool:
+def _has_token(access: AccessTables, token: Token) -> bool:
     found = access.tokens.get(access_key(token))
     return found is not None and found.secret_id == token.secret_id

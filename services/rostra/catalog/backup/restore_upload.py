@@ -25,13 +25,13 @@ from typing import IO, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import PartMaker, packed, without_batches
-from rostra.catalog.backup.jump import Jump, jump_over
+from rostra.catalog.backup.backup import PartMaker, compress_frames, without_batches
+from rostra.catalog.backup.index_jump import IndexJump, raise_index_above
 from rostra.catalog.backup.memory import require_memory
-from rostra.catalog.backup.restore_report import OWN_CLUSTER, TrustReport, link_warnings
+from rostra.catalog.backup.restore_report import INIT_FROM_ADVICE, TrustReport, link_warnings
 from rostra.catalog.backup.revival import by_id, named_records, require_auth_methods
 from rostra.catalog.core.restore import MAX_ANCESTORS
-from rostra.catalog.core.restore_trust import Origin, origin_of
+from rostra.catalog.core.restore_trust import BackupOrigin, origin_of
 from rostra.catalog.core.restore_virtual import batch_starts
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.metrics import STATE_MACHINE
@@ -60,7 +60,7 @@ MAX_CLUSTER_ID: Final = 64
 CHUNK_BYTES: Final = 64 * 1024
 SPOOL_STEP_BYTES: Final = 512 * 1024
 """Bytes that a thread writes to the temporary file, or reads from it, in one call."""
-LEFT_FREE_BYTES: Final = 1 << 30
+MAX_RESERVE_BYTES: Final = 1 << 30
 """The temporary file leaves as much disk space free as it takes itself, up to this amount. The Raft log may be on the same disk, and needs
 room for the same parts."""
 PROGRESS_EVERY_S: Final = 0.2
@@ -68,22 +68,22 @@ MAX_REPORTED: Final = 1000
 """Maximum number of findings, and of tokens, in the response to a restore."""
 
 
-class Admitting(NamedTuple):
+class AdmissionContext(NamedTuple):
     """What a restore needs to know about a secure cluster.
 
-    ``terms`` does not yet have the fields that come from the file. ``has_secrets`` returns when the log contains the cluster secrets, or
-    after a timeout.
+    ``terms`` does not yet have the fields that come from the file. ``wait_for_secrets`` returns when the log contains the cluster secrets,
+    or after a timeout.
     """
 
     terms: RestoreTerms
     cluster_secrets: ClusterSecrets
-    has_secrets: Callable[[], Awaitable[None]]
+    wait_for_secrets: Callable[[], Awaitable[None]]
 
 
-def admitting_of(parts: CatalogParts, caller: str = "", *, revives_tokens: bool = False) -> Admitting | None:
+def admission_context(parts: CatalogParts, caller: str = "", *, revives_tokens: bool = False) -> AdmissionContext | None:
     """Returns the context for a restore, or None unless this is a secure cluster. ``caller`` is an accessor ID."""
 
-    async def has_secrets() -> None:
+    async def wait_for_secrets() -> None:
         """Waits for the cluster secrets. The leader of a new cluster stores them within a second."""
         with suppress(TimeoutError):
             async with asyncio.timeout(HOLD_S):
@@ -91,18 +91,18 @@ def admitting_of(parts: CatalogParts, caller: str = "", *, revives_tokens: bool 
                     await parts.driver.publications.changed((ACCESS_TOPIC,))
 
     terms, cluster_secrets = RestoreTerms(parts.driver.cluster_id, caller=caller, revives_tokens=revives_tokens), parts.cluster_secrets()
-    return None if cluster_secrets is None else Admitting(terms, cluster_secrets, has_secrets)
+    return None if cluster_secrets is None else AdmissionContext(terms, cluster_secrets, wait_for_secrets)
 
 
 async def restore(
     chunks: AsyncIterator[bytes],
     state: Callable[[], CatalogState],
     propose: Callable[[RestorePart], Awaitable[int]],
-    admitting: Admitting | None = None,
+    admission: AdmissionContext | None = None,
     *,
     own_cluster: str = "",
     names: Revived | None = None,
-    jump: Jump = Jump.NEVER,
+    jump: IndexJump = IndexJump.NEVER,
 ) -> AsyncGenerator[RestoreProgress | Restored]:
     """Restores a whole file. Yields progress once the file has been validated, and finally the result.
 
@@ -116,10 +116,10 @@ async def restore(
         await asyncio.to_thread(require_memory, reader.summary)
         revived = named_records(names, maker.access) if names else []
         terms, origin = None, None
-        if admitting is not None:
-            terms = replace(_terms(admitting, reader.meta), revived=by_id(revived))
-            origin = origin_of(terms, state().store.access.cluster_secrets or admitting.cluster_secrets)
-            if origin is Origin.THIS and terms.revived and not terms.revives_tokens:
+        if admission is not None:
+            terms = replace(_terms(admission, reader.meta), revived=by_id(revived))
+            origin = origin_of(terms, state().store.access.cluster_secrets or admission.cluster_secrets)
+            if origin is BackupOrigin.THIS and terms.revived and not terms.revives_tokens:
                 require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
         # Key batches need level 5, which rules out a rollback to version 0.4. Use them only if ancestors or revived records need that level
@@ -132,11 +132,13 @@ async def restore(
         is_recovery = _is_recovery(reader.meta, origin, own_cluster, state())
         jump_warnings: list[str] = []
         if is_other_log:
-            jump_warnings = await jump_over(reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time())
+            jump_warnings = await raise_index_above(
+                reader.meta.saved, state().applied_index, partial(_propose_jump, propose), jump, time.time()
+            )
         first, started, reported_at = maker.first_part(state().applied_index), time.perf_counter(), 0.0
         raises_lock_indexes = is_other_log and _can_raise_lock_indexes(reader, state().applied_index)
-        is_guarded = terms is not None and await _start_with_terms(propose, first, terms, state)
-        number, done = int(is_guarded), 0
+        has_terms = terms is not None and await _start_with_terms(propose, first, terms, state)
+        number, done = int(has_terms), 0
         async for frames in spool.parts():
             if time.perf_counter() >= reported_at + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
@@ -144,24 +146,24 @@ async def restore(
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)
-            is_last = done == spool.size and not (is_guarded or state().store.virtual.instances or maker.virtual)
+            is_last = done == spool.size and not (has_terms or state().store.virtual.instances or maker.virtual)
             index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
     if not is_last:
-        if admitting is not None and is_guarded:
-            await admitting.has_secrets()
-        for frames in maker.further(maker.virtual.corrections(state().store, state().date_ns, is_recovery=is_recovery)):
-            await _propose(propose, replace(first, number=number, frames=packed(frames)))
+        if admission is not None and has_terms:
+            await admission.wait_for_secrets()
+        for frames in maker.extra_parts(maker.virtual.corrections(state().store, state().date_ns, is_recovery=is_recovery)):
+            await _propose(propose, replace(first, number=number, frames=compress_frames(frames)))
             number += 1
-        part = await _copy_virtual(propose, replace(first, number=number, frames=packed(b"")), state)
+        part = await _copy_virtual(propose, replace(first, number=number, frames=compress_frames(b"")), state)
         before = state().store.access
-        index = await _finish(propose, replace(part, terms=terms if is_guarded else None), state(), ancestors, raises_lock_indexes)
+        index = await _finish(propose, replace(part, terms=terms if has_terms else None), state(), ancestors, raises_lock_indexes)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
     trust = None
-    if admitting is not None and terms is not None:
-        trust = TrustReport(terms, before.cluster_secrets or admitting.cluster_secrets, is_guarded=is_guarded)
+    if admission is not None and terms is not None:
+        trust = TrustReport(terms, before.cluster_secrets or admission.cluster_secrets, is_guarded=has_terms)
         await trust.compare(maker.access, before, state().store.access)
     restored = await _report(index, reader, maker, first, state(), trust)
     restored = replace(restored, warnings=(*restored.warnings, *jump_warnings, *link_warnings(maker.links, before, state().store.access)))
@@ -169,7 +171,7 @@ async def restore(
     yield replace(restored, revived=tuple(" ".join(identify(each)) for each in revived))
 
 
-def _is_recovery(meta: Meta, origin: Origin | None, own_cluster: str, state: CatalogState) -> bool:
+def _is_recovery(meta: Meta, origin: BackupOrigin | None, own_cluster: str, state: CatalogState) -> bool:
     """Whether the file has more recent knowledge of the running applications than this cluster.
 
     Only a secure cluster can distinguish a lost cluster from an unrelated one. ``own_cluster`` is empty for ``-init-from``.
@@ -178,7 +180,7 @@ def _is_recovery(meta: Meta, origin: Origin | None, own_cluster: str, state: Cat
         return True
     if meta.cluster == own_cluster:
         return meta.index > state.applied_index
-    return meta.cluster not in state.ancestors if origin is None else origin is Origin.LOST
+    return meta.cluster not in state.ancestors if origin is None else origin is BackupOrigin.LOST
 
 
 def _with_fallback(propose: Callable[[RestorePart], Awaitable[int]], *, tries_batches: bool) -> Callable[[RestorePart], Awaitable[int]]:
@@ -204,7 +206,7 @@ async def _start_with_terms(
     Returns False if a server older than version 0.4 prevents that, which is possible only while the log has no cluster secrets.
     """
     try:
-        await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True, terms=terms))
+        await _propose(propose, replace(first, frames=compress_frames(b""), needs_level_4=True, terms=terms))
     except Unsupported:
         if state().store.access.cluster_secrets is not None or terms.revived:
             raise
@@ -229,7 +231,9 @@ async def _copy_virtual(
 
 async def _propose_jump(propose: Callable[[RestorePart], Awaitable[int]], index: int) -> int:
     """Proposes the jump as an empty first part, which the real first part replaces."""
-    return await _propose(propose, RestorePart(secrets.token_bytes(RESTORE_ID_BYTES), 0, packed(b""), last=False, lowest_index=index))
+    return await _propose(
+        propose, RestorePart(secrets.token_bytes(RESTORE_ID_BYTES), 0, compress_frames(b""), last=False, lowest_index=index)
+    )
 
 
 def _can_raise_lock_indexes(reader: SnapshotReader, index: int) -> bool:
@@ -264,21 +268,21 @@ async def _finish(
     return await _propose(propose, replace(part, last=True))
 
 
-def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: Origin | None, *, known: Sequence[str]) -> tuple[str, ...]:
+def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrigin | None, *, known: Sequence[str]) -> tuple[str, ...]:
     """Returns the clusters that become ancestors of this one through the restore.
 
     If this cluster cannot take over the file's members, it gains no ancestors. Otherwise its backups would supersede the only backups from
     which those members can be restored.
     """
-    if origin is Origin.LOST and isinstance(meta.heritage, ClusterSecrets):
+    if origin is BackupOrigin.LOST and isinstance(meta.heritage, ClusterSecrets):
         known = (*known, *meta.heritage.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4
-    elif origin is Origin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
+    elif origin is BackupOrigin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
         return ()
     return tuple(each for each in meta.lineage[-MAX_ANCESTORS:] if each not in known and len(each) <= MAX_CLUSTER_ID)
 
 
-def _terms(admitting: Admitting, meta: Meta) -> RestoreTerms:
-    terms, saved = replace(admitting.terms, cluster=meta.cluster), meta.heritage
+def _terms(admission: AdmissionContext, meta: Meta) -> RestoreTerms:
+    terms, saved = replace(admission.terms, cluster=meta.cluster), meta.heritage
     return replace(terms, ancestors=saved.ancestors, authority=saved.authority) if isinstance(saved, ClusterSecrets) else terms
 
 
@@ -297,7 +301,7 @@ async def _read(chunks: AsyncIterator[bytes], reader: SnapshotReader, maker: Par
                 if time_slice.is_over():
                     await time_slice.next()
     reader.finish()
-    for frames in maker.rest():
+    for frames in maker.remaining_parts():
         await spool.add(frames)
     await spool.flush()
 
@@ -329,7 +333,7 @@ async def _report(
         findings += trust.findings
         warnings, tokens = trust.warnings, trust.tokens
     elif isinstance(reader.meta.heritage, ClusterSecrets):
-        warnings.append(f"The file is of a cluster with another authority. {OWN_CLUSTER}")
+        warnings.append(f"The file is of a cluster with another authority. {INIT_FROM_ADVICE}")
     if reader.is_from_consul and not part.keeps_indexes:
         warnings.append(
             f"The records have new indexes, because the index of the file ({reader.meta.index}) is above that of this cluster. Watches "
@@ -362,7 +366,7 @@ class _Spool:
         self.size = 0
         self._unwritten: list[bytes] = []
         self._writing: asyncio.Future[None] | None = None
-        with _needing_room():
+        with _disk_errors_as_unavailable():
             self._file: IO[bytes] = tempfile.TemporaryFile(prefix="rostra-restore-")  # noqa: SIM115 (closed on exit)
         self._close = weakref.finalize(self, self._file.close)  # the caller may be cancelled while a thread opens the file
 
@@ -384,7 +388,7 @@ class _Spool:
     async def flush(self) -> None:
         """Waits until all parts are written."""
         await self._start_write()
-        await self._end_write()
+        await self._wait_for_write()
 
     async def parts(self) -> AsyncIterator[bytes]:
         offset = 0
@@ -394,17 +398,17 @@ class _Spool:
                 yield part
 
     async def _start_write(self) -> None:
-        await self._end_write()
+        await self._wait_for_write()
         self._writing = on_disk(self._write_all, self._unwritten)
         self._unwritten = []
 
-    async def _end_write(self) -> None:
+    async def _wait_for_write(self) -> None:
         if self._writing is not None:
             await self._writing
 
     def _read_from(self, offset: int) -> list[bytes]:
         parts = []
-        with _needing_room():
+        with _disk_errors_as_unavailable():
             self._file.seek(offset)
             while self._file.tell() < offset + SPOOL_STEP_BYTES and (head := self._file.read(LENGTH.size)):
                 parts.append(self._file.read(*LENGTH.unpack(head)))
@@ -415,17 +419,17 @@ class _Spool:
             self._write(frames)
 
     def _write(self, frames: bytes) -> None:
-        data = packed(frames)
+        data = compress_frames(frames)
         self.size += LENGTH.size + len(data)
-        with _needing_room():
+        with _disk_errors_as_unavailable():
             disk = os.fstatvfs(self._file.fileno())
-            if disk.f_blocks and (free := disk.f_bavail * disk.f_frsize) < len(data) + min(self.size, LEFT_FREE_BYTES):
+            if disk.f_blocks and (free := disk.f_bavail * disk.f_frsize) < len(data) + min(self.size, MAX_RESERVE_BYTES):
                 raise OSError(f"it has {self.size} bytes so far, and the {free} free bytes are left to the log")
             self._file.write(LENGTH.pack(len(data)) + data)
 
 
 @contextmanager
-def _needing_room() -> Iterator[None]:
+def _disk_errors_as_unavailable() -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -19,7 +19,7 @@ def newest_first(files: Iterable[Stored], now_s: float) -> list[Stored]:
     return sorted(files, key=lambda each: (each.time_s <= now_s, each.time_s), reverse=True)
 
 
-def surplus(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int) -> list[Stored]:
+def files_to_delete(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int) -> list[Stored]:
     """Returns the files to delete, oldest first. ``files`` must be sorted by ``newest_first``.
 
     These files are kept:
@@ -33,16 +33,16 @@ def surplus(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int
     last_of_day: dict[int, Stored] = {}
     for each in files:
         last_of_day.setdefault(each.time_s // DAY_S, each)
-    kept = {*files[:1], *regular(files, interval_s)[:keep], *[*last_of_day.values()][1 : 1 + keep_daily]}
+    kept = {*files[:1], *first_per_interval(files, interval_s)[:keep], *[*last_of_day.values()][1 : 1 + keep_daily]}
     return [each for each in reversed(files) if each not in kept]
 
 
-def regular(files: Sequence[Stored], interval_s: int) -> list[Stored]:
+def first_per_interval(files: Sequence[Stored], interval_s: int) -> list[Stored]:
     """Returns the first file of each interval, newest first. Intervals are counted from 1970."""
     return [*{each.time_s // max(interval_s, 1): each for each in files}.values()]
 
 
-def for_room(files: Sequence[Stored], missing_bytes: int) -> list[Stored]:
+def oldest_to_free(files: Sequence[Stored], missing_bytes: int) -> list[Stored]:
     """Returns the oldest files that together free ``missing_bytes``, never including the newest. Empty if they would not be enough."""
     chosen = []
     for each in reversed(files[1:]):

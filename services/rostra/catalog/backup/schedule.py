@@ -25,11 +25,11 @@ from urllib.parse import quote
 from rostra.catalog import metrics
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.destinations import DirectoryDestination, NoRoom, append, check_room, destination_at, is_gone, rewind
-from rostra.catalog.backup.lost_cluster import NOTE, NOTE_ENDING, Past, lost_backup
-from rostra.catalog.backup.mark import recovery_mark
+from rostra.catalog.backup.lost_cluster import NOTE, NOTE_SUFFIX, Ancestry, lost_backup
+from rostra.catalog.backup.recovery_mark import recovery_mark
 from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
-from rostra.catalog.backup.retention import for_room, newest_first, regular, surplus
-from rostra.catalog.backup.sealing import sealing
+from rostra.catalog.backup.retention import files_to_delete, first_per_interval, newest_first, oldest_to_free
+from rostra.catalog.backup.sealing import choose_sealing
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.backup.destinations import Stored
 from rostra.common.backup.reader import SnapshotReader
@@ -48,18 +48,18 @@ log = logging.getLogger("rostra.catalog")
 
 TICK_INTERVAL_S: Final = 1.0
 FIRST_RETRY_S: Final = 5.0
-LAST_RETRY_S: Final = 300.0
+MAX_RETRY_S: Final = 300.0
 """The delay after a failure doubles up to this, or up to the backup interval if that is shorter."""
-LEAST_PAUSE_S: Final = 5.0
+MIN_PAUSE_S: Final = 5.0
 PAUSE_FACTOR: Final = 10
-"""After a backup, further changes wait for this multiple of its duration, and at least ``LEAST_PAUSE_S``, before they trigger another."""
-DISCARD_S: Final = 2.0
+"""After a backup, further changes wait for this multiple of its duration, and at least ``MIN_PAUSE_S``, before they trigger another."""
+DISCARD_TIMEOUT_S: Final = 2.0
 """Maximum time to wait for the draft's removal, so that a hung disk cannot delay the process's exit."""
-FIRST_LISTING_S: Final = 10.0
+FIRST_LISTING_TIMEOUT_S: Final = 10.0
 """Maximum time for which a hung destination can delay the admission of gateway replicas after a start."""
-SILENT_S: Final = 30.0
+POLL_TIMEOUT_S: Final = 30.0
 """A destination that takes longer to respond to a poll counts as failing."""
-PIECE_BYTES: Final = 1 << 20
+WRITE_BYTES: Final = 1 << 20
 
 
 class _Content(NamedTuple):
@@ -98,7 +98,7 @@ class BackupSchedule:
         self._clock = clock
         self._prefix = ""
         """The file name prefix (datacenter, cluster and server) to which ``report`` applies."""
-        self._regular_s: int | None = None
+        self._last_periodic_s: int | None = None
         """When the last periodic backup was made. Backups triggered by a change do not delay the next periodic one."""
         self._saved: _Content | None = None
         """The content of the newest file; None if it is unknown or outdated."""
@@ -118,7 +118,7 @@ class BackupSchedule:
         """The last missing file that was assumed to have been moved away, and so was not replaced. It still counts as saved."""
         self._is_listed = False
         """Whether the last listing of the destination succeeded."""
-        self._first_s: float = math.inf
+        self._first_unlisted_s: float = math.inf
         """The time of the first backup that was saved before any listing had succeeded."""
         self._is_destination_checked = False
         """Whether the destination has been checked for a lost cluster. From then on, only the note file indicates one."""
@@ -133,16 +133,16 @@ class BackupSchedule:
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
         """Runs the schedule until cancelled. Failures are retried."""
-        self._show(self.report)
+        self._set_report(self.report)
         metrics.BACKUP_LAG.labels(self._destination.kind).set_function(self._lag_s)
         retry_s = FIRST_RETRY_S
         while True:
-            if is_ready() and self.is_due() and not self._collects_changes():
+            if is_ready() and self.is_due() and not self._is_pausing():
                 if await self.attempt():
                     retry_s = FIRST_RETRY_S
                 else:
                     await asyncio.sleep(min(retry_s, self.report.interval_s))
-                    retry_s = min(2 * retry_s, LAST_RETRY_S)
+                    retry_s = min(2 * retry_s, MAX_RETRY_S)
             elif is_ready() and self._prefix == self._own_prefix() and asyncio.get_running_loop().time() >= self._next_poll_at:
                 await self.poll()
             await asyncio.sleep(TICK_INTERVAL_S)
@@ -154,15 +154,15 @@ class BackupSchedule:
 
     async def poll(self) -> None:
         """Checks the destination between two backups. If the newest file is gone, or may be gone, another backup becomes due."""
-        survey = asyncio.create_task(self._survey(), name="catalog: place of the backups")
+        scan = asyncio.create_task(self._scan_destination(), name="catalog: place of the backups")
         try:
-            if not (await asyncio.wait([survey], timeout=SILENT_S))[0]:
+            if not (await asyncio.wait([scan], timeout=POLL_TIMEOUT_S))[0]:
                 log.error("scheduled backup failed, and is tried again", extra={"to": self._to, "error": "the place does not answer"})
-                self._show(self.report._replace(is_failing=True))
+                self._set_report(self.report._replace(is_failing=True))
             with suppress(Exception):  # the backup that is now due reports the error
-                await survey
+                await scan
         finally:
-            survey.cancel()
+            scan.cancel()
         self._note_change()
 
     async def attempt(self) -> bool:
@@ -171,36 +171,36 @@ class BackupSchedule:
         files: list[Stored] = []
         try:
             if self._prefix != (prefix := self._own_prefix()):
-                self._prefix, self._regular_s, self._saved = prefix, None, None
+                self._prefix, self._last_periodic_s, self._saved = prefix, None, None
                 self._store, self._distrusts_files = self._parts.driver.state.store, False
-                self._newest, self._first_s, self._is_destination_checked = None, math.inf, False
+                self._newest, self._first_unlisted_s, self._is_destination_checked = None, math.inf, False
                 self._replaced_s = None
-                self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
+                self._set_report(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
             stored: list[Stored] = []
-            self._undecided_until = min(self._undecided_until, asyncio.get_running_loop().time() + FIRST_LISTING_S)
+            self._undecided_until = min(self._undecided_until, asyncio.get_running_loop().time() + FIRST_LISTING_TIMEOUT_S)
             with suppress(Exception):  # saving works without a listing, and the cleanup reports the error
-                stored = await self._survey()
-                self._learn(files := self._own(stored))
+                stored = await self._scan_destination()
+                self._recover_state_from(files := self._filter_own(stored))
             self._undecided_until = -math.inf
             self._note_change()
             if self._needs_backup():
                 if not self._is_destination_checked:
-                    self._first_s = min(self._first_s, int(self._clock()))
+                    self._first_unlisted_s = min(self._first_unlisted_s, int(self._clock()))
                 await self._save(stored if self._saved is None else files)
         except Exception as error:  # includes botocore's errors
             metrics.BACKUP_FAILURES.inc()
             is_new = self._saved is None and not len(self._parts.driver.state.store.nodes)  # the first election is still in progress
             level = (logging.INFO if is_new else logging.WARNING) if isinstance(error, NoLeader) else logging.ERROR
             log.log(level, "scheduled backup failed, and is tried again", extra={"to": self._to, "error": str(error) or repr(error)})
-            self._show(self.report._replace(is_failing=True))
+            self._set_report(self.report._replace(is_failing=True))
         else:
-            self._show(self.report._replace(is_failing=False))
-        if not self.report.is_failing or self._surplus(files):  # lowering keep must be able to free a full quota
+            self._set_report(self.report._replace(is_failing=False))
+        if not self.report.is_failing or self._files_to_delete(files):  # lowering keep must be able to free a full quota
             is_clean = await self._clean_up()
-            self._show(self.report._replace(cannot_delete=not is_clean))
+            self._set_report(self.report._replace(cannot_delete=not is_clean))
         return not self.report.is_failing
 
-    async def _survey(self) -> list[Stored]:
+    async def _scan_destination(self) -> list[Stored]:
         """Lists the destination, and checks it for a missing newest file and a lost cluster. Returns the same as ``_cluster_files``."""
         self._next_poll_at = asyncio.get_running_loop().time() + self._destination.poll_interval_s
         was_listed, self._is_listed = self._is_listed, False
@@ -210,18 +210,18 @@ class BackupSchedule:
             if isinstance(error, FileNotFoundError) and self._newest is not None:
                 self._replace_unless_moved(self._newest, [], str(error))
             elif is_gone(error):
-                self._miss_newest(str(error))
-                self._show(self.report._replace(last_s=None))
+                self._note_newest_missing(str(error))
+                self._set_report(self.report._replace(last_s=None))
             elif was_listed:  # only once, because a server may lack permission to list
                 self._saved = None
             raise
         self._is_listed = True
-        stored = self._of_cluster(listed)
-        if self._newest is not None and self._newest != self._moved and self._newest not in (own := self._own(stored)):
+        stored = self._filter_cluster(listed)
+        if self._newest is not None and self._newest != self._moved and self._newest not in (own := self._filter_own(stored)):
             self._replace_unless_moved(self._newest, own, "the file is missing, or has another size")
             if not stored:  # the destination has changed, such as by a late mount
-                self._first_s, self._is_destination_checked = math.inf, False
-        await self._judge_past(listed, stored)
+                self._first_unlisted_s, self._is_destination_checked = math.inf, False
+        await self._check_for_lost_cluster(listed, stored)
         return stored
 
     def _replace_unless_moved(self, newest: Stored, own: list[Stored], reason: str) -> None:
@@ -237,34 +237,34 @@ class BackupSchedule:
                 self._moved = newest
                 return
             self._replaced_s = int(self._clock())
-        self._miss_newest(reason)
-        self._show(self.report._replace(last_s=own[0].time_s if own else None))
+        self._note_newest_missing(reason)
+        self._set_report(self.report._replace(last_s=own[0].time_s if own else None))
 
-    def _miss_newest(self, reason: str) -> None:
+    def _note_newest_missing(self, reason: str) -> None:
         if self._newest is not None:
             log.error("the newest backup is gone: saving another", extra={"to": self._to, "file": self._newest.name, "reason": reason})
             self._newest, self._saved, self._distrusts_files = None, None, True
 
-    async def _judge_past(self, listed: list[Stored], stored: list[Stored]) -> None:
+    async def _check_for_lost_cluster(self, listed: list[Stored], stored: list[Stored]) -> None:
         """Writes or deletes the note file about a lost cluster, and reports or clears the problem that ``rostra status`` shows.
 
         ``listed`` has the files of the whole datacenter, and ``stored`` those of this cluster.
         """
-        driver, note = self._parts.driver, self._cluster_prefix() + NOTE_ENDING
+        driver, note = self._parts.driver, self._cluster_prefix() + NOTE_SUFFIX
         if self._prefix != self._own_prefix():
             return  # the log was replaced during the listing
         state = driver.state
         in_secrets = secrets.ancestors if (secrets := state.store.access.cluster_secrets) else ()
-        past = Past((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
-        lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, past, self._clock() + AHEAD_S)
+        ancestry = Ancestry((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
+        lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, ancestry, self._clock() + AHEAD_S)
         has_note = any(each.name == note for each in listed)
-        is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_s for each in stored)
+        is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_unlisted_s for each in stored)
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:
             troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
             self._next_poll_at = min(self._next_poll_at, asyncio.get_running_loop().time() + DirectoryDestination.poll_interval_s)
             if not has_note:
-                self._first_s = min(self._first_s, int(self._clock()))
+                self._first_unlisted_s = min(self._first_unlisted_s, int(self._clock()))
                 try:
                     await on_disk(self._destination.put, note, NOTE)
                 except Exception as error:
@@ -278,7 +278,7 @@ class BackupSchedule:
         self._is_destination_checked = True
 
     def _content(self) -> _Content:
-        return _Content(recovery_mark(self._parts), sealing(self._parts, may_seal=True).recipient.lower())
+        return _Content(recovery_mark(self._parts), choose_sealing(self._parts, may_seal=True).recipient.lower())
 
     def _note_change(self) -> None:
         """Marks the newest backup as outdated if its content is no longer current.
@@ -289,31 +289,31 @@ class BackupSchedule:
             self._store, self._distrusts_files, self._saved = store, True, None
         if self._saved != self._content():
             self._saved = None
-            self._show(self.report._replace(mark=OUTDATED))
+            self._set_report(self.report._replace(mark=OUTDATED))
             if self._outdated_at is None:
                 self._outdated_at = time.monotonic()
 
     def _note_saved(self, content: _Content) -> None:
         self._saved, self._outdated_at = content, None
-        self._show(self.report._replace(mark=content.mark, sealed_to=content.sealed_to))
+        self._set_report(self.report._replace(mark=content.mark, sealed_to=content.sealed_to))
 
     def _lag_s(self) -> float:
         return 0.0 if self._outdated_at is None else time.monotonic() - self._outdated_at
 
     def _needs_backup(self) -> bool:
-        return self._saved is None or not self._is_recent(self._regular_s)
+        return self._saved is None or not self._is_recent(self._last_periodic_s)
 
-    def _collects_changes(self) -> bool:
-        return self._is_recent(self._regular_s) and time.monotonic() < self._pause_ends_at
+    def _is_pausing(self) -> bool:
+        return self._is_recent(self._last_periodic_s) and time.monotonic() < self._pause_ends_at
 
     def _is_recent(self, time_s: int | None) -> bool:
         return time_s is not None and 0 <= self._clock() - time_s < self.report.interval_s
 
-    def _learn(self, files: list[Stored]) -> None:
+    def _recover_state_from(self, files: list[Stored]) -> None:
         """Derives the schedule's state from the names of this server's files."""
         past = [each for each in files if each.time_s <= self._clock()]
-        self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
-        self._show(self.report._replace(last_s=past[0].time_s if past else None))
+        self._last_periodic_s = first_per_interval(past, self.report.interval_s)[0].time_s if past else None
+        self._set_report(self.report._replace(last_s=past[0].time_s if past else None))
         if self._newest is None and past and not self._distrusts_files:
             self._newest = files[0]
         if past and not self._distrusts_files and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
@@ -329,28 +329,28 @@ class BackupSchedule:
         """Returns the scheduled backups of all servers of this cluster, newest first, dated by their names."""
         listed = await on_disk(self._destination.files, self._cluster_prefix())
         self._is_listed = True
-        return self._of_cluster(listed)
+        return self._filter_cluster(listed)
 
-    def _of_cluster(self, listed: list[Stored]) -> list[Stored]:
+    def _filter_cluster(self, listed: list[Stored]) -> list[Stored]:
         prefix = self._cluster_prefix()
         files = (each for each in listed if each.name.startswith(prefix))
         dated = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)))
         return newest_first(dated, self._clock() + AHEAD_S)
 
-    def _own(self, files: list[Stored]) -> list[Stored]:
+    def _filter_own(self, files: list[Stored]) -> list[Stored]:
         return [each for each in files if (named := prefix_and_time(each.name)) and named[0] == self._prefix]
 
     async def _own_files(self) -> list[Stored]:
-        return self._own(await self._cluster_files())
+        return self._filter_own(await self._cluster_files())
 
-    def _surplus(self, files: list[Stored]) -> list[Stored]:
-        return surplus(files, self._keep, self._keep_daily, self.report.interval_s)
+    def _files_to_delete(self, files: list[Stored]) -> list[Stored]:
+        return files_to_delete(files, self._keep, self._keep_daily, self.report.interval_s)
 
     async def _clean_up(self) -> bool:
         """Deletes as many as it can of the files that the retention policy does not keep. Returns whether all of them are gone."""
         problem = ""
         try:
-            for each in self._surplus(await self._own_files()):
+            for each in self._files_to_delete(await self._own_files()):
                 try:
                     await on_disk(self._destination.delete, each.name)
                 except Exception as error:
@@ -376,7 +376,7 @@ class BackupSchedule:
         started_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
         self._note_change()
-        recipient, cluster_secrets = sealing(parts, may_seal=True)
+        recipient, cluster_secrets = choose_sealing(parts, may_seal=True)
         name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
         backup = Backup(
             parts.driver.state,
@@ -392,30 +392,30 @@ class BackupSchedule:
             await _verify(draft, sealer.reader() if sealer else None)
             await on_disk(destination.publish, draft, name)
         finally:
-            await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_S)
+            await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_TIMEOUT_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
         self._newest = Stored(name, size, time_s)
-        self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - started_at))
-        if not self._is_recent(self._regular_s):
-            self._regular_s = now_s
-        self._show(self.report._replace(last_s=now_s))
+        self._pause_ends_at = time.monotonic() + max(MIN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - started_at))
+        if not self._is_recent(self._last_periodic_s):
+            self._last_periodic_s = now_s
+        self._set_report(self.report._replace(last_s=now_s))
         self._note_saved(content)
         self._note_change()  # detects a change made during the save
 
     async def _write(self, pieces: Iterator[bytes], draft: IO[bytes]) -> int:
         """Writes the pieces to the draft, and returns the size of the file."""
-        held, size, time_slice = bytearray(), 0, TimeSlice()
+        buffer, size, time_slice = bytearray(), 0, TimeSlice()
         for piece in pieces:
-            held += piece
+            buffer += piece
             size += len(piece)
             if size > MAX_FILE_BYTES:
                 raise OSError(f"the file has more than {MAX_FILE_BYTES} bytes, so it could not be restored")
-            if len(held) >= PIECE_BYTES:
-                await self._append(draft, bytes(held), size)
-                held.clear()
+            if len(buffer) >= WRITE_BYTES:
+                await self._append(draft, bytes(buffer), size)
+                buffer.clear()
             if time_slice.is_over():
                 await time_slice.next()
-        await self._append(draft, bytes(held), size, is_last=True)
+        await self._append(draft, bytes(buffer), size, is_last=True)
         return size
 
     async def _append(self, draft: IO[bytes], data: bytes, size: int, *, is_last: bool = False) -> None:
@@ -434,13 +434,13 @@ class BackupSchedule:
         try:
             await on_disk(check_room, draft, expected_size, self._data_dir)
         except NoRoom as error:
-            if not (oldest := for_room(files, error.missing_bytes)):
+            if not (oldest := oldest_to_free(files, error.missing_bytes)):
                 raise
             for each in oldest:
                 await on_disk(self._destination.delete, each.name)
             log.warning("old backups deleted early, to make room", extra={"to": self._to, "files": len(oldest), "reason": str(error)})
 
-    def _show(self, report: BackupReport) -> None:
+    def _set_report(self, report: BackupReport) -> None:
         self.report = report
         metrics.BACKUP_INTERVAL.labels(self._destination.kind).set(report.interval_s)
         if report.last_s is None:
@@ -460,7 +460,7 @@ async def _verify(draft: IO[bytes], opener: Opener | None) -> None:
                 if time_slice.is_over():
                     await time_slice.next()
 
-    while data := await on_disk(draft.read, PIECE_BYTES):
+    while data := await on_disk(draft.read, WRITE_BYTES):
         for plain in opener.feed(data) if opener else [data]:
             await check(plain)
     if opener:

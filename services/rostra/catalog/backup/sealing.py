@@ -19,7 +19,7 @@ class Sealing(NamedTuple):
     cluster_secrets: ClusterSecrets | None
 
 
-def sealing(parts: CatalogParts, *, may_seal: bool) -> Sealing:
+def choose_sealing(parts: CatalogParts, *, may_seal: bool) -> Sealing:
     """Returns how to save a backup. This server's ``seal_to`` setting overrides the cluster's.
 
     The secrets in the backup name the recipient that was actually used, so that a cluster bootstrapped from it does not revert to an

@@ -13,8 +13,8 @@ from grpc import aio
 from msgspec.structs import asdict
 
 from rostra.catalog.audit.lines import Change
-from rostra.catalog.backup.jump import Jump
-from rostra.catalog.backup.sealing import sealing
+from rostra.catalog.backup.index_jump import IndexJump
+from rostra.catalog.backup.sealing import choose_sealing
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.federation.datacenters import CallKind, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
@@ -38,8 +38,8 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
 
     def __init__(self, parts: CatalogParts, *, restores_jump: bool) -> None:
         super().__init__(parts)
-        self._jump = Jump.BY_AGE if restores_jump else Jump.NEVER
-        self._sealing = partial(sealing, parts)
+        self._jump = IndexJump.BY_AGE if restores_jump else IndexJump.NEVER
+        self._sealing = partial(choose_sealing, parts)
         self._parts = parts
         self._identity = parts.identity
         self._propose = parts.writes.write
@@ -71,15 +71,15 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
                 index=backup.index, known_leader=contact.known_leader, last_contact_ms=contact.last_contact_ms, is_sealed=bool(recipient)
             )
         )
-        held = bytearray()
+        buffer = bytearray()
         for piece in seal(backup.file(), recipient) if recipient else backup.file():
-            held += piece
-            while len(held) >= CHUNK_BYTES:
-                yield snapshot_pb2.SaveSnapshotResponse(data=bytes(held[:CHUNK_BYTES]))
-                del held[:CHUNK_BYTES]
+            buffer += piece
+            while len(buffer) >= CHUNK_BYTES:
+                yield snapshot_pb2.SaveSnapshotResponse(data=bytes(buffer[:CHUNK_BYTES]))
+                del buffer[:CHUNK_BYTES]
             await asyncio.sleep(0)
-        if held:
-            yield snapshot_pb2.SaveSnapshotResponse(data=bytes(held))
+        if buffer:
+            yield snapshot_pb2.SaveSnapshotResponse(data=bytes(buffer))
 
     async def RestoreSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[snapshot_pb2.RestoreSnapshotResponse]:
         first = await anext(aiter(request_iterator), None)
@@ -95,16 +95,16 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         with self._audit.record(Change("restore", "backup"), first.header.request_id) as recording:
             caller = await self._reads.caller(first.header)
             caller.require(Resource.ACL, Level.WRITE)
-            self._check_free()
+            self._require_no_restore()
             yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted(knows_revived=True))
-            from rostra.catalog.backup.restore_upload import admitting_of, restore  # imported late: only a restore needs it
+            from rostra.catalog.backup.restore_upload import admission_context, restore  # imported late: only a restore needs it
 
-            self._check_free()
-            admitting = admitting_of(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)
+            self._require_no_restore()
+            admission = admission_context(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)
             propose = partial(self._propose, author=client_author(caller.accessor_id))
             cluster, names = self._driver.cluster_id, revived_in(first)
             steps = restore(
-                _data(request_iterator), lambda: self._state, propose, admitting, own_cluster=cluster, names=names, jump=self._jump
+                _data(request_iterator), lambda: self._state, propose, admission, own_cluster=cluster, names=names, jump=self._jump
             )
             self._is_restoring = True
             try:
@@ -121,7 +121,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         response = snapshot_pb2.SnapshotRestored(**{**asdict(restored), "findings": findings, "tokens": tokens})
         yield snapshot_pb2.RestoreSnapshotResponse(restored=response)
 
-    def _check_free(self) -> None:
+    def _require_no_restore(self) -> None:
         if self._is_restoring:
             raise Busy("another restore is under way", retry_after_s=1.0)
 

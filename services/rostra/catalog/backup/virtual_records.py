@@ -25,12 +25,12 @@ class VirtualRecords:
     def __init__(self) -> None:
         self.has_instances = False
         self._nodes: set[str] = set()
-        self._marks: dict[tuple[str, str], Check] = {}
+        self._maintenance_checks: dict[tuple[str, str], Check] = {}
         """The maintenance check to add for each instance that is not already in maintenance in the file."""
         self._sessions: list[Session] = []
 
     def __bool__(self) -> bool:
-        return bool(self._marks or self._sessions)
+        return bool(self._maintenance_checks or self._sessions)
 
     def add(self, record: Record) -> None:
         match record:
@@ -38,18 +38,18 @@ class VirtualRecords:
                 self._nodes.add(record.name)
             case ServiceOnNode() if fold(record.node) in self._nodes:
                 service, self.has_instances = record.service, True
-                mark = replace(
+                maintenance = replace(
                     maintenance_check(service.id, UNCONFIRMED), node=record.node, service_name=service.name, service_tags=service.tags
                 )
-                self._marks[fold(mark.node), fold(mark.check_id)] = mark
-            case Check() if self._marks and not is_unconfirmed(record):
-                self._marks.pop((fold(record.node), fold(record.check_id)), None)
+                self._maintenance_checks[fold(maintenance.node), fold(maintenance.check_id)] = maintenance
+            case Check() if self._maintenance_checks and not is_unconfirmed(record):
+                self._maintenance_checks.pop((fold(record.node), fold(record.check_id)), None)
             case Session() if fold(record.node) in self._nodes and not has_ttl(record):
                 self._sessions.append(record)
             case _:
                 pass
 
-    def corrections(self, present: Store, date_ns: int, *, is_recovery: bool) -> Iterator[Record]:
+    def corrections(self, current: Store, date_ns: int, *, is_recovery: bool) -> Iterator[Record]:
         """Yields the records to append to the restore.
 
         Instances get their maintenance check, except in the recovery of a lost cluster. ``restore_virtual`` removes it again from those
@@ -57,10 +57,10 @@ class VirtualRecords:
         the restore invalidates it and its locks get their lock delay.
         """
         if not is_recovery:
-            yield from (replace(mark, status_since_ns=date_ns) for mark in self._marks.values())
-        yield from (replace(each, node_checks=(SERF_HEALTH,)) for each in self._sessions if fold(each.id) not in present.sessions)
+            yield from (replace(maintenance, status_since_ns=date_ns) for maintenance in self._maintenance_checks.values())
+        yield from (replace(each, node_checks=(SERF_HEALTH,)) for each in self._sessions if fold(each.id) not in current.sessions)
 
     def warnings(self, restored: Store) -> list[str]:
-        count = sum(map(is_unconfirmed, filter(None, map(restored.checks.get, self._marks))))
+        count = sum(map(is_unconfirmed, filter(None, map(restored.checks.get, self._maintenance_checks))))
         advice = f"They stay out of DNS until their next heartbeat or registration. If they are running, confirm all with: {CONFIRM_ALL}"
         return [f"Agentless instances that exist only in the backup: {count:,}. {advice}"] if count else []

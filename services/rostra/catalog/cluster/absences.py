@@ -33,10 +33,10 @@ class Absences(Generic[K]):
         Call it about once a second while gossip is responding. ``gossip_for_s`` is how long gossip has been continuously available.
         """
         step_s, self._last_tick_at = min(now - self._last_tick_at, MAX_STEP_S), now
-        least_s = 0.0 if has_leader else REJOIN_S / 2
+        floor_s = 0.0 if has_leader else REJOIN_S / 2
         before, self._left_s = self._left_s, dict.fromkeys(absent, REJOIN_S)
         for key in before.keys() & self._left_s.keys():
-            self._left_s[key] = max(before[key] - step_s, min(before[key], least_s))
+            self._left_s[key] = max(before[key] - step_s, min(before[key], floor_s))
         if gossip_for_s < REJOIN_S / 2:
             return set()
         return {key for key, left_s in self._left_s.items() if left_s <= 0}

@@ -39,7 +39,7 @@ def is_admitted_server(store: Store, name: str) -> bool:
     return record is not None and membership_of(store, record).is_server
 
 
-def fits(store: Store, member: Member) -> bool:
+def matches_records(store: Store, member: Member) -> bool:
     """Whether the leader trusts the member: its name has been admitted, and its ID and address are those that its agent registered."""
     node = store.nodes.get(fold(member.name))
     return node is not None and _describes(node, member) and _has_record(store, member)

@@ -14,7 +14,7 @@ from it for ``LOST_AFTER_S``.
   learner is removed as soon as Raft has lost it and another store of its node responds.
 - The due changes are tried in rotation, so one that fails or has no effect does not block the others.
 
-``due_changes`` and ``Turns`` are pure.
+``due_changes`` and ``ChangeRotation`` are pure.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ log = logging.getLogger("rostra.catalog")
 INTERVAL_S: Final = 1.0
 KEEP_VOTERS: Final = 3
 """A failed voter is removed only if this many others remain. Two voters cannot lose another one."""
-RETURN_S: Final = 60.0
+READD_DELAY_S: Final = 60.0
 """How long a removed server is not added again although gossip shows it alive. It is leaving, or an operator removed it on purpose."""
 
 
@@ -76,7 +76,7 @@ class ChangeKind(enum.Enum):
     REMOVE = "removing server from raft"
 
 
-class Change(Struct, frozen=True):
+class MembershipChange(Struct, frozen=True):
     """One membership change, and its reason."""
 
     kind: ChangeKind
@@ -84,21 +84,21 @@ class Change(Struct, frozen=True):
     reason: str
 
 
-Store: TypeAlias = tuple[str, str]
+MemberKey: TypeAlias = tuple[str, str]
 """Identifies a Raft member: its node ID and store ID."""
 
 
-def store_of(member: RaftMember) -> Store:
+def member_key(member: RaftMember) -> MemberKey:
     return (member.node_id, member.store_id)
 
 
-class Situation(Struct, frozen=True):
+class ClusterFacts(Struct, frozen=True):
     """The inputs for one autopilot decision."""
 
     configuration: Configuration
     servers: Mapping[str, Member]
     """This datacenter's servers in gossip, by node ID, in any status. Reaped servers keep their last status."""
-    stable_since: Mapping[Store, float]
+    stable_since: Mapping[MemberKey, float]
     """Since when each member has been alive in gossip and in contact with the leader."""
     leaving: Collection[str]
     """The nodes that removed themselves from Raft while gossip still shows them alive."""
@@ -125,43 +125,43 @@ def servers_by_id(servers: Collection[Member], configuration: Configuration) -> 
     return {node_id: server for node_id, server in chosen.items() if server is not None}
 
 
-def due_changes(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
+def due_changes(facts: ClusterFacts, settings: AutopilotConfiguration) -> Iterator[MembershipChange]:
     """Yields the due changes, most urgent first. Each is safe on its own, but only in the current Raft configuration."""
-    members = seen.configuration.members
-    if seen.configuration.engine:
+    members = facts.configuration.members
+    if facts.configuration.engine:
         return  # with another engine (etcd), servers join and leave automatically
     if len(members) > 1 and all(member.last_contact_ms is None for member in members):
         return  # this server has just lost leadership; a leader would have contact times
     learners = [member for member in members if not member.voter]
-    candidates = [learner for learner in learners if not _is_joining_dev(learner, seen) and not learner.cannot_write]
-    ready = [learner for learner in candidates if _is_ready_to_vote(learner, seen, settings)]
+    candidates = [learner for learner in learners if not _is_joining_dev(learner, facts) and not learner.cannot_write]
+    ready = [learner for learner in candidates if _is_ready_to_vote(learner, facts, settings)]
     for learner in learners:
         if learner in ready:
             former = next((each for each in members if each.voter and each.node_id == learner.node_id), None)
             if former is None:
-                yield Change(ChangeKind.PROMOTE, learner, "stable")
+                yield MembershipChange(ChangeKind.PROMOTE, learner, "stable")
             elif is_lost(former):
-                yield Change(ChangeKind.REMOVE, former, "its node has another store")
-        if is_lost(learner) and any(each.node_id == learner.node_id and _is_responding(each, seen) for each in members):
-            yield Change(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
-    yield from _found_by_gossip(seen)
-    yield from _dev_voter(seen)
+                yield MembershipChange(ChangeKind.REMOVE, former, "its node has another store")
+        if is_lost(learner) and any(each.node_id == learner.node_id and _is_responding(each, facts) for each in members):
+            yield MembershipChange(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
+    yield from _found_by_gossip(facts)
+    yield from _dev_voter_removal(facts)
     # Give a stable learner a chance to be promoted before any member is removed. The wait is limited, because it may never catch up.
-    stable_for_s = [seen.now - seen.stable_since[store] for store in map(store_of, candidates) if store in seen.stable_since]
+    stable_for_s = [facts.now - facts.stable_since[store] for store in map(member_key, candidates) if store in facts.stable_since]
     awaits_learner = any(seconds < settings.server_stabilization_time_s for seconds in stable_for_s)
-    if seen.settled and not awaits_learner:
-        yield from _removals(seen, settings)
+    if facts.settled and not awaits_learner:
+        yield from _removals(facts, settings)
 
 
-class Turns:
+class ChangeRotation:
     """Chooses among the due changes. None is tried again before all others have been tried."""
 
     def __init__(self) -> None:
-        self._tried: set[tuple[ChangeKind, Store]] = set()
+        self._tried: set[tuple[ChangeKind, MemberKey]] = set()
 
-    def choose(self, due: Sequence[Change]) -> Change | None:
+    def choose(self, due: Sequence[MembershipChange]) -> MembershipChange | None:
         """Returns the change to try now, or None if none is due."""
-        changes = {(change.kind, store_of(change.member)): change for change in due}
+        changes = {(change.kind, member_key(change.member)): change for change in due}
         self._tried.intersection_update(changes)
         if len(self._tried) == len(changes):
             self._tried.clear()
@@ -172,82 +172,82 @@ class Turns:
         return None
 
 
-def _is_joining_dev(member: RaftMember, seen: Situation) -> bool:
-    server = seen.servers.get(member.node_id)
+def _is_joining_dev(member: RaftMember, facts: ClusterFacts) -> bool:
+    server = facts.servers.get(member.node_id)
     return server is not None and DEV_JOIN_TAG in server.tags
 
 
-def _others_bootstrap(seen: Situation) -> bool:
+def _others_can_bootstrap(facts: ClusterFacts) -> bool:
     """Whether only dev agents vote here, and the other servers can bootstrap a cluster. As learners, they could not outlive this leader."""
-    others = [each for each in seen.servers.values() if each.status is MemberStatus.ALIVE and DEV_JOIN_TAG not in each.tags]
-    is_dev_cluster = all(_is_joining_dev(member, seen) for member in seen.configuration.members if member.voter)
+    others = [each for each in facts.servers.values() if each.status is MemberStatus.ALIVE and DEV_JOIN_TAG not in each.tags]
+    is_dev_cluster = all(_is_joining_dev(member, facts) for member in facts.configuration.members if member.voter)
     return is_dev_cluster and any(EXPECT_TAG in each.tags or BOOTSTRAP_TAG in each.tags for each in others)
 
 
-def _dev_voter(seen: Situation) -> Iterator[Change]:
+def _dev_voter_removal(facts: ClusterFacts) -> Iterator[MembershipChange]:
     """Yields the removal of a dev agent that is a voter. It started before the servers that it joins, or a leader of version 0.7 promoted
     it."""
-    voters = [member for member in seen.configuration.members if member.voter]
-    dev = [voter for voter in voters if _is_joining_dev(voter, seen)]
+    voters = [member for member in facts.configuration.members if member.voter]
+    dev = [voter for voter in voters if _is_joining_dev(voter, facts)]
     others = [voter for voter in voters if voter not in dev]
-    if dev and others and all(voter.node_id in seen.servers and _is_responding(voter, seen) for voter in others):
-        yield Change(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
+    if dev and others and all(voter.node_id in facts.servers and _is_responding(voter, facts) for voter in others):
+        yield MembershipChange(ChangeKind.REMOVE, max(dev, key=is_lost), "a dev agent must not vote")
 
 
-def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
-    since = seen.stable_since.get(store_of(learner)) if _is_responding(learner, seen) else None
-    behind = seen.last_index - (learner.match_index or 0)
-    return since is not None and seen.now - since >= settings.server_stabilization_time_s and behind <= settings.max_trailing_logs
+def _is_ready_to_vote(learner: RaftMember, facts: ClusterFacts, settings: AutopilotConfiguration) -> bool:
+    since = facts.stable_since.get(member_key(learner)) if _is_responding(learner, facts) else None
+    behind = facts.last_index - (learner.match_index or 0)
+    return since is not None and facts.now - since >= settings.server_stabilization_time_s and behind <= settings.max_trailing_logs
 
 
-def _is_responding(member: RaftMember, seen: Situation) -> bool:
+def _is_responding(member: RaftMember, facts: ClusterFacts) -> bool:
     """Whether the member is known to be running.
 
     ``is_lost`` is not enough, because a leader measures a member's silence only from the election or from when the member was added. Only
     an acknowledged entry proves that it has responded.
     """
-    if member.voter and member.node_id == seen.configuration.leader_id:
+    if member.voter and member.node_id == facts.configuration.leader_id:
         return True
     return bool(member.match_index) and not is_lost(member)
 
 
-def _found_by_gossip(seen: Situation) -> Iterator[Change]:
+def _found_by_gossip(facts: ClusterFacts) -> Iterator[MembershipChange]:
     """Yields a change for each server that is alive in gossip, but that Raft does not know, knows at another address, or has lost.
 
     The leader comes first, because the other servers forward requests to its address in the configuration.
     """
-    for node_id, server in sorted(seen.servers.items(), key=lambda each: (each[0] != seen.configuration.leader_id, each[0])):
+    for node_id, server in sorted(facts.servers.items(), key=lambda each: (each[0] != facts.configuration.leader_id, each[0])):
         if server.status is not MemberStatus.ALIVE:
             continue
-        known = [member for member in seen.configuration.members if member.node_id == node_id]
+        known = [member for member in facts.configuration.members if member.node_id == node_id]
         address = server_address(server)
         found = RaftMember(node_id, "", server.name, address, voter=False)
         if not known:
-            if DEV_JOIN_TAG in server.tags or not (node_id in seen.leaving or _others_bootstrap(seen)):
-                yield Change(ChangeKind.ADD, found, "found by gossip")
+            if DEV_JOIN_TAG in server.tags or not (node_id in facts.leaving or _others_can_bootstrap(facts)):
+                yield MembershipChange(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
-            yield Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
-        elif node_id != seen.configuration.leader_id and all(map(is_lost, known)):
-            yield Change(ChangeKind.PROBE, found, "gossip shows it alive, and raft does not hear it")
+            yield MembershipChange(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
+        elif node_id != facts.configuration.leader_id and all(map(is_lost, known)):
+            yield MembershipChange(ChangeKind.PROBE, found, "gossip shows it alive, and raft does not hear it")
 
 
-def _removals(seen: Situation, settings: AutopilotConfiguration) -> Iterator[Change]:
-    members = seen.configuration.members
+def _removals(facts: ClusterFacts, settings: AutopilotConfiguration) -> Iterator[MembershipChange]:
+    members = facts.configuration.members
     voters = sum(member.voter for member in members)
     for member in members:
-        server = seen.servers.get(member.node_id)
-        if member.node_id == seen.configuration.leader_id or not is_lost(member):
+        server = facts.servers.get(member.node_id)
+        if member.node_id == facts.configuration.leader_id or not is_lost(member):
             continue
         remaining = voters - member.voter
         if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
-            yield Change(ChangeKind.REMOVE, member, "it left")
-        failed = member.node_id in seen.overdue if server is None else server.status is MemberStatus.FAILED
+            yield MembershipChange(ChangeKind.REMOVE, member, "it left")
+        failed = member.node_id in facts.overdue if server is None else server.status is MemberStatus.FAILED
         if not failed or not settings.cleanup_dead_servers:
             continue
         if not member.voter:
-            yield Change(ChangeKind.REMOVE, member, "it failed, and has no vote")
+            yield MembershipChange(ChangeKind.REMOVE, member, "it failed, and has no vote")
         elif remaining >= max(settings.min_quorum, KEEP_VOTERS):
-            yield Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
+            yield MembershipChange(ChangeKind.REMOVE, member, "it failed, and enough others remain")
 
 
 def is_lost(member: RaftMember) -> bool:
@@ -271,7 +271,7 @@ class Departures:
     """Tracks the nodes that removed themselves from Raft.
 
     Gossip still shows them alive for a moment, which must not make autopilot add them again. They can be added again once gossip has shown
-    them gone, or after ``RETURN_S``.
+    them gone, or after ``READD_DELAY_S``.
     """
 
     def __init__(self) -> None:
@@ -288,7 +288,7 @@ class Departures:
         self._left_at = {
             node_id: left_at
             for node_id, left_at in self._left_at.items()
-            if now - left_at < RETURN_S and node_id in servers and servers[node_id].status is MemberStatus.ALIVE
+            if now - left_at < READD_DELAY_S and node_id in servers and servers[node_id].status is MemberStatus.ALIVE
         }
         return self._left_at.keys()
 
@@ -317,9 +317,9 @@ class Autopilot:
         self._settings = settings
         self._heartbeat_s = heartbeat_s
         self._health = ServerHealth()
-        self._stable_since: dict[Store, float] = {}
+        self._stable_since: dict[MemberKey, float] = {}
         self._departures = Departures()
-        self._turns = Turns()
+        self._rotation = ChangeRotation()
         self._absences: Absences[str] = Absences()
         self._logged: set[str] = set()
 
@@ -348,10 +348,10 @@ class Autopilot:
 
     def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:
         known, leadership = servers if self._members.is_current else None, self._leadership.current
-        seen = Observation(
+        facts = Observation(
             configuration, known, leadership.term, leadership.commit_index, self._heartbeat_s, time.time_ns(), time.monotonic()
         )
-        return self._health.report(seen, self._settings())
+        return self._health.report(facts, self._settings())
 
     def _overdue(self, configuration: Configuration, listed: Collection[Member], now: float) -> Collection[str]:
         """Returns the Raft nodes that have been missing from gossip for too long. Followers track this too, in case they become the
@@ -365,7 +365,7 @@ class Autopilot:
         try:
             configuration = await self._leadership.configurations.get_configuration(timeout_s=1.0)
         except RostraError:
-            metrics.show_autopilot(None)
+            metrics.record_autopilot(None)
             raise
         now = asyncio.get_running_loop().time()
         listed = self._servers(configuration)
@@ -373,14 +373,14 @@ class Autopilot:
         leaving = self._departures.update(configuration, servers, now)
         overdue = self._overdue(configuration, listed, now)
         leads = self._leadership.current.is_leader
-        metrics.show_autopilot(self._report(configuration, servers) if leads else None, listed)
+        metrics.record_autopilot(self._report(configuration, servers) if leads else None, listed)
         if not leads:
             self._health.forget()
         if not leads or not self._members.is_current:
             self._stable_since.clear()
             return
-        self._follow(configuration, servers, now)
-        seen = Situation(
+        self._update_stability(configuration, servers, now)
+        facts = ClusterFacts(
             configuration=configuration,
             servers=servers,
             stable_since=self._stable_since,
@@ -390,7 +390,7 @@ class Autopilot:
             now=now,
             overdue=overdue,
         )
-        change = self._turns.choose(list(due_changes(seen, self._settings())))
+        change = self._rotation.choose(list(due_changes(facts, self._settings())))
         if change is None:
             self._logged.clear()
             return
@@ -404,19 +404,19 @@ class Autopilot:
         }[change.kind]
         await act(change.member, only_at_index=configuration.index)
 
-    def _follow(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> None:
+    def _update_stability(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> None:
         """Updates ``stable_since``. A member is stable while gossip shows it alive and Raft is in contact with it."""
         before, self._stable_since = self._stable_since, {}
         for member in configuration.members:
             server = servers.get(member.node_id)
             alive = server is not None and server.status is MemberStatus.ALIVE
             if alive and not is_lost(member):
-                self._stable_since[store_of(member)] = before.get(store_of(member), now)
+                self._stable_since[member_key(member)] = before.get(member_key(member), now)
 
-    def _log_once(self, what: str) -> None:
+    def _log_once(self, line: str) -> None:
         """Logs a line only once, until no change is due. A failed change is retried every tick, and usually fails for the same reason."""
-        if what not in self._logged:
+        if line not in self._logged:
             if len(self._logged) >= MAX_LOGGED:
                 self._logged.clear()
-            self._logged.add(what)
-            log.info("%s", what)
+            self._logged.add(line)
+            log.info("%s", line)

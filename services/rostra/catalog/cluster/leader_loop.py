@@ -18,8 +18,8 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile, reconcile_missing
-from rostra.catalog.core.restore import PATIENCE_NS
+from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, departures_first, reconcile, reconcile_missing
+from rostra.catalog.core.restore import PART_TIMEOUT_NS
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
@@ -34,18 +34,18 @@ from rostra.errors import BadRequest, Conflict, RostraError
 log = logging.getLogger("rostra.catalog")
 
 RECONCILE_S: Final = 60.0
-TRY_AGAIN_S: Final = 1.0
+RETRY_INTERVAL_S: Final = 1.0
 """Delay after an error, before the leader's work restarts."""
 MAX_CONCURRENT_PROPOSALS: Final = 64
 """Enough to fill a batch, but too few to fill the write queue."""
-FIRST_LIST_S: Final = 1.0
+FIRST_LIST_TIMEOUT_S: Final = 1.0
 """How long a new leader waits for the first member list. Without a list there is nothing to compare."""
 RECHECK_S: Final = 0.2
-"""Delay before disputed failures are checked again, per failure and at most ``TRY_AGAIN_S``. Servers detect a failure at different
+"""Delay before disputed failures are checked again, per failure and at most ``RETRY_INTERVAL_S``. Servers detect a failure at different
 times."""
-MAX_CONFIRMED: Final = 4096
+CONFIRMATION_BATCH_SIZE: Final = 4096
 """Maximum number of names in one request for confirmation, which must stay below the message size limit."""
-SLICE: Final = 64
+COMPARE_BATCH_SIZE: Final = 64
 """Number of members that are compared before yielding to other tasks."""
 
 
@@ -87,13 +87,13 @@ class LeaderLoop:
         self._changed = asyncio.Event()
         self._awaited_part: tuple[bytes, int] | None = None
         self._awaited_since = 0.0
-        self._agreed: object = None
-        """The value of ``MemberTracker.mark`` before the last full comparison, if that found no difference."""
+        self._agreed_fingerprint: object = None
+        """The value of ``MemberTracker.fingerprint`` before the last full comparison, if that found no difference."""
         self.refused: dict[str, str] = {}
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        forget = self._leadership.listen(self._changed.set)
+        stop_listening = self._leadership.listen(self._changed.set)
         try:
             while True:
                 if self._leadership.current.is_leader:
@@ -102,27 +102,27 @@ class LeaderLoop:
                     await self._changed.wait()
                     self._changed.clear()
         finally:
-            forget()
+            stop_listening()
 
     async def _lead(self, term: int) -> None:
         """Does the leader's work. Returns when this server is no longer the leader of that term, or after an error that needs a retry."""
         try:
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
-            await self._members.wait_for_list(FIRST_LIST_S)
-            self._check_leads(term)
+            await self._members.wait_for_list(FIRST_LIST_TIMEOUT_S)
+            self._require_leadership(term)
             log.info("cluster leadership acquired", extra={"term": term})
             log.info("New leader elected: %s", self._identity.name, extra={"term": term})
             while True:
                 await self._reconcile(term, None)
-                await self._end_dead_restore(term)
+                await self._abort_stalled_restore(term)
                 await self._follow_changes(term)
         except _LostLeadership:
             log.info("cluster leadership lost", extra={"term": term})
         except RostraError as error:
             log.debug("work of the leader interrupted", extra={"term": term, "reason": str(error)})
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_INTERVAL_S)
 
-    async def _end_dead_restore(self, term: int) -> None:
+    async def _abort_stalled_restore(self, term: int) -> None:
         """Aborts a restore whose next part is overdue.
 
         Any log entry aborts such a restore. This writes one, so that an idle cluster also frees the memory. It is an out-of-order part,
@@ -132,7 +132,7 @@ class LeaderLoop:
         awaited = None if staging is None else (staging.restore_id, staging.next_number)
         if awaited != self._awaited_part:
             self._awaited_part, self._awaited_since = awaited, now
-        elif staging is not None and now - self._awaited_since >= PATIENCE_NS / 1e9:
+        elif staging is not None and now - self._awaited_since >= PART_TIMEOUT_NS / 1e9:
             log.warning("a restore does not continue: dropping its parts", extra={"parts": staging.next_number})
             with contextlib.suppress(Conflict):
                 part = RestorePart(staging.restore_id, staging.next_number + 1, b"", last=False)
@@ -142,24 +142,24 @@ class LeaderLoop:
         """Compares each member as soon as it changes. Returns when a full comparison is due."""
         loop = asyncio.get_running_loop()
         due = loop.time() + self._reconcile_s
-        forget = self._leadership.listen(self._members.changed.set)
+        stop_listening = self._leadership.listen(self._members.changed.set)
         try:
             while loop.time() < due:
-                pause_s = min(RECHECK_S * len(self._postponed), TRY_AGAIN_S) if self._postponed else due - loop.time()
+                pause_s = min(RECHECK_S * len(self._postponed), RETRY_INTERVAL_S) if self._postponed else due - loop.time()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):
                         await self._members.changed.wait()
-                names, whole = self._members.take_changes()
+                names, all_changed = self._members.take_changes()
                 names |= self._postponed
                 self._postponed.clear()
-                self._check_leads(term)
-                if whole:
+                self._require_leadership(term)
+                if all_changed:
                     return
                 await self._reconcile(term, names)
                 if self.refused:  # a name or ID that another member had may be free now
                     await self._reconcile(term, tuple(self.refused))
         finally:
-            forget()
+            stop_listening()
 
     async def _reconcile(self, term: int, names: Iterable[str] | None) -> None:
         """Reconciles the members with these names, or all if ``names`` is None. An outdated list is skipped, because it could revive a dead
@@ -169,40 +169,40 @@ class LeaderLoop:
         if names is None:
             self._members.take_changes()
             # Missing nodes come first, because their names and IDs are unavailable to other members until they are critical.
-            await self._do(term, reconcile_missing(await self._missing.due()))
-            if (mark := self._members.mark(self._driver.state.store)) == self._agreed:
+            await self._propose_all(term, reconcile_missing(await self._missing.due()))
+            if (fingerprint := self._members.fingerprint(self._driver.state.store)) == self._agreed_fingerprint:
                 return
             changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
-            self._agreed = None if changes else mark
+            self._agreed_fingerprint = None if changes else fingerprint
         else:
             members, reaped = self._members.members, self._members.reaped
             changed = [members[name] for name in names if name in members]
             changes = await self._compare(changed, {name: reaped[name] for name in names if name in reaped})
-        await self._do(term, ends_first(changes))
+        await self._propose_all(term, departures_first(changes))
 
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
-        ended = list(reaped.items())
-        for first in range(0, max(len(members), len(ended)), SLICE):
+        reaped_items = list(reaped.items())
+        for first in range(0, max(len(members), len(reaped_items)), COMPARE_BATCH_SIZE):
             changes += reconcile(
                 self._driver.state.store,
-                members[first : first + SLICE],
-                dict(ended[first : first + SLICE]),
+                members[first : first + COMPARE_BATCH_SIZE],
+                dict(reaped_items[first : first + COMPARE_BATCH_SIZE]),
                 datacenter=self._identity.datacenter,
                 own_name=self._identity.name,
                 settled=self._members.settled,
-                named=self._members.believed,
-                believes=self._members.believes,
+                named=self._members.trusted_named,
+                is_trusted=self._members.is_trusted,
             )
             await asyncio.sleep(0)
         return changes
 
-    async def _confirmed(self, changes: Sequence[Reconciliation]) -> list[Reconciliation]:
+    async def _without_disputed(self, changes: Sequence[Reconciliation]) -> list[Reconciliation]:
         """Returns the changes without the failures that another server disputes."""
         names = [each.member for each in changes if self._needs_confirmation(each)]
         disputed: set[str] = set()
-        for first in range(0, len(names), MAX_CONFIRMED):
-            disputed |= await self._disputed(names[first : first + MAX_CONFIRMED])
+        for first in range(0, len(names), CONFIRMATION_BATCH_SIZE):
+            disputed |= await self._disputed(names[first : first + CONFIRMATION_BATCH_SIZE])
         left = [each.member for each in changes if each.kind is ReconciliationKind.LEFT]
         disputed.update(filter(self._is_alive, names + left))  # they have returned since the comparison
         self._postponed |= disputed
@@ -217,10 +217,10 @@ class LeaderLoop:
         member = self._members.members.get(name)
         return member is not None and member.status is MemberStatus.ALIVE
 
-    async def _do(self, term: int, changes: Sequence[Reconciliation]) -> None:
-        changes = await self._confirmed(changes)
+    async def _propose_all(self, term: int, changes: Sequence[Reconciliation]) -> None:
+        changes = await self._without_disputed(changes)
         for first in range(0, len(changes), MAX_CONCURRENT_PROPOSALS):
-            self._check_leads(term)
+            self._require_leadership(term)
             proposals = [self._propose(term, change) for change in changes[first : first + MAX_CONCURRENT_PROPOSALS]]
             for error in await asyncio.gather(*proposals, return_exceptions=True):
                 if isinstance(error, BaseException):
@@ -238,7 +238,7 @@ class LeaderLoop:
             self.refused.pop(change.member, None)
             metrics.RECONCILIATIONS.labels(change.kind.name.lower()).inc()
 
-    def _check_leads(self, term: int) -> None:
+    def _require_leadership(self, term: int) -> None:
         current = self._leadership.current
         if not current.is_leader or current.term != term:
             raise _LostLeadership

@@ -28,7 +28,7 @@ log = logging.getLogger("rostra.catalog")
 MAX_REAPED: Final = 16_384
 """Maximum number of reaped members that are remembered. The oldest are dropped first."""
 PROBE_INTERVAL_S: Final = 1.0
-RESPONSE_S: Final = 2.0
+GOSSIP_TIMEOUT_S: Final = 2.0
 """Gossip counts as unreachable if it takes longer to respond."""
 
 
@@ -39,8 +39,8 @@ class MemberTracker:
     process was watching, and have not returned.
     """
 
-    def __init__(self, gossip: GossipClient, rng: random.Random, believes: Callable[[Member], bool] = lambda member: True) -> None:
-        self.believes = believes
+    def __init__(self, gossip: GossipClient, rng: random.Random, is_trusted: Callable[[Member], bool] = lambda member: True) -> None:
+        self.is_trusted = is_trusted
         """Returns whether the catalog may act on a member. A secure cluster trusts only admitted members."""
         self.settled = False
         """Whether gossip has had time to learn of every member. False while gossip is unreachable."""
@@ -57,7 +57,7 @@ class MemberTracker:
         self._servers: list[Member] | None = None
         """The cached value of ``servers``, or None if it must be recomputed."""
         self._dirty: set[str] = set()
-        self._whole = True
+        self._all_changed = True
         self._has_list = asyncio.Event()
         self._current_since: float | None = None
 
@@ -92,31 +92,31 @@ class MemberTracker:
             self._servers = [each for each in (self._reaped | self._members).values() if each.tags.get(ROLE_TAG) == SERVER_ROLE]
         return self._servers
 
-    def mark(self, store: Store) -> object:
+    def fingerprint(self, store: Store) -> object:
         """Returns a value that changes whenever any input of a comparison between the members and the store changes, including those of
-        ``believes``."""
+        ``is_trusted``."""
         tokens = store.access.tokens
-        return self.events, store.agents_mark, tokens.member_changes, tokens.credentials_digest
+        return self.events, store.agents_change_marker, tokens.member_changes, tokens.credentials_digest
 
     def named(self, name: str) -> list[Member]:
         """Returns the members with this name, compared case-insensitively as in the catalog."""
         key = fold(name)
         return [self._members[each] for each in (key, *self._spellings.get(key, ())) if each in self._members]
 
-    def believed(self, name: str) -> list[Member]:
+    def trusted_named(self, name: str) -> list[Member]:
         """Returns the members with this name that the catalog may act on."""
-        return list(filter(self.believes, self.named(name)))
+        return list(filter(self.is_trusted, self.named(name)))
 
     def take_changes(self) -> tuple[set[str], bool]:
         """Returns the names that changed since the last call, and whether the whole list may have changed."""
         dirty, self._dirty = self._dirty, set()
-        whole, self._whole = self._whole, False
+        all_changed, self._all_changed = self._all_changed, False
         self.changed.clear()
-        return dirty, whole
+        return dirty, all_changed
 
     def compare_all(self) -> None:
         """Marks the whole list as changed, so that the leader compares everything."""
-        self._whole = True
+        self._all_changed = True
         self.changed.set()
 
     async def run(self) -> None:
@@ -134,7 +134,7 @@ class MemberTracker:
     async def _follow(self, backoff: BackOff) -> None:
         async for event in self._gossip.watch_members(on_heartbeat=self._note_heartbeat):
             backoff.reset()
-            self._take(event)
+            self._apply_event(event)
 
     def _note_heartbeat(self) -> None:
         self._heartbeat_at = asyncio.get_running_loop().time()
@@ -148,21 +148,21 @@ class MemberTracker:
             await next_beat(PROBE_INTERVAL_S)
             overdue_s = asyncio.get_running_loop().time() - self._heartbeat_at - PROBE_INTERVAL_S
             if overdue_s > PROBE_INTERVAL_S / 4:
-                await self._gossip.ping(RESPONSE_S - overdue_s if overdue_s < 1.25 * PROBE_INTERVAL_S else RESPONSE_S)
+                await self._gossip.ping(GOSSIP_TIMEOUT_S - overdue_s if overdue_s < 1.25 * PROBE_INTERVAL_S else GOSSIP_TIMEOUT_S)
 
-    def _take(self, event: MemberEvent) -> None:
+    def _apply_event(self, event: MemberEvent) -> None:
         match event:
             case Members():
                 self._members = {member.name: member for member in event.members}
                 self._has_list.set()
                 if self._current_since is None:
                     self._current_since = time.monotonic()
-                self.settled, self._whole = event.settled, True
+                self.settled, self._all_changed = event.settled, True
                 self._spellings = {}
                 for name in self._members:
-                    self._listed(name)
+                    self._note_listed(name)
             case Settled():
-                self.settled = self._whole = True
+                self.settled = self._all_changed = True
             case MemberChange(kind=MemberChangeKind.REAPED):
                 self._members.pop(event.member.name, None)
                 if not self.named(event.member.name):
@@ -173,13 +173,13 @@ class MemberTracker:
                 self._dirty.add(event.member.name)
             case MemberChange():
                 self._members[event.member.name] = event.member
-                self._listed(event.member.name)
+                self._note_listed(event.member.name)
                 self._dirty.add(event.member.name)
         self.events += 1
         self._servers = None
         self.changed.set()
 
-    def _listed(self, name: str) -> None:
+    def _note_listed(self, name: str) -> None:
         self._reaped.pop(name, None)
         if (key := fold(name)) != name:
             self._spellings.setdefault(key, set()).add(name)

@@ -24,7 +24,7 @@ BEHIND_S: Final = 1.5 * PACE_S
 RECENT_MINUTES: Final = 5
 
 
-class Presence:
+class ReplicaPresence:
     """The replicas' latest reports. The connection times restart with each term, and after the leader has stalled."""
 
     def __init__(self) -> None:

@@ -73,7 +73,7 @@ def reconcile(
     own_name: str,
     settled: bool,
     named: Callable[[str], Iterable[Member]],
-    believes: Callable[[Member], bool] = lambda member: True,
+    is_trusted: Callable[[Member], bool] = lambda member: True,
 ) -> Iterator[Reconciliation]:
     """Yields the changes that the catalog needs for ``members``, and for the members in ``reaped``.
 
@@ -82,35 +82,35 @@ def reconcile(
     never happen on a server that stays alone.
 
     ``named`` returns all members with a name, ignoring case. The departure of one is ignored while another represents the node. A member
-    for which ``believes`` returns False can only cause the removal of a node that is already critical.
+    for which ``is_trusted`` returns False can only cause the removal of a node that is already critical.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
             continue
-        is_believed = believes(member)
+        trusted = is_trusted(member)
         match member.status:
-            case MemberStatus.ALIVE if is_believed:
+            case MemberStatus.ALIVE if trusted:
                 yield from _isolated_runner(store, member)
                 yield from _outdated_results(store, member)
-                change = _alive(store, member, datacenter)
-            case _ if _is_succeeded(store, member, named, datacenter):
+                change = _reconcile_alive(store, member, datacenter)
+            case _ if _has_successor(store, member, named, datacenter):
                 change = None
-            case MemberStatus.FAILED if settled and is_believed:
-                change = _failed(store, member)
+            case MemberStatus.FAILED if settled and trusted:
+                change = _reconcile_failed(store, member)
             case MemberStatus.LEFT if (settled or member.is_recalled) and member.name != own_name:
-                change = _gone(store, member, ReconciliationKind.LEFT, is_believed=is_believed)
+                change = _reconcile_gone(store, member, ReconciliationKind.LEFT, trusted=trusted)
             case _:
                 change = None
         if change is not None:
             yield change
     for member in reaped.values():
         if (settled or member.is_recalled) and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
-            change = _gone(store, member, ReconciliationKind.REAPED, is_believed=believes(member))
-            if change is not None and not _is_succeeded(store, member, named, datacenter):
+            change = _reconcile_gone(store, member, ReconciliationKind.REAPED, trusted=is_trusted(member))
+            if change is not None and not _has_successor(store, member, named, datacenter):
                 yield change
 
 
-def ends_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
+def departures_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
     """Returns the changes in the order in which to propose them: registrations of living members come last.
 
     If a node was renamed, a change for its old member that was applied after the new name would bring the old name back.
@@ -118,19 +118,19 @@ def ends_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
     return sorted(changes, key=lambda change: change.kind in (ReconciliationKind.ALIVE, ReconciliationKind.UNCHECKED))
 
 
-def is_missing(store: Store, node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
+def is_missing(store: Store, node: Node, same_name: Iterable[Member], datacenter: str) -> bool:
     """Whether the node has ``serfHealth``, and none of the members with its name is alive and has its node ID."""
-    return not _is_represented(node, namesakes, datacenter) and _health(store, node.name) is not None
+    return not _is_represented(node, same_name, datacenter) and _health(store, node.name) is not None
 
 
-def may_be_its(node: Node, member: Member) -> bool:
+def has_matching_id(node: Node, member: Member) -> bool:
     """Whether the node has the member's ID, or has no ID."""
     return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
 
 
 def reconcile_missing(nodes: Iterable[Node]) -> list[Reconciliation]:
     """Returns the changes that mark missing nodes critical. The nodes and their services stay registered."""
-    return [_critical(node, ReconciliationKind.MISSING) for node in nodes]
+    return [_mark_critical(node, ReconciliationKind.MISSING) for node in nodes]
 
 
 def as_member(store: Store, node: Node, datacenter: str) -> Member:
@@ -146,16 +146,16 @@ def is_critical(store: Store, node: Node) -> bool:
     return _health(store, node.name) is HealthStatus.CRITICAL
 
 
-def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
+def _reconcile_alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
     old = store.nodes.get(fold(member.name))
-    node = _node(old, member)
+    node = _node_from_member(old, member)
     service = consul_service(int(member.tags["port"])) if is_server(member.tags, datacenter) else None
     is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
-    kind, check = ReconciliationKind.ALIVE, _check(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
+    kind, check = ReconciliationKind.ALIVE, _serf_health(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
     stays_critical = AWAITS_TAG in member.tags and _health(store, member.name) is HealthStatus.CRITICAL
     if stays_critical or "local" in down_roles(member.tags):
-        kind, check = ReconciliationKind.UNCHECKED, _check(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
-    if is_known and _shows(store, check) and (service is None or _has_service(store, member.name, service)):
+        kind, check = ReconciliationKind.UNCHECKED, _serf_health(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
+    if is_known and _is_stored(store, check) and (service is None or _has_service(store, member.name, service)):
         return None
     # Its agent may register the node, with its metadata, before this command is applied. That registration must stay.
     skip_node_update = is_known or old is None
@@ -171,7 +171,7 @@ def _isolated_runner(store: Store, member: Member) -> Iterator[Reconciliation]:
     check = store.checks.get((fold(member.name), RUNNER_CHECK))
     if check is None or check.status is HealthStatus.CRITICAL or not reaches_no_server(member.tags):
         return
-    if (node := _known(store, member)) is not None:
+    if (node := _stored_node(store, member)) is not None:
         failed = replace(check, node=node.name, status=HealthStatus.CRITICAL, output=ISOLATED_OUTPUT)
         yield Reconciliation(ReconciliationKind.ISOLATED, member.name, Registration(node, skip_node_update=True, checks=(failed,)))
 
@@ -185,7 +185,7 @@ def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
     """
     has_check = (fold(member.name), OUTDATED_CHECK) in store.checks
     is_outdated = member.tags.get(AWAITS_TAG) == OUTDATED_RESULTS
-    if has_check == is_outdated or (node := _known(store, member)) is None:
+    if has_check == is_outdated or (node := _stored_node(store, member)) is None:
         return
     if is_outdated:
         check = Check(node=node.name, check_id=OUTDATED_CHECK, name=OUTDATED_NAME, status=HealthStatus.CRITICAL, output=OUTDATED_OUTPUT)
@@ -194,31 +194,31 @@ def _outdated_results(store: Store, member: Member) -> Iterator[Reconciliation]:
         yield Reconciliation(ReconciliationKind.CHECKED, member.name, Deregistration(node.name, check_id=OUTDATED_CHECK))
 
 
-def _node(old: Node | None, member: Member) -> Node:
+def _node_from_member(old: Node | None, member: Member) -> Node:
     """Returns the node with the name, address and ID from gossip. Its other fields are preserved unless the node ID has changed."""
     node = Node(member.name, member.address, member.tags.get("id", ""), tagged_addresses(member.address))
     if old is None or (old.id and fold(old.id) != fold(node.id)):
         return node
     # A registration sets neither the indexes nor the coordinate.
-    kept = replace(old, name=node.name, address=node.address, id=node.id, create_index=0, modify_index=0, coordinate=None)
+    updated = replace(old, name=node.name, address=node.address, id=node.id, create_index=0, modify_index=0, coordinate=None)
     if old.address == node.address:
-        return kept
-    stays = {tag: address for tag, address in old.tagged_addresses.items() if not tag.startswith("lan")}
-    return replace(kept, tagged_addresses={**node.tagged_addresses, **stays})
+        return updated
+    other_addresses = {tag: address for tag, address in old.tagged_addresses.items() if not tag.startswith("lan")}
+    return replace(updated, tagged_addresses={**node.tagged_addresses, **other_addresses})
 
 
-def _failed(store: Store, member: Member) -> Reconciliation | None:
+def _reconcile_failed(store: Store, member: Member) -> Reconciliation | None:
     """Returns the change that marks the node critical, if one is needed. The node and its services stay registered."""
-    node = _known(store, member)
-    return None if node is None or is_critical(store, node) else _critical(node, ReconciliationKind.FAILED)
+    node = _stored_node(store, member)
+    return None if node is None or is_critical(store, node) else _mark_critical(node, ReconciliationKind.FAILED)
 
 
-def _critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
-    check = _check(node.name, HealthStatus.CRITICAL, FAILED_OUTPUT)
+def _mark_critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
+    check = _serf_health(node.name, HealthStatus.CRITICAL, FAILED_OUTPUT)
     return Reconciliation(kind, node.name, Registration(node, skip_node_update=True, checks=(check,)))
 
 
-def _gone(store: Store, member: Member, kind: ReconciliationKind, *, is_believed: bool) -> Reconciliation | None:
+def _reconcile_gone(store: Store, member: Member, kind: ReconciliationKind, *, trusted: bool) -> Reconciliation | None:
     """Returns the change that removes the member's node, or a critical node with exactly the member's name.
 
     Gossip has one record per name, so such a node has no member of its own that could leave or be reaped. The only evidence of its death is
@@ -227,30 +227,30 @@ def _gone(store: Store, member: Member, kind: ReconciliationKind, *, is_believed
     node = store.nodes.get(fold(member.name))
     if node is None:
         return None
-    if is_believed and _known(store, member) is not None:
+    if trusted and _stored_node(store, member) is not None:
         return Reconciliation(kind, member.name, Deregistration(node.name))
     if node.name == member.name and is_critical(store, node):
         return Reconciliation(ReconciliationKind.REAPED, member.name, Deregistration(node.name))
     return None
 
 
-def _is_succeeded(store: Store, member: Member, named: Callable[[str], Iterable[Member]], datacenter: str) -> bool:
+def _has_successor(store: Store, member: Member, named: Callable[[str], Iterable[Member]], datacenter: str) -> bool:
     """Whether a living member represents the node with this member's name. Names are case-sensitive in gossip, but not in the catalog."""
     node = store.nodes.get(fold(member.name))
     return node is not None and _is_represented(node, named(member.name), datacenter)
 
 
-def _is_represented(node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
-    return any(each.status in _LIVING and is_rostra_agent(each.tags, datacenter) and may_be_its(node, each) for each in namesakes)
+def _is_represented(node: Node, same_name: Iterable[Member], datacenter: str) -> bool:
+    return any(each.status in _LIVING and is_rostra_agent(each.tags, datacenter) and has_matching_id(node, each) for each in same_name)
 
 
-def _known(store: Store, member: Member) -> Node | None:
+def _stored_node(store: Store, member: Member) -> Node | None:
     """Returns the member's node, or None if there is none or a different node now has that name.
 
     A node with neither an ID nor ``serfHealth`` never belonged to a member; it was registered later under the same name.
     """
     node = store.nodes.get(fold(member.name))
-    if node is None or not may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
+    if node is None or not has_matching_id(node, member) or (not node.id and _health(store, node.name) is None):
         return None
     return node
 
@@ -260,13 +260,13 @@ def _health(store: Store, name: str) -> HealthStatus | None:
     return None if check is None else check.status
 
 
-def _shows(store: Store, check: Check) -> bool:
+def _is_stored(store: Store, check: Check) -> bool:
     """Whether the node's stored ``serfHealth`` has the status of ``check``, and also its output if it is not passing."""
     old = store.checks.get((fold(check.node), fold(SERF_HEALTH)))
     return old is not None and old.status is check.status and (check.status is HealthStatus.PASSING or old.output == check.output)
 
 
-def _check(node: str, status: HealthStatus, output: str) -> Check:
+def _serf_health(node: str, status: HealthStatus, output: str) -> Check:
     return Check(node=node, check_id=SERF_HEALTH, name=HEALTH_NAME, status=status, output=output)
 
 

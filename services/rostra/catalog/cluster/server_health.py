@@ -23,7 +23,7 @@ STALLED_S: Final = 3.0
 """A server that lacks committed entries must store one within this time to stay healthy. Its disk may hang, and a server older than version
 0.3 does not report a full disk."""
 
-_IN_GOSSIP: Final = {
+_GOSSIP_PROBLEMS: Final = {
     MemberStatus.ALIVE: "",
     MemberStatus.FAILED: "gossip has lost it",
     MemberStatus.LEAVING: "it is leaving the cluster",
@@ -47,7 +47,7 @@ class Observation(Struct, frozen=True):
     now: float
 
 
-class _Past(Struct):
+class _PreviousState(Struct):
     """One server's state at the last report. ``behind_since`` is since when it has lacked committed entries without storing one."""
 
     healthy: bool | None = None
@@ -60,38 +60,38 @@ class ServerHealth:
     """Remembers since when each server has been healthy or unhealthy."""
 
     def __init__(self) -> None:
-        self._past: dict[tuple[str, str], _Past] = {}
+        self._previous: dict[tuple[str, str], _PreviousState] = {}
 
-    def report(self, seen: Observation, settings: AutopilotConfiguration) -> AutopilotState:
+    def report(self, observation: Observation, settings: AutopilotConfiguration) -> AutopilotState:
         """Returns the health of the servers in the Raft configuration, sorted by name."""
-        members = sorted(seen.configuration.members, key=lambda member: (member.node_name, member.store_id))
-        servers = [self._server(member, seen, settings) for member in members]
-        self._past = {key: self._past[key] for key in ((member.node_id, member.store_id) for member in members)}
+        members = sorted(observation.configuration.members, key=lambda member: (member.node_name, member.store_id))
+        servers = [self._server(member, observation, settings) for member in members]
+        self._previous = {key: self._previous[key] for key in ((member.node_id, member.store_id) for member in members)}
         voters = [server for server in servers if server.voter]
-        quorum = 1 if seen.configuration.engine else len(voters) // 2 + 1  # another engine (etcd) has its own quorum
+        quorum = 1 if observation.configuration.engine else len(voters) // 2 + 1  # another engine (etcd) has its own quorum
         healthy = sum(server.healthy for server in voters)
         return AutopilotState(settings, servers, max(0, healthy - quorum))
 
     def forget(self) -> None:
         """Clears the history. Call it on a follower, because only the leader can determine the servers' health."""
-        self._past.clear()
+        self._previous.clear()
 
-    def _server(self, member: RaftMember, seen: Observation, settings: AutopilotConfiguration) -> AutopilotServer:
-        gossip = None if seen.servers is None else seen.servers.get(member.node_id)
-        leads = member.node_id == seen.configuration.leader_id
-        last_index = seen.last_index if leads else member.match_index or 0
+    def _server(self, member: RaftMember, observation: Observation, settings: AutopilotConfiguration) -> AutopilotServer:
+        gossip = None if observation.servers is None else observation.servers.get(member.node_id)
+        leads = member.node_id == observation.configuration.leader_id
+        last_index = observation.last_index if leads else member.match_index or 0
         # A new leader measures silence only from its election. Only an acknowledged entry proves that the server has responded.
         contact_ms = 0 if leads else member.last_contact_ms if last_index else None
-        past = self._past.setdefault((member.node_id, member.store_id), _Past())
-        if last_index != past.last_index or last_index >= seen.last_index:
-            past.last_index, past.behind_since = last_index, None
-        if last_index < seen.last_index and past.behind_since is None:
-            past.behind_since = seen.now
-        reason = _against_gossip(gossip, seen) or _against_raft(member, contact_ms, past, seen, settings)
+        previous = self._previous.setdefault((member.node_id, member.store_id), _PreviousState())
+        if last_index != previous.last_index or last_index >= observation.last_index:
+            previous.last_index, previous.behind_since = last_index, None
+        if last_index < observation.last_index and previous.behind_since is None:
+            previous.behind_since = observation.now
+        reason = _gossip_problem(gossip, observation) or _raft_problem(member, contact_ms, previous, observation, settings)
         if member.unfit not in reason and not member.cannot_write:
             reason = f"{reason}; {member.unfit}" if reason else member.unfit
-        if past.healthy is not (not reason):
-            past.healthy, past.since_ns = not reason, seen.now_ns
+        if previous.healthy is not (not reason):
+            previous.healthy, previous.since_ns = not reason, observation.now_ns
         return AutopilotServer(
             id=member.node_id,
             name=member.node_name,
@@ -101,21 +101,21 @@ class ServerHealth:
             leader=leads,
             voter=member.voter,
             last_contact_ms=contact_ms,
-            last_term=0 if contact_ms is None else seen.term,
+            last_term=0 if contact_ms is None else observation.term,
             last_index=last_index,
             healthy=not reason,
-            stable_since_ns=past.since_ns,
+            stable_since_ns=previous.since_ns,
             reason=reason,
         )
 
 
-def _against_gossip(server: Member | None, seen: Observation) -> str:
+def _gossip_problem(server: Member | None, observation: Observation) -> str:
     """Returns why the server is unhealthy according to gossip, or an empty string."""
-    if seen.servers is None:
+    if observation.servers is None:
         return "the leader's gossip does not answer"
     if server is None:
         return "gossip does not know it"
-    if reason := _IN_GOSSIP[server.status]:
+    if reason := _GOSSIP_PROBLEMS[server.status]:
         return reason
     if "catalog" in down_roles(server.tags):
         return "its catalog does not run"
@@ -127,17 +127,19 @@ def _against_gossip(server: Member | None, seen: Observation) -> str:
     return "a read through its announced port fails" if "unreachable" in kinds else ""
 
 
-def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen: Observation, settings: AutopilotConfiguration) -> str:
+def _raft_problem(
+    member: RaftMember, contact_ms: int | None, previous: _PreviousState, observation: Observation, settings: AutopilotConfiguration
+) -> str:
     """Returns why the leader cannot rely on the server to store the next entry, or an empty string."""
-    behind = seen.last_index - past.last_index
+    behind = observation.last_index - previous.last_index
     if member.cannot_write:
         return "its disk is full"
     if contact_ms is None:
         return "it has not answered the leader yet"
-    if contact_ms > (settings.last_contact_threshold_s + seen.heartbeat_s) * 1000:
+    if contact_ms > (settings.last_contact_threshold_s + observation.heartbeat_s) * 1000:
         return f"no answer to the leader for {format_duration(round(contact_ms / 1000, 1))}"
     if behind > settings.max_trailing_logs:
         return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
-    if past.behind_since is not None and seen.now - past.behind_since > STALLED_S:
+    if previous.behind_since is not None and observation.now - previous.behind_since > STALLED_S:
         return "it answers, but stores no new entries"
     return ""

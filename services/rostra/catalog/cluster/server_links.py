@@ -11,7 +11,7 @@ from typing import Final
 from grpc import aio
 
 from rostra.catalog.driver.configurations import Configurations
-from rostra.catalog.federation.datacenters import ConnectElsewhere
+from rostra.catalog.federation.datacenters import ConnectToServer
 from rostra.common.loop.beats import next_beat
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
@@ -19,14 +19,14 @@ from rostra.common.role_clients.consensus import ConsensusClient, RaftMember
 from rostra.common.rpc.health import is_only_busy
 from rostra.errors import RostraError, Timeout
 
-CHECK_S: Final = 1.0
-RESPONSE_S: Final = 2.0
+CHECK_INTERVAL_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 2.0
 
 
 class ServerLinks:
     """Probes the servers periodically, and keeps the result of the last round."""
 
-    def __init__(self, identity: Identity, consensus: Configurations, connect: ConnectElsewhere) -> None:
+    def __init__(self, identity: Identity, consensus: Configurations, connect: ConnectToServer) -> None:
         self._identity = identity
         self._consensus = consensus
         self._connect = connect
@@ -38,7 +38,7 @@ class ServerLinks:
         """Returns the node IDs of the other servers that did not respond."""
         return [each.node_id for each in self._unreached]
 
-    def hindrance(self, contact: Contact) -> str:
+    def connectivity_problem(self, contact: Contact) -> str:
         """Returns why clients should use another server although ``contact``, the last report from consensus, was good. Empty if they need
         not."""
         if not contact.is_sound:
@@ -54,14 +54,14 @@ class ServerLinks:
         try:
             while True:
                 await self._check()
-                await next_beat(CHECK_S)
+                await next_beat(CHECK_INTERVAL_S)
         finally:
             for channel in self._channels.values():
                 await channel.close()
 
     async def _check(self) -> None:
         try:
-            configuration = await self._consensus.get_configuration(RESPONSE_S)
+            configuration = await self._consensus.get_configuration(RESPONSE_TIMEOUT_S)
         except RostraError as error:
             self._reaches_own = not isinstance(error, Timeout)  # a refused connection also breaks the streams, which report it
             return
@@ -76,7 +76,7 @@ class ServerLinks:
         try:
             if address not in self._channels:
                 self._channels[address] = self._connect(address, self._identity.datacenter)
-            await ConsensusClient(self._channels[address]).get_status(RESPONSE_S)
+            await ConsensusClient(self._channels[address]).get_status(RESPONSE_TIMEOUT_S)
         except RostraError as error:
             return await is_only_busy(str(error), lambda target: self._connect(target, self._identity.datacenter), address)
         return True

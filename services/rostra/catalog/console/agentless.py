@@ -43,7 +43,7 @@ async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
     """Counts the records that the caller may read. Scans them only if some instances are hidden from the caller."""
     index, counts = store.virtual, AgentlessCounts()
     if may_hide_instances(caller):
-        async for key, service in in_slices(entries_behind(lambda key: store.services.behind(key, CHUNK), (VIRTUAL_PREFIX, ""))):
+        async for key, service in in_slices(entries_behind(lambda key: store.services.after(key, CHUNK), (VIRTUAL_PREFIX, ""))):
             if key[0] >= VIRTUAL_END:
                 break
             if key[0] in index.nodes and sees_service(caller, key[0], service.name):
@@ -54,7 +54,7 @@ async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
         counts.instances = index.instances
         counts.unchecked_instances = len(index.unchecked)
         counts.unconfirmed_instances = len(index.unconfirmed)
-    async for node, count in in_slices(list(store.sessions.endless.items())):
+    async for node, count in in_slices(list(store.sessions.never_expiring.items())):
         if node in index.nodes and caller.allows(Resource.SESSION, Level.READ, node):
             counts.endless_sessions += count
     return counts

@@ -39,23 +39,23 @@ _index = attrgetter("index")
 _time_ns = attrgetter("time_ns")
 
 
-class Sight:
+class ChangeVisibility:
     """Decides which changes a caller may see. Caches its decisions, because the same nodes and services recur."""
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
         self.sees_all = not visible_set(caller, CATALOG)
         self.sees_all_keys = not visible_set(caller, KEYS)
-        self._known: dict[tuple[str, str], bool] = {}
+        self._cache: dict[tuple[str, str], bool] = {}
 
     def sees(self, node: str, service: str) -> bool:
         """Whether the caller may see the service on the node, or the node itself if ``service`` is empty."""
         if self.sees_all:
             return True
-        known = self._known.get((node, service))
+        known = self._cache.get((node, service))
         if known is None:
             known = sees_service(self._caller, node, service) if service else sees_node(self._caller, node)
-            self._known[node, service] = known
+            self._cache[node, service] = known
         return known
 
     def sees_key(self, effect: KeyEffect) -> bool:
@@ -90,13 +90,13 @@ class ChangeList:
         with_keys = has_keys(request)
         with_effects = kind != CHANGE_KIND_KEY
         self.rows: list[Change] = []
-        self._kind, self._sight = kind, Sight(caller)
+        self._kind, self._visibility = kind, ChangeVisibility(caller)
         self._query, self._service, self._node = request.query.lower(), request.service.lower(), request.node.lower()
         self._limit = min(request.limit or DEFAULT_ROWS, MAX_ROWS)
         self._before_index = request.before_index
         self._now_ms = now_ms
-        self._reaches_ms = reaches_ms(changes, with_effects=with_effects, with_keys=with_keys, now_ms=now_ms)
-        self._from_ms, self._until_ms = request.since_ms or self._reaches_ms, request.until_ms or now_ms + 1
+        self._known_since_ms = known_since_ms(changes, with_effects=with_effects, with_keys=with_keys, now_ms=now_ms)
+        self._from_ms, self._until_ms = request.since_ms or self._known_since_ms, request.until_ms or now_ms + 1
         self._effects = _between(changes.effects if with_effects else (), request.since_ms, request.until_ms)
         self._keys = _between(changes.keys if with_keys else (), request.since_ms, request.until_ms)
         self._restore = changes.restore
@@ -110,7 +110,7 @@ class ChangeList:
         for index, group in groupby(merge(reversed(self._effects), reversed(keys), key=_index, reverse=True), key=_index):
             entry = [each for each in group if self._matches(each)]
             if entry and (not self._before_index or index < self._before_index):
-                rows = _joined(map(self._row, entry))
+                rows = _merge_similar(map(self._row, entry))
                 if self.rows and len(self.rows) + len(rows) > self._limit:
                     self._next = last
                     break
@@ -119,14 +119,16 @@ class ChangeList:
             yield
         if not self._before_index:
             self._per_step = [0] * STEPS
-            yield from self._count(self._effects, self._sight.sees_all and not (self._kind or self._query or self._service or self._node))
-            yield from self._count(self._keys, self._sight.sees_all_keys and not self._query)
+            yield from self._count(
+                self._effects, self._visibility.sees_all and not (self._kind or self._query or self._service or self._node)
+            )
+            yield from self._count(self._keys, self._visibility.sees_all_keys and not self._query)
 
     def response(self) -> console_pb2.ListChangesResponse:
         """Returns the response, without ``meta``."""
         return console_pb2.ListChangesResponse(
             now_ms=self._now_ms,
-            reaches_ms=self._reaches_ms,
+            reaches_ms=self._known_since_ms,
             rows=self.rows,
             next=self._next,
             per_step=self._per_step,
@@ -149,17 +151,19 @@ class ChangeList:
 
     def _matches(self, effect: AnyEffect) -> bool:
         if isinstance(effect, KeyEffect):
-            return (not self._query or self._query in _key_text(effect).lower()) and self._sight.sees_key(effect)
+            return (not self._query or self._query in _key_text(effect).lower()) and self._visibility.sees_key(effect)
         if (self._kind and int(effect.kind) != self._kind) or (self._node and effect.node.lower() != self._node):
             return False
         if self._service and effect.service.lower() != self._service and not self._instances(effect):
             return False
         texts = (effect.node, effect.service, effect.service_id, effect.check_id)
-        return (not self._query or any(self._query in text.lower() for text in texts)) and self._sight.sees(effect.node, effect.service)
+        return (not self._query or any(self._query in text.lower() for text in texts)) and self._visibility.sees(
+            effect.node, effect.service
+        )
 
     def _instances(self, effect: Effect) -> int:
         """Returns the number of instances whose state this effect changed. Counts only those that match the request and are visible."""
-        sees, service = self._sight.sees, self._service
+        sees, service = self._visibility.sees, self._service
         return sum(sees(effect.node, name) and (not service or name.lower() == service) for name, *_ in effect.moves)
 
     def _row(self, effect: AnyEffect) -> Change:
@@ -172,7 +176,7 @@ class ChangeList:
                 detail="prefix" if effect.is_prefix else "locked" if effect.locked else "released" if effect.released else "",
                 count=max(effect.removed, 1),
                 removed=effect.removed > 0,
-                by=self._by(effect.author),
+                by=self._author_message(effect.author),
             )
         return Change(
             index=effect.index,
@@ -187,13 +191,13 @@ class ChangeList:
             instances=self._instances(effect),
             count=1,
             removed=not effect.after,
-            by=self._by(effect.author),
+            by=self._author_message(effect.author),
         )
 
     def _restore_row(self, restore: Restore) -> Change:
-        return Change(index=restore.index, time_ms=restore.time_ns // MILLISECOND_NS, count=1, by=self._by(restore.author))
+        return Change(index=restore.index, time_ms=restore.time_ns // MILLISECOND_NS, count=1, by=self._author_message(restore.author))
 
-    def _by(self, author: Author) -> console_pb2.ChangeAuthor | None:
+    def _author_message(self, author: Author) -> console_pb2.ChangeAuthor | None:
         if self._hides_authors:
             return None
         by = console_pb2.ChangeAuthor(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor=author.accessor_id, name=author.name)
@@ -209,7 +213,7 @@ def has_keys(request: console_pb2.ListChangesRequest) -> bool:
     return request.kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
 
 
-def reaches_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, now_ms: int) -> int:
+def known_since_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, now_ms: int) -> int:
     """Returns the time, in milliseconds, since which the buffers hold every change of the selected kinds.
 
     If they reach back to the start of the log, this is the time of the first change.
@@ -237,7 +241,7 @@ def _key_text(effect: KeyEffect) -> str:
     return effect.key.decode(errors="replace")
 
 
-def _joined(changes: Iterable[Change]) -> list[Change]:
+def _merge_similar(changes: Iterable[Change]) -> list[Change]:
     """Merges changes of the same kind, transition and author into one row. Fields that differ between them are left empty."""
     rows: dict[tuple[object, ...], Change] = {}
     for change in changes:

@@ -13,12 +13,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.console.rows import NodeRow, ServiceRow
-from rostra.catalog.store.standing import State
+from rostra.catalog.store.health_summary import State
 from rostra.errors import BadRequest
 
 DEFAULT_HITS: Final = 10
 MAX_HITS: Final = 100
-IN_DETAIL: Final = 3
+DETAIL_RANK: Final = 3
 """The rank of a match in a detail: after all matches in names."""
 
 
@@ -83,11 +83,11 @@ class Finder:
         detail."""
         rank = min((self.rank(word) for word in words if self.query in word), default=None)
         if rank is None and self.query in detail.lower():
-            rank, hit = IN_DETAIL, replace(hit, detail=detail)
+            rank, hit = DETAIL_RANK, replace(hit, detail=detail)
         if rank is not None:
             self._found.append(((rank, hit.kind, hit.name, hit.id, hit.node), hit))
             if len(self._found) >= 4 * MAX_HITS:
-                self._keep()
+                self._sort_and_trim()
 
     def rank(self, word: str) -> int:
         """Returns the rank of a word that contains the text: 0 if it is equal, 1 if it starts with the text, otherwise 2."""
@@ -95,9 +95,9 @@ class Finder:
 
     def hits(self) -> list[Hit]:
         """Returns the best hits, in order."""
-        self._keep()
+        self._sort_and_trim()
         return [hit for _, hit in self._found]
 
-    def _keep(self) -> None:
+    def _sort_and_trim(self) -> None:
         self._found.sort(key=lambda found: found[0])
         del self._found[self._limit :]

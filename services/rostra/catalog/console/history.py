@@ -10,9 +10,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.catalog.console.change_lists import MILLISECOND_NS, Sight, reaches_ms
+from rostra.catalog.console.change_lists import MILLISECOND_NS, ChangeVisibility, known_since_ms
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.standing import CRITICAL, PASSING, WARNING, State
+from rostra.catalog.store.health_summary import CRITICAL, PASSING, WARNING, State
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.common.access.caller import Caller
@@ -23,13 +23,13 @@ DAY_MS: Final = 24 * HOUR_MS
 MAX_STEPS: Final = 240
 
 
-class Step(Struct, frozen=True, gc=False):
+class HistoryPoint(Struct, frozen=True, gc=False):
     """The number of instances in each state from ``time_ms`` on. ``counts`` is indexed by the value of the state."""
 
     time_ms: int
     counts: tuple[int, ...]
 
-    def is_worse(self, other: Step) -> bool:
+    def is_worse(self, other: HistoryPoint) -> bool:
         """Whether this point has fewer usable instances than ``other``, or equally many and more critical ones."""
         mine, others = self.counts, other.counts
         usable, other_usable = mine[PASSING] + mine[WARNING], others[PASSING] + others[WARNING]
@@ -40,16 +40,16 @@ class ServiceHistory:
     """Builds one response, from the state and changes as of the constructor call. Other work may run between the steps of ``scan``."""
 
     def __init__(self, state: CatalogState, request: console_pb2.GetServiceHistoryRequest, caller: Caller, now_ms: int) -> None:
-        self._sight = Sight(caller)
+        self._visibility = ChangeVisibility(caller)
         self._service, self._node, self._id = fold(request.service), fold(request.node), fold(request.id)
         self._now_ms = now_ms
-        self._reaches_ms = reaches_ms(state.changes, with_keys=False, now_ms=now_ms)
-        self._from_ms = max(now_ms - min(request.last_ms or HOUR_MS, DAY_MS), self._reaches_ms)
+        self._known_since_ms = known_since_ms(state.changes, with_keys=False, now_ms=now_ms)
+        self._from_ms = max(now_ms - min(request.last_ms or HOUR_MS, DAY_MS), self._known_since_ms)
         self._effects = tuple(state.changes.effects)
-        self._counts = self._present(state)
-        self._meant: dict[tuple[str, str], bool] = {}
+        self._counts = self._current_counts(state)
+        self._selected: dict[tuple[str, str], bool] = {}
         """For each node and service name, whether its instances match the request and are visible to the caller."""
-        self._steps: list[Step] = []
+        self._steps: list[HistoryPoint] = []
 
     def scan(self) -> Iterator[None]:
         """Computes the points, newest first, and downsamples them. Yields regularly, so that the caller can let other tasks run."""
@@ -58,29 +58,29 @@ class ServiceHistory:
             if effect.time_ns < from_ns:
                 break
             for name, service_id, before, after in effect.moves:
-                if self._is_meant(effect.node, name) and (not self._id or fold(service_id) == self._id):
+                if self._is_selected(effect.node, name) and (not self._id or fold(service_id) == self._id):
                     time_ms = effect.time_ns // MILLISECOND_NS
                     if not steps or steps[-1].time_ms != time_ms:
-                        steps.append(Step(time_ms, tuple(counts)))
+                        steps.append(HistoryPoint(time_ms, tuple(counts)))
                     counts[after] -= 1
                     counts[before] += 1
             yield
         if not steps or steps[-1].time_ms != self._from_ms:
-            steps.append(Step(self._from_ms, tuple(counts)))
+            steps.append(HistoryPoint(self._from_ms, tuple(counts)))
         if len(steps) > MAX_STEPS:
-            yield from self._thin_out()
+            yield from self._downsample()
 
     def response(self) -> console_pb2.GetServiceHistoryResponse:
         """Returns the response, without ``meta``."""
         steps = map(_step_to_proto, reversed(self._steps))
-        return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._reaches_ms, steps=steps)
+        return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._known_since_ms, steps=steps)
 
-    def _present(self, state: CatalogState) -> list[int]:
+    def _current_counts(self, state: CatalogState) -> list[int]:
         store = state.store
         keys = store.instance_keys(self._service)
         if self._node or self._id:
             keys = [key for key in keys if self._node in ("", key[0]) and self._id in ("", key[1])]
-        if not self._sight.sees_all:
+        if not self._visibility.sees_all:
             keys = [key for key in keys if self._sees(store, key)]
         faulty, counts = store.faults.among(keys), [0] * (len(State) + 1)
         counts[PASSING] = len(keys) - len(faulty)
@@ -90,21 +90,21 @@ class ServiceHistory:
 
     def _sees(self, store: Store, key: Key) -> bool:
         node, service = store.nodes.get(key[0]), store.services.get(key)
-        return node is not None and service is not None and self._sight.sees(node.name, service.name)
+        return node is not None and service is not None and self._visibility.sees(node.name, service.name)
 
-    def _is_meant(self, node: str, service: str) -> bool:
-        meant = self._meant.get((node, service))
-        if meant is None:
-            meant = fold(service) == self._service and self._node in ("", fold(node)) and self._sight.sees(node, service)
-            self._meant[node, service] = meant
-        return meant
+    def _is_selected(self, node: str, service: str) -> bool:
+        selected = self._selected.get((node, service))
+        if selected is None:
+            selected = fold(service) == self._service and self._node in ("", fold(node)) and self._visibility.sees(node, service)
+            self._selected[node, service] = selected
+        return selected
 
-    def _thin_out(self) -> Iterator[None]:
+    def _downsample(self) -> Iterator[None]:
         """Splits the time range into buckets, and keeps the last and the worst point of each."""
         newest = self._steps[0]
         end_ms = max(self._now_ms, newest.time_ms)
         width_ms = (end_ms - self._from_ms) / (MAX_STEPS // 2 - 1) or 1
-        bucket_start_ms, kept, worst = float(end_ms), list[Step](), newest
+        bucket_start_ms, kept, worst = float(end_ms), list[HistoryPoint](), newest
         for step in self._steps:
             if step.time_ms <= bucket_start_ms:
                 if kept and worst is not kept[-1]:
@@ -118,7 +118,7 @@ class ServiceHistory:
         self._steps = kept if worst is kept[-1] else [*kept, worst]
 
 
-def _step_to_proto(step: Step) -> console_pb2.HistoryStep:
+def _step_to_proto(step: HistoryPoint) -> console_pb2.HistoryStep:
     """Converts a point, clamping its counts at 0.
 
     A count can be negative if the case of a node's name has changed, so that the caller sees only some of its changes.

@@ -20,8 +20,8 @@ class Impact(Struct, frozen=True):
 
 def impact_of(instances: Iterable[InstanceRow], services: Iterable[ServiceRow]) -> list[Impact]:
     """Returns the impact on each service among a node's ``instances``, sorted by the fewest usable instances left."""
-    here: Counter[str] = Counter()
+    usable_on_node: Counter[str] = Counter()
     for instance in instances:
-        here[instance.instance.service.name.lower()] += instance.state in USABLE
-    found = [Impact(row.name, row.usable, max(row.usable - here[row.key], 0)) for row in services if row.key in here]
+        usable_on_node[instance.instance.service.name.lower()] += instance.state in USABLE
+    found = [Impact(row.name, row.usable, max(row.usable - usable_on_node[row.key], 0)) for row in services if row.key in usable_on_node]
     return sorted(found, key=lambda impact: (impact.left, impact.service))

@@ -13,7 +13,7 @@ from rostra.catalog.console.overview import Problem
 from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, ServiceRow
 from rostra.catalog.console.window import R, Selected, Window
 from rostra.catalog.core.assignments import Assignment, Assignments
-from rostra.catalog.store.standing import State, state_of
+from rostra.catalog.store.health_summary import State, state_of
 from rostra.common.model.catalog import Check
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
 from rostra.common.model.plain import endpoint_of
@@ -49,9 +49,9 @@ def counts_to_proto(counts: Mapping[State, int]) -> console_pb2.StateCounts:
     return console_pb2.StateCounts(**{state.name.lower(): count for state, count in counts.items()})
 
 
-def tags_to_proto(tags: Mapping[str, int], most: int = MAX_SHOWN_TAGS) -> list[console_pb2.TagCount]:
+def tags_to_proto(tags: Mapping[str, int], limit: int = MAX_SHOWN_TAGS) -> list[console_pb2.TagCount]:
     """Returns the most frequent tags. Ties are sorted by name."""
-    first = sorted(tags.items(), key=lambda item: (-item[1], item[0]))[:most]
+    first = sorted(tags.items(), key=lambda item: (-item[1], item[0]))[:limit]
     return [console_pb2.TagCount(tag=tag, instances=count) for tag, count in first]
 
 

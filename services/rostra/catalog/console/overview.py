@@ -20,11 +20,11 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.console.change_lists import Sight, reaches_ms
+from rostra.catalog.console.change_lists import ChangeVisibility, known_since_ms
 from rostra.catalog.console.rows import MILLISECOND_NS, NodeRow, ServiceRow
 from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.effects import EffectKind
-from rostra.catalog.store.standing import CRITICAL, WARNING, State
+from rostra.catalog.store.health_summary import CRITICAL, WARNING, State
 from rostra.common.access.caller import Caller
 
 MAX_PROBLEMS: Final = 100
@@ -59,7 +59,7 @@ class Overview(Struct, frozen=True):
     problem_count: int
 
     @property
-    def is_well(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether there are services or nodes, and none of them has a problem."""
         return not self.problem_count and bool(self.services or self.nodes)
 
@@ -80,9 +80,9 @@ class Problems:
         self._services[row.state] += 1
         if row.state is CRITICAL:
             self._lost[row.key] = row
-            self._found.append(_of_service(0, row))
+            self._found.append(_service_problem(0, row))
         elif row.state is WARNING and row.own_faults:
-            self._found.append(_of_service(2 if CRITICAL in row.instances else 3, row))
+            self._found.append(_service_problem(2 if CRITICAL in row.instances else 3, row))
         elif row.state is WARNING:
             self._reduced[row.key] = row.name
 
@@ -99,11 +99,11 @@ class Problems:
         return Overview(
             services=self._services,
             nodes=self._nodes,
-            problems=[self._of_node(problem, services_on) for problem in self._found[:MAX_PROBLEMS]],
+            problems=[self._with_node_details(problem, services_on) for problem in self._found[:MAX_PROBLEMS]],
             problem_count=len(self._found),
         )
 
-    def _of_node(self, problem: Problem, services_on: Callable[[str], Sequence[str]]) -> Problem:
+    def _with_node_details(self, problem: Problem, services_on: Callable[[str], Sequence[str]]) -> Problem:
         """Adds to a node's problem its number of instances, the services that it degrades, and those without a usable instance since it
         failed."""
         if not problem.node:
@@ -121,40 +121,40 @@ class Problems:
         )
 
 
-def gone_services(changes: Changes, present: Container[str], caller: Caller, now_ms: int) -> list[Problem]:
+def gone_services(changes: Changes, existing: Container[str], caller: Caller, now_ms: int) -> list[Problem]:
     """Returns the services whose last instance was removed together with a critical node within ``GONE_MS``, latest first.
 
-    ``present`` has the keys of the services that currently exist.
+    ``existing`` has the keys of the services that currently exist.
     """
-    sight, node, service = Sight(caller), EffectKind.NODE, EffectKind.SERVICE
+    visibility, node, service = ChangeVisibility(caller), EffectKind.NODE, EffectKind.SERVICE
     first_ns = (now_ms - GONE_MS) * MILLISECOND_NS
     removals = [each for each in changes.effects if not each.after and each.time_ns >= first_ns]
     dead = {(each.index, each.node) for each in removals if each.kind is node and each.before == CRITICAL}
     if not dead:
         return []
-    last = {each.service.lower(): each for each in removals if each.kind is service and sight.sees(each.node, each.service)}
+    last = {each.service.lower(): each for each in removals if each.kind is service and visibility.sees(each.node, each.service)}
     gone = [
         Problem(0, WARNING, each.time_ns // MILLISECOND_NS, service=each.service, node=each.node)
         for key, each in last.items()
-        if key not in present and (each.index, each.node) in dead
+        if key not in existing and (each.index, each.node) in dead
     ]
     return sorted(gone, key=lambda problem: (-problem.since_ms, problem.service))
 
 
-def well_since_ms(changes: Changes, caller: Caller, now_ms: int) -> int:
+def healthy_since_ms(changes: Changes, caller: Caller, now_ms: int) -> int:
     """Returns the time since which there has been no problem, assuming that there is none now.
 
     This is when the last unhealthy record recovered or was removed. If the server remembers no such change, it is the start of the
     remembered changes.
     """
-    sight = Sight(caller)
+    visibility = ChangeVisibility(caller)
     for effect in reversed(changes.effects):
-        if effect.before in (WARNING, CRITICAL) and sight.sees(effect.node, effect.service):
+        if effect.before in (WARNING, CRITICAL) and visibility.sees(effect.node, effect.service):
             return effect.time_ns // MILLISECOND_NS
-    return reaches_ms(changes, with_keys=False, now_ms=now_ms)
+    return known_since_ms(changes, with_keys=False, now_ms=now_ms)
 
 
-def _of_service(rank: int, row: ServiceRow) -> Problem:
+def _service_problem(rank: int, row: ServiceRow) -> Problem:
     return Problem(
         rank,
         row.state,

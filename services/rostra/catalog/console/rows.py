@@ -1,6 +1,6 @@
 """The rows of the web console's lists: services, nodes and instances with their health.
 
-A ``Standing`` is the combined result of some checks: the worst state, since when, and the reason.
+A ``HealthSummary`` is the combined result of some checks: the worst state, since when, and the reason.
 """
 
 from __future__ import annotations
@@ -11,7 +11,17 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
-from rostra.catalog.store.standing import CHECK_PASSING, CRITICAL, MAINTENANCE, PASSING, WARNING, Standing, State, standing_of, worse
+from rostra.catalog.store.health_summary import (
+    CHECK_PASSING,
+    CRITICAL,
+    MAINTENANCE,
+    PASSING,
+    WARNING,
+    HealthSummary,
+    State,
+    summarize_health,
+    worse,
+)
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.plain import endpoint_of
 
@@ -118,12 +128,12 @@ class ServiceTally:
         self._own_faults = 0
         self._passing = 0
 
-    def add(self, service: Service, node: Standing, checks: Sequence[Check]) -> None:
+    def add(self, service: Service, node: HealthSummary, checks: Sequence[Check]) -> None:
         """Adds an instance, given the health of its node and its own checks."""
         self._tags.append(service.tags)
         since_ns = node.since_ns
         if node.state is PASSING:
-            for check in checks:  # inlines ``standing_of`` and ``worse``: nearly all of up to 100,000 instances are passing
+            for check in checks:  # inlines ``summarize_health`` and ``worse``: nearly all of up to 100,000 instances are passing
                 if check.status is not CHECK_PASSING:
                     break
                 if check.status_since_ns > since_ns:
@@ -133,14 +143,14 @@ class ServiceTally:
                 if since_ns > self._latest_ns:
                     self._latest_ns = since_ns
                 return
-        self._add_unwell(node, standing_of(checks))
+        self._add_unhealthy(node, summarize_health(checks))
 
     def add_passing(self, count: int, latest_ns: int) -> None:
         """Adds passing instances. The last of them started passing at ``latest_ns``. Their tags are not counted."""
         self._passing += count
         self._latest_ns = max(self._latest_ns, latest_ns)
 
-    def _add_unwell(self, node: Standing, own: Standing) -> None:
+    def _add_unhealthy(self, node: HealthSummary, own: HealthSummary) -> None:
         both = worse(node, own)
         state, since_ns = both.state, both.since_ns
         self._instances[state] += 1
@@ -181,8 +191,8 @@ class ServiceTally:
 
     def _counted_tags(self) -> Mapping[str, int]:
         tags: Counter[str] = Counter()
-        for together, number in Counter(self._tags).items():  # most instances have the same tags
-            for tag in set(together):
+        for tag_set, number in Counter(self._tags).items():  # most instances have the same tags
+            for tag in set(tag_set):
                 tags[tag] += number
         return tags
 
@@ -196,7 +206,7 @@ class ServiceTally:
         return MAINTENANCE if MAINTENANCE in self._instances else PASSING
 
 
-def node_row(node: Node, standing: Standing, *, serf_health: Check | None, is_server: bool, version: str) -> NodeRow:
+def node_row(node: Node, standing: HealthSummary, *, serf_health: Check | None, is_server: bool, version: str) -> NodeRow:
     """Returns a node's row. ``standing`` is the result of its node checks. Only gossip members have a ``serf_health`` check."""
     kind = "" if serf_health is None else "server" if is_server else "client"
     return NodeRow(
@@ -212,7 +222,7 @@ def node_row(node: Node, standing: Standing, *, serf_health: Check | None, is_se
     )
 
 
-def instance_row(instance: ServiceInstance, standing: Standing) -> InstanceRow:
+def instance_row(instance: ServiceInstance, standing: HealthSummary) -> InstanceRow:
     """Returns an instance's row. Its key sorts by service ID, then by node."""
     key = f"{instance.service.id}{SEPARATOR}{instance.node.name}".lower()
     return InstanceRow(key, instance, standing.state, standing.since_ns // MILLISECOND_NS)

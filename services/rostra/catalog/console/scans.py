@@ -10,10 +10,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.catalog.console.finder import Finder, Hit, HitKind
-from rostra.catalog.console.kept_rows import HealthRows
+from rostra.catalog.console.row_cache import HealthRows
 from rostra.catalog.console.rows import InstanceRow, instance_row
+from rostra.catalog.store.health_summary import summarize_health
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.catalog.store.standing import standing_of
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
@@ -38,7 +38,7 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
             continue
         instance = store.instance(key)
         if instance is not None and sees_service(caller, instance.node.name, instance.service.name):
-            yield instance_row(instance, standing_of(instance.checks))
+            yield instance_row(instance, summarize_health(instance.checks))
 
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:
@@ -97,4 +97,4 @@ def _keys(store: Store, query: str) -> Iterator[bytes]:
 
 def _with_state(hit: Hit, store: Store) -> Hit:
     instance = store.instance((fold(hit.node), fold(hit.id))) if hit.kind is HitKind.INSTANCE else None
-    return hit if instance is None else replace(hit, state=standing_of(instance.checks).state)
+    return hit if instance is None else replace(hit, state=summarize_health(instance.checks).state)

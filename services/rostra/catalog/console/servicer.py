@@ -19,7 +19,6 @@ from rostra.catalog.console.change_lists import ChangeList, has_keys
 from rostra.catalog.console.finder import Finder
 from rostra.catalog.console.history import ServiceHistory
 from rostra.catalog.console.impact import impact_of
-from rostra.catalog.console.kept_rows import KeptRows
 from rostra.catalog.console.locks import LockList
 from rostra.catalog.console.messages import (
     check_to_proto,
@@ -35,12 +34,13 @@ from rostra.catalog.console.messages import (
     tags_to_proto,
     window_from_proto,
 )
-from rostra.catalog.console.overview import MAX_PROBLEMS, Problems, gone_services, well_since_ms
+from rostra.catalog.console.overview import MAX_PROBLEMS, Problems, gone_services, healthy_since_ms
+from rostra.catalog.console.row_cache import RowCache
 from rostra.catalog.console.rows import NodeRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
-from rostra.catalog.console.unrun import UnrunChecks
+from rostra.catalog.console.unrun_checks import UnrunChecks
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
-from rostra.catalog.core.assignments import Assignments, is_of_program
+from rostra.catalog.core.assignments import Assignments, is_owned_by_session
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.federation.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
@@ -91,18 +91,18 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]], heartbeats: Heartbeats, limits: AgentlessSettings
     ) -> None:
         super().__init__(parts)
-        self._kept = KeptRows(lambda: self._state, members)
+        self._row_cache = RowCache(lambda: self._state, members)
         self._heartbeats = heartbeats
         self.unrun = UnrunChecks(lambda: self._state.store, limits, heartbeats.survey)
 
     def sweep(self, now: float) -> None:
         """Frees the cached rows that have not been requested recently."""
-        self._kept.sweep(now)
+        self._row_cache.sweep(now)
 
     @in_any_datacenter(ConsoleServiceStub)
     async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
         meta, caller = await self._read(request.header, await self._wait_for_health(request), CHANGES)
-        rows, problems = self._kept.of(caller, time.monotonic()), Problems()
+        rows, problems = self._row_cache.of(caller, time.monotonic()), Problems()
         services = await rows.services()
         async for service in in_slices(services, await start_request()):
             problems.add_service(service)
@@ -123,7 +123,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             gone=map(problem_to_proto, gone[:MAX_PROBLEMS]),
             gone_count=len(gone),
             changes=(await self._changes(latest, caller, keys_once=True)).rows[:LATEST_CHANGES],
-            well_since_ms=well_since_ms(state.changes, caller, now_ms()) if overview.is_well and not gone else 0,
+            well_since_ms=healthy_since_ms(state.changes, caller, now_ms()) if overview.is_healthy and not gone else 0,
             hides_keys=_hides_keys(caller),
         )
 
@@ -131,7 +131,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def ListServiceHealth(self, request: console_pb2.ListServiceHealthRequest, context: Any) -> console_pb2.ListServiceHealthResponse:
         selection: Selection[Any] = Selection(window_from_proto(request.window))
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        selected = await _select(selection, await self._kept.of(caller, time.monotonic()).services())
+        selected = await _select(selection, await self._row_cache.of(caller, time.monotonic()).services())
         rows, selected = await _messages(selected, service_to_proto)
         return console_pb2.ListServiceHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
 
@@ -139,13 +139,13 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def ListNodeHealth(self, request: console_pb2.ListNodeHealthRequest, context: Any) -> console_pb2.ListNodeHealthResponse:
         selection: Selection[Any] = Selection(window_from_proto(request.window))
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        kept = self._kept.of(caller, time.monotonic())
-        nodes = await kept.nodes()
+        health_rows = self._row_cache.of(caller, time.monotonic())
+        nodes = await health_rows.nodes()
         if request.node:
             nodes = [row for row in nodes if row.key == fold(request.node)]
 
         def convert(row: NodeRow) -> console_pb2.NodeHealth:
-            return node_to_proto(row, len(kept.services_on(row.key)), len(kept.checks_on(row.key)))
+            return node_to_proto(row, len(health_rows.services_on(row.key)), len(health_rows.checks_on(row.key)))
 
         rows, selected = await _messages(await _select(selection, nodes), convert)
         return console_pb2.ListNodeHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
@@ -161,9 +161,9 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         meta, caller = await self._read(request.header, request.read, topics)
         store, tags = self._state.store, Counter[str]()
         assignments, node_checks, of_program = Assignments(store, caller), [], False
-        if (here := store.nodes.get(node)) is not None and sees_node(caller, here.name):
-            node_checks = [check_to_proto(check, assignments.of(here, check)) for check in store.checks_of(node, "")]
-            of_program = is_of_program(store, here)
+        if (stored_node := store.nodes.get(node)) is not None and sees_node(caller, stored_node.name):
+            node_checks = [check_to_proto(check, assignments.of(stored_node, check)) for check in store.checks_of(node, "")]
+            of_program = is_owned_by_session(store, stored_node)
         async for row in instances(store, caller, service=service, node=node, service_id=service_id):
             tags.update(row.tags)
             selection.add(row)
@@ -206,7 +206,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         if not request.node:
             raise BadRequest("a node is required", field="node")
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        services = await self._kept.of(caller, time.monotonic()).services()
+        services = await self._row_cache.of(caller, time.monotonic()).services()
         found = [row async for row in instances(self._state.store, caller, service="", node=fold(request.node))]
         return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impact_of(found, services)))
 
@@ -243,7 +243,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def Find(self, request: console_pb2.FindRequest, context: Any) -> console_pb2.FindResponse:
         finder = Finder(request.query, request.limit)
         meta, caller = await self._read(request.header, request.read, (*CHANGES, QUERIES_TOPIC))
-        hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), partial(lists_key, caller))
+        hits = await search(finder, self._state.store, caller, self._row_cache.of(caller, time.monotonic()), partial(lists_key, caller))
         hides = _hides_keys(caller)
         too_many = not hides and has_too_many_keys(self._state.store)
         return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=hides, too_many_keys=too_many)

@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.console.rows import Row
-from rostra.catalog.store.standing import CRITICAL, MAINTENANCE, PASSING, WARNING, State
+from rostra.catalog.store.health_summary import CRITICAL, MAINTENANCE, PASSING, WARNING, State
 from rostra.common.model.conditions import Conditions
 from rostra.errors import BadRequest
 
@@ -26,10 +26,10 @@ SortKey: TypeAlias = tuple[int, int, str]
 R = TypeVar("R", bound=Row)
 
 _CURSOR: Final = re.compile(r"([0-3])\.([0-9]{1,19})\.(.*)", re.DOTALL)
-_FIRST: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
+_STATE_ORDER: Final = {CRITICAL: 0, WARNING: 1, MAINTENANCE: 2, PASSING: 3}
 """Maintenance sorts after the failures, because an operator already knows about it."""
 _ORDERS: Final[Mapping[str, Callable[[Row], SortKey]]] = {
-    "worst": lambda row: (_FIRST[row.state], -row.since_ms, row.key),
+    "worst": lambda row: (_STATE_ORDER[row.state], -row.since_ms, row.key),
     "name": lambda row: (0, 0, row.key),
     "latest": lambda row: (0, -row.since_ms, row.key),
 }
@@ -100,15 +100,15 @@ class Selection(Generic[R]):
         if (self._after is None or sort_key > self._after) and (self._last is None or sort_key < self._last):
             self._found.append((sort_key, row))
             if len(self._found) >= 4 * self._limit:
-                self._keep(self._limit + 1)
+                self._sort_and_trim(self._limit + 1)
 
     def result(self) -> Selected[R]:
         """Returns the page for the rows added so far."""
-        self._keep(self._limit + 1)
+        self._sort_and_trim(self._limit + 1)
         more = len(self._found) > self._limit
         return Selected(self._found[: self._limit], more, self._counts.total(), self._matching, self._counts)
 
-    def _keep(self, count: int) -> None:
+    def _sort_and_trim(self, count: int) -> None:
         self._found.sort(key=lambda found: found[0])
         if len(self._found) >= count:
             del self._found[count:]

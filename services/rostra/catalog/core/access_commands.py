@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from msgspec.structs import replace
 
-from rostra.catalog.store.access_tables import ONLY, access_key, kind_of
+from rostra.catalog.store.access_tables import SINGLETON_KEY, access_key, kind_of
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store
 from rostra.common.model.access import (
@@ -69,40 +69,40 @@ def set_access(store: Store, moment: Moment, command: SetAccess) -> None:
     record, key = command.record, access_key(command.record)
     match record:
         case Policy(origin=origin) | Role(origin=origin) | Token(origin=origin) if origin:
-            _set_copy(store, moment, record, key)
+            _set_replicated(store, moment, record, key)
         case Policy():
             old = store.access.policies.get(key)
             _check_named(record, old, store.access.policies.find(record.name.lower()), command.create, "policy")
             _check_management(record, old)
-            store.access.policies.set(key, _at(moment, record, old))
+            store.access.policies.set(key, _with_indexes(moment, record, old))
         case Role():
             old_role = store.access.roles.get(key)
             _check_named(record, old_role, store.access.roles.find(record.name.lower()), command.create, "role")
             _check_links(store, record)
-            store.access.roles.set(key, _at(moment, record, old_role))
+            store.access.roles.set(key, _with_indexes(moment, record, old_role))
         case Token():
             old_token = store.access.tokens.get(key)
             token = _new_token(store, record) if command.create else _changed_token(record, old_token)
             _check_links(store, token)
-            store.access.tokens.set(key, _at(moment, token, old_token))
+            store.access.tokens.set(key, _with_indexes(moment, token, old_token))
         case AuthMethod():
             old_method = store.access.auth_methods.get(key)
             if old_method is not None and old_method.type != record.type:
                 raise BadRequest("the Type field of an Auth Method is immutable", field="Type")
-            store.access.auth_methods.set(key, _at(moment, record, old_method))
+            store.access.auth_methods.set(key, _with_indexes(moment, record, old_method))
         case BindingRule():
             old_rule = store.access.binding_rules.get(key)
             _check_binding_rule(store, record, old_rule, command.create)
-            store.access.binding_rules.set(key, _at(moment, record, old_rule))
+            store.access.binding_rules.set(key, _with_indexes(moment, record, old_rule))
 
 
-def _set_copy(store: Store, moment: Moment, copy: Copied, key: str) -> None:
+def _set_replicated(store: Store, moment: Moment, copy: Copied, key: str) -> None:
     """Stores a record replicated from the primary datacenter, which has validated it. A local record with the same name or secret is
     deleted."""
     table = store.access.by_kind[kind_of(copy)]
-    rival = table.rival(key, copy)
-    if rival is not None and not rival.origin:
-        table.set(access_key(rival), None)
+    conflicting = table.conflicting(key, copy)
+    if conflicting is not None and not conflicting.origin:
+        table.set(access_key(conflicting), None)
     old = table.get(key)
     table.set(key, replace(copy, create_index=moment.index if old is None else old.create_index, modify_index=moment.index))
 
@@ -127,20 +127,20 @@ def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
 def bootstrap_access(store: Store, moment: Moment, command: BeginAccess) -> None:
     """Bootstraps ACLs: creates the built-in records, and the command's management token if that is permitted."""
     access, token = store.access, command.token
-    bootstrap = access.bootstraps.get(ONLY)
+    bootstrap = access.bootstraps.get(SINGLETON_KEY)
     if token is not None and not command.configured:
         check_bootstrap(store, command.reset_index)
     create_built_in(store, moment)
     if token is None or (command.configured and access.tokens.find(digest(token.secret_id)) is not None):
         return
     token = replace(_new_token(store, token), policies=(Link(MANAGEMENT_POLICY),), create_time_ns=moment.time_ns)
-    access.tokens.set(access_key(token), _at(moment, token, None))
-    access.bootstraps.set(ONLY, _at(moment, Bootstrap(token.accessor_id), bootstrap))
+    access.tokens.set(access_key(token), _with_indexes(moment, token, None))
+    access.bootstraps.set(SINGLETON_KEY, _with_indexes(moment, Bootstrap(token.accessor_id), bootstrap))
 
 
 def check_bootstrap(store: Store, reset_index: int) -> None:
     """Raises an error if ACLs have already been bootstrapped, unless ``reset_index`` permits another bootstrap."""
-    bootstrap = store.access.bootstraps.get(ONLY)
+    bootstrap = store.access.bootstraps.get(SINGLETON_KEY)
     if bootstrap is None or reset_index == bootstrap.modify_index:
         return
     if reset_index:
@@ -155,10 +155,10 @@ def create_built_in(store: Store, moment: Moment) -> None:
     access = store.access
     if MANAGEMENT_POLICY not in access.policies:
         policy = Policy(MANAGEMENT_POLICY, "global-management", "Grants every right", MANAGEMENT_RULES)
-        access.policies.set(MANAGEMENT_POLICY, _at(moment, policy, None))
+        access.policies.set(MANAGEMENT_POLICY, _with_indexes(moment, policy, None))
     if ANONYMOUS_TOKEN not in access.tokens:
         anonymous = Token(ANONYMOUS_TOKEN, ANONYMOUS_SECRET, "Anonymous Token", create_time_ns=moment.time_ns)
-        access.tokens.set(ANONYMOUS_TOKEN, _at(moment, anonymous, None))
+        access.tokens.set(ANONYMOUS_TOKEN, _with_indexes(moment, anonymous, None))
 
 
 def expire_tokens(store: Store, moment: Moment) -> None:
@@ -180,12 +180,12 @@ def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
             raise PermissionDenied("the invitation has just expired or been revoked")
         if 0 < terms.max_uses <= terms.uses:
             raise PermissionDenied(f"the invitation is used up: it has admitted {terms.uses} of {terms.max_uses} machines")
-        tokens.set(command.invitation_id, _at(moment, replace(invited, invitation=replace(terms, uses=terms.uses + 1)), invited))
+        tokens.set(command.invitation_id, _with_indexes(moment, replace(invited, invitation=replace(terms, uses=terms.uses + 1)), invited))
     tokens.set(key, None)
     token = replace(_new_token(store, command.token), create_time_ns=date_ns)
     if token.membership is not None:
         token = replace(token, membership=replace(token.membership, seen_ns=moment.time_ns))
-    tokens.set(key, _at(moment, token, None))
+    tokens.set(key, _with_indexes(moment, token, None))
 
 
 def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
@@ -194,7 +194,7 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
     if token is None or token.create_index != command.create_index:
         raise UnknownToken()
     noted = replace(token, membership=replace(command.membership, seen_ns=moment.time_ns))
-    store.access.tokens.set(command.accessor_id, _at(moment, noted, token))
+    store.access.tokens.set(command.accessor_id, _with_indexes(moment, noted, token))
 
 
 def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
@@ -203,7 +203,7 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
     The first secrets may have any epoch, because they can come from a backup. The stored ancestors (clusters whose backups were restored
     here) are always preserved: a restore adds them without a new epoch, so the command may lack them.
     """
-    old = store.access.secrets.get(ONLY)
+    old = store.access.secrets.get(SINGLETON_KEY)
     if old is not None and command.cluster_secrets.epoch != old.cluster_secrets.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
     cluster_secrets = command.cluster_secrets if old is None else with_ancestors(command.cluster_secrets, old.cluster_secrets.ancestors)
@@ -213,7 +213,7 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
         else old.dates.after_change(old.cluster_secrets, cluster_secrets, moment.date_ns)
     )
     store.access.secrets.set(
-        ONLY, _at(moment, Secrets(cluster_secrets, since_ns=old.since_ns if old else moment.time_ns, dates=dates), old)
+        SINGLETON_KEY, _with_indexes(moment, Secrets(cluster_secrets, since_ns=old.since_ns if old else moment.time_ns, dates=dates), old)
     )
 
 
@@ -222,18 +222,18 @@ def with_ancestors(cluster_secrets: ClusterSecrets, clusters: Iterable[str]) -> 
     return replace(cluster_secrets, ancestors=tuple(dict.fromkeys(filter(None, (*cluster_secrets.ancestors, *clusters)))))
 
 
-def _at(moment: Moment, record: R, old: R | None) -> R:
+def _with_indexes(moment: Moment, record: R, old: R | None) -> R:
     """Returns the record with the create and modify indexes of a write at ``moment``."""
     return replace(record, create_index=moment.index if old is None else old.create_index, modify_index=moment.index)
 
 
-def _check_named(record: Policy | Role, old: Policy | Role | None, namesake: Policy | Role | None, create: bool, kind: str) -> None:
+def _check_named(record: Policy | Role, old: Policy | Role | None, same_name: Policy | Role | None, create: bool, kind: str) -> None:
     """Checks that a record to create does not exist, that one to update does, and that no other record has its name."""
     if old is None and not create:
         raise NotFound(f"cannot find {kind} {record.id}")
     if old is not None and create:
         raise Conflict(f"Invalid {kind.title()}: the ID is already in use")
-    if namesake is not None and namesake is not old:
+    if same_name is not None and same_name is not old:
         problem = f'A {kind.title()} with Name "{record.name}"' if create else f'A {kind} with name "{record.name}"'
         raise Conflict(f"Invalid {kind.title()}: {problem} already exists")
 

@@ -46,26 +46,26 @@ class Assignments:
             return Assignment()
         if definition.ttl_s and is_virtual(node):  # the leader runs its timer
             return Assignment()
-        if reason := self._obstacle(node, check):
+        if reason := self._why_unassigned(node, check):
             return Assignment(not_run_reason=reason)
         runner = runner_of(node, self._groups)
-        return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", _refusal(check))
+        return Assignment(runner if sees_service(self._caller, runner, RUNNER_SERVICE) else "", _refusal_in_output(check))
 
     def why_not_run(self, node: Node, check: Check) -> str:
         """Returns why a check with a definition is not run, or an empty string if it is. Cheaper than ``of``, which also finds the
         runner."""
-        return self._obstacle(node, check) or _refusal(check)
+        return self._why_unassigned(node, check) or _refusal_in_output(check)
 
-    def _obstacle(self, node: Node, check: Check) -> str:
+    def _why_unassigned(self, node: Node, check: Check) -> str:
         if not any(getattr(check.definition, field) for field in RUN_KINDS):
             return "runners do not run this kind of check"
         if (fold(node.name), fold(SERF_HEALTH)) in self._store.checks:
             return "its node has an agent, so register it there"
-        if is_of_program(self._store, node):
+        if is_owned_by_session(self._store, node):
             return "its node belongs to a program"
         if not is_marked_external(node):
             return "its node lacks the metadata external-node=true"
-        if _refusal(check) == LOOPBACK:  # a runner would not help
+        if _refusal_in_output(check) == LOOPBACK:  # a runner would not help
             return LOOPBACK
         if not self._groups.get(group := group_of(node)):
             if is_virtual(node) and not group:
@@ -78,11 +78,11 @@ class Assignments:
         return passing_runners(self._store.instances(RUNNER_SERVICE))
 
 
-def _refusal(check: Check) -> str:
+def _refusal_in_output(check: Check) -> str:
     return check.output.removeprefix(NOT_RUN)[:MAX_REASON] if check.output.startswith(NOT_RUN) else ""
 
 
-def is_of_program(store: Store, node: Node) -> bool:
+def is_owned_by_session(store: Store, node: Node) -> bool:
     """Whether an application's session owns the node. Such a session has the same ID as its node."""
     session = store.sessions.get(fold(node.id))
     return session is not None and session.owns_node

@@ -43,16 +43,16 @@ class RecordCapture:
 
 def pieces(frames: Iterable[bytes]) -> Iterator[bytes]:
     """Concatenates encoded frames into small pieces."""
-    held: list[bytes] = []
+    buffer: list[bytes] = []
     size = 0
     for frame in frames:
-        held.append(frame)
+        buffer.append(frame)
         size += len(frame)
-        if size >= PIECE_SIZE or len(held) >= FRAMES_PER_PIECE:
-            yield b"".join(held)
-            held, size = [], 0
-    if held:
-        yield b"".join(held)
+        if size >= PIECE_SIZE or len(buffer) >= FRAMES_PER_PIECE:
+            yield b"".join(buffer)
+            buffer, size = [], 0
+    if buffer:
+        yield b"".join(buffer)
 
 
 def needs_level_2(frame: command_pb2.StateFrame) -> bool:

@@ -40,14 +40,14 @@ def write_key(store: Store, moment: Moment, operation: KeyOperation) -> KeyValue
             return _set(store, moment, operation, old)
         case KeyVerb.CAS:
             if operation.index != (0 if old is None else old.modify_index):
-                raise Conflict(f'failed to set key "{shown(key)}", index is stale')
+                raise Conflict(f'failed to set key "{printable_key(key)}", index is stale')
             return _set(store, moment, operation, old)
         case KeyVerb.LOCK:
             return _lock(store, moment, operation, old)
         case KeyVerb.UNLOCK:
             return _unlock(store, moment, operation, old)
         case KeyVerb.DELETE_CAS if old is not None and operation.index != old.modify_index:
-            raise Conflict(f'failed to delete key "{shown(key)}", index is stale')
+            raise Conflict(f'failed to delete key "{printable_key(key)}", index is stale')
         case KeyVerb.DELETE | KeyVerb.DELETE_CAS:
             if old is not None:
                 store.keys.replace(old, None)
@@ -56,7 +56,7 @@ def write_key(store: Store, moment: Moment, operation: KeyOperation) -> KeyValue
             raise BadRequest(f'the verb "{verb.value}" does not write', field="verb")
 
 
-def shown(key: bytes) -> str:
+def printable_key(key: bytes) -> str:
     """Returns the key as text for a message, truncated if it is long."""
     return key.decode(errors="replace") if len(key) <= SHOWN_BYTES else f"{key[:SHOWN_BYTES].decode(errors='replace')}…"
 
@@ -76,12 +76,12 @@ def _lock(store: Store, moment: Moment, operation: KeyOperation, old: KeyValue |
         raise BadRequest(f'invalid session "{operation.session}"', field="session")
     holder, lock_index = ("", 0) if old is None else (old.session, old.lock_index)
     if holder and holder != session:
-        raise Conflict(f'failed to lock key "{shown(operation.key)}", lock is already held')
+        raise Conflict(f'failed to lock key "{printable_key(operation.key)}", lock is already held')
     if not holder:
         left_ns = store.keys.locks.delay_end(operation.key) - moment.time_ns
         if left_ns > 0:
             left_ms = -(-left_ns // 10**6)  # whole milliseconds, as in the contract of errors
-            raise Conflict(f'failed to lock key "{shown(operation.key)}" due to lock delay', retry_after_s=left_ms / 1000)
+            raise Conflict(f'failed to lock key "{printable_key(operation.key)}" due to lock delay', retry_after_s=left_ms / 1000)
         lock_index = max(lock_index + 1, store.keys.lowest_lock_index)
     return _write(store, moment, operation, old, session, lock_index)
 
@@ -90,7 +90,7 @@ def _unlock(store: Store, moment: Moment, operation: KeyOperation, old: KeyValue
     if not operation.session:
         raise BadRequest("missing session", field="session")
     if old is None or old.session != fold(operation.session):
-        raise Conflict(f'failed to unlock key "{shown(operation.key)}", lock isn\'t held, or is held by another session')
+        raise Conflict(f'failed to unlock key "{printable_key(operation.key)}", lock isn\'t held, or is held by another session')
     return _write(store, moment, operation, old, "", old.lock_index)
 
 

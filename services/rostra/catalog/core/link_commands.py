@@ -29,11 +29,11 @@ def remove_link(store: Store, name: str) -> None:
         store.access.links.set(name, None)
 
 
-def keep_links(restored: Store, present: Store, *, is_recovery: bool) -> None:
+def keep_links(restored: Store, current: Store, *, is_recovery: bool) -> None:
     """Copies the current links into a restored store. The backup's own links are kept only in the recovery of a lost cluster."""
     links = restored.access.links
     if not is_recovery:
         for link in list(links):
             links.set(link.name, None)
-    for link in present.access.links:
+    for link in current.access.links:
         links.set(link.name, link)

@@ -33,8 +33,8 @@ def check_set_query(store: Store, command: SetQuery) -> None:
         raise unknown_query(query.id)
     if query.session and fold(query.session) not in store.sessions:
         raise BadRequest(f'invalid session "{query.session}"', field="Session")
-    rival = store.queries.named(query.name) if query.name or query.is_template else None
-    if rival is not None and rival.id != key:
+    same_name = store.queries.named(query.name) if query.name or query.is_template else None
+    if same_name is not None and same_name.id != key:
         raise Conflict(
             f"name '{query.name}' aliases an existing query name" if query.name else "a query template with an empty name already exists"
         )

@@ -59,37 +59,37 @@ def register_node(store: Store, index: int, node: Node) -> None:
     """Creates or updates a node, matching it by ID first and then by name. Raises ``Conflict`` if a living node with another ID has the
     name."""
     key = fold(node.name)
-    holder = store.nodes.get(key)
-    known = store.node_with_id(node.id) if node.id else None
-    if known is not None and known.name != node.name:
-        _refuse_if_reserved(store, node, holder, f'"{node.id}" ({node.address})')
-        _remove_node(store, fold(known.name))
-        holder = store.nodes.get(key)
-    elif known is None and node.id:
-        _refuse_if_reserved(store, node, holder, f'"{node.id}"')
-    kept = holder.coordinate if holder is not None else None
-    if node.coordinate is not kept:
-        node = replace(node, coordinate=kept)
-    old = known or holder
+    by_name = store.nodes.get(key)
+    by_id = store.node_with_id(node.id) if node.id else None
+    if by_id is not None and by_id.name != node.name:
+        _refuse_if_reserved(store, node, by_name, f'"{node.id}" ({node.address})')
+        _remove_node(store, fold(by_id.name))
+        by_name = store.nodes.get(key)
+    elif by_id is None and node.id:
+        _refuse_if_reserved(store, node, by_name, f'"{node.id}"')
+    coordinate = by_name.coordinate if by_name is not None else None
+    if node.coordinate is not coordinate:
+        node = replace(node, coordinate=coordinate)
+    old = by_id or by_name
     created = old.create_index if old is not None else index
-    if holder is None or not _same(holder, node) or holder.create_index != created:
+    if by_name is None or not _same_except_indexes(by_name, node) or by_name.create_index != created:
         store.set_node(key, replace(node, create_index=created, modify_index=index))
 
 
 def changes_node(store: Store, node: Node) -> bool:
     """Whether ``register_node`` would change anything."""
-    holder = store.nodes.get(fold(node.name))
-    known = store.node_with_id(node.id) if node.id else None
-    is_renamed = known is not None and known.name != node.name
-    return is_renamed or holder is None or not _same(holder, replace(node, coordinate=holder.coordinate))
+    by_name = store.nodes.get(fold(node.name))
+    by_id = store.node_with_id(node.id) if node.id else None
+    is_renamed = by_id is not None and by_id.name != node.name
+    return is_renamed or by_name is None or not _same_except_indexes(by_name, replace(node, coordinate=by_name.coordinate))
 
 
-def _refuse_if_reserved(store: Store, node: Node, holder: Node | None, who: str) -> None:
-    if holder is None or not holder.id or fold(holder.id) == fold(node.id) or not _is_alive(store, fold(holder.name)):
+def _refuse_if_reserved(store: Store, node: Node, by_name: Node | None, description: str) -> None:
+    if by_name is None or not by_name.id or fold(by_name.id) == fold(node.id) or not _is_alive(store, fold(by_name.name)):
         return
     raise Conflict(
-        f"failed inserting node: Error while renaming Node ID: {who}: Node name {node.name} is reserved by node "
-        f"{holder.id} with name {holder.name} ({holder.address})"
+        f"failed inserting node: Error while renaming Node ID: {description}: Node name {node.name} is reserved by node "
+        f"{by_name.id} with name {by_name.name} ({by_name.address})"
     )
 
 
@@ -106,7 +106,7 @@ def register_service(store: Store, index: int, node: str, service: Service) -> N
     if not are_valid_weights(service.weights):
         service = replace(service, weights=Weights())
     old = store.services.get(key)
-    if old is None or not _same(old, service):
+    if old is None or not _same_except_indexes(old, service):
         created = index if old is None else old.create_index
         store.set_service(key, replace(service, create_index=created, modify_index=index))
 
@@ -134,7 +134,7 @@ def register_check(store: Store, moment: Moment, node: str, name: str, check: Ch
         type=check.type or check_type(check.definition),
         status_since_ns=status_since(old, check, moment),
     )
-    if old is None or not _same(old, check):
+    if old is None or not _same_except_indexes(old, check):
         created = moment.index if old is None else old.create_index
         store.set_check(key, replace(check, create_index=created, modify_index=moment.index))
 
@@ -183,7 +183,7 @@ def check_type(definition: CheckDefinition) -> str:
     return next((kind.type for kind in CHECK_KINDS if getattr(definition, kind.field)), "")
 
 
-def _same(old: Node | Service | Check, new: Node | Service | Check) -> bool:
+def _same_except_indexes(old: Node | Service | Check, new: Node | Service | Check) -> bool:
     """Whether the records are equal, except for their indexes."""
     return replace(new, create_index=old.create_index, modify_index=old.modify_index) == old
 

@@ -5,8 +5,8 @@ client from exploiting an ID:
 
 - A repeated write is authorized like a new one (``write_service``).
 - It gets the remembered outcome only if it has the same *subject*, meaning the same operations on the same records (``results``).
-- A token that is issued to a caller without one gets an ID that also depends on the caller's credentials (``claimed_id``).
-- The audit log shows only a one-way hash of the ID (``shown_id``).
+- A token that is issued to a caller without one gets an ID that also depends on the caller's credentials (``derived_accessor_id``).
+- The audit log shows only a one-way hash of the ID (``audit_id``).
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ def subject_of(command: Command) -> bytes:
     return blake2b(_encode(_subject(command)), digest_size=SUBJECT_BYTES).digest()
 
 
-def claimed_id(request_id: bytes, *credentials: str) -> uuid.UUID:
+def derived_accessor_id(request_id: bytes, *credentials: str) -> uuid.UUID:
     """Returns the accessor ID for a token created by a bootstrap or login. Only the same request with the same credentials yields it
     again."""
     return uuid.UUID(bytes=blake2b(_encode((request_id, *credentials)), digest_size=16, person=b"rostra token").digest(), version=4)
 
 
-def shown_id(request_id: bytes) -> str:
+def audit_id(request_id: bytes) -> str:
     """Returns the ID for the audit log. It is the same for all attempts of a request, but cannot be used to fetch the outcome."""
     return blake2b(request_id, digest_size=16, person=b"rostra audit").hexdigest() if request_id else ""
 

@@ -35,8 +35,8 @@ from rostra.catalog.core.link_commands import keep_links
 from rostra.catalog.core.registrations import status_since
 from rostra.catalog.core.restore_trust import keep_trust
 from rostra.catalog.core.restore_virtual import copy_batch, copy_changes
-from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS, delay_lock, end_lost_sessions
-from rostra.catalog.store.access_tables import ONLY
+from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS, delay_lock, invalidate_lost_sessions
+from rostra.catalog.store.access_tables import SINGLETON_KEY
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.record_types import RECORDS
 from rostra.catalog.store.session_table import bindings
@@ -52,7 +52,7 @@ from rostra.common.model.virtual_nodes import is_virtual
 from rostra.errors import Conflict
 from rostra.v1 import command_pb2
 
-PATIENCE_NS: Final = 60 * 10**9
+PART_TIMEOUT_NS: Final = 60 * 10**9
 """A restore is discarded if the next part does not arrive within this time."""
 MAX_ANCESTORS: Final = 256
 """Maximum number of ancestors (clusters whose backups were restored here) to remember. The earliest are dropped."""
@@ -72,34 +72,34 @@ class Staging:
         self.store = Store()
         self.autopilot: AutopilotConfiguration | None = None
 
-    def is_over(self, time_ns: int) -> bool:
+    def has_timed_out(self, time_ns: int) -> bool:
         """Whether the next part is overdue."""
-        return time_ns - self.time_ns > PATIENCE_NS
+        return time_ns - self.time_ns > PART_TIMEOUT_NS
 
-    def lowers_lock_indexes(self, present: Store) -> bool:
+    def lowers_lock_indexes(self, current_store: Store) -> bool:
         """Whether a key has had new lock holders since it was staged, so that ``finish`` would lower its lock index."""
-        for key, current in present.keys.changed_after(self.first_index):
+        for key, current in current_store.keys.changed_after(self.first_index):
             if current.lock_index and (staged := self.store.keys.get(key)) is not None and staged.lock_index < current.lock_index:
                 return True
         return False
 
-    def add(self, part: RestorePart, moment: Moment, present: Store) -> None:
+    def add(self, part: RestorePart, moment: Moment, current_store: Store) -> None:
         """Adds the next part, whose log entry is at ``moment``. Raises ``Conflict``."""
         if part.restore_id != self.restore_id or part.number != self.next_number:
             raise Conflict("another restore has begun" if part.restore_id != self.restore_id else "a piece of the restore is missing")
         reader = FrameReader()
-        reader.feed(_inflated(part.frames))
+        reader.feed(_decompress(part.frames))
         with self.store.loading():
-            self._add_frames(reader.take(_MAX_FRAMES_PER_PART), part, moment, present)
+            self._add_frames(reader.take(_MAX_FRAMES_PER_PART), part, moment, current_store)
         if part.keeps_virtual and part.copy_after_node:
-            copy_batch(self.store, present, (part.copy_after_node, part.copy_after_id), self.first_index)
-        self.store.keys.lowest_lock_index = moment.index if part.raises_lock_indexes else present.keys.lowest_lock_index
+            copy_batch(self.store, current_store, (part.copy_after_node, part.copy_after_id), self.first_index)
+        self.store.keys.lowest_lock_index = moment.index if part.raises_lock_indexes else current_store.keys.lowest_lock_index
         self.store.commit()
         require(reader.is_empty, "half a frame at the end of a piece")
         self.next_number += 1
         self.time_ns = moment.time_ns
 
-    def finish(self, moment: Moment, present: Store, terms: RestoreTerms | None, *, keeps_virtual: bool = False) -> Store:
+    def finish(self, moment: Moment, current_store: Store, terms: RestoreTerms | None, *, keeps_virtual: bool = False) -> Store:
         """Returns the restored store, which takes effect at ``moment``.
 
         Records that changed in the current store during the restore get the index of ``moment`` as their modify index, so that it does not
@@ -107,34 +107,35 @@ class Staging:
         """
         store = self.store
         if keeps_virtual:
-            copy_changes(store, present, self.first_index)
+            copy_changes(store, current_store, self.first_index)
         for row in RECORDS:
-            mine = row.table(store)
-            for key, current in row.table(present).changed_after(self.first_index):
-                if (staged := mine.get(key)) is not None and not (keeps_virtual and staged == current):
+            staged_table = row.table(store)
+            for key, current in row.table(current_store).changed_after(self.first_index):
+                if (staged := staged_table.get(key)) is not None and not (keeps_virtual and staged == current):
                     row.put(store, key, replace(staged, modify_index=moment.index))
-        store.access.secrets.set(ONLY, present.access.secrets.get(ONLY))
+        store.access.secrets.set(SINGLETON_KEY, current_store.access.secrets.get(SINGLETON_KEY))
         if terms is not None:
-            keep_trust(store, present, moment, terms)
+            keep_trust(store, current_store, moment, terms)
         else:
-            keep_links(store, present, is_recovery=False)
+            keep_links(store, current_store, is_recovery=False)
         store.commit()
-        self._delay_locks(moment, present)
+        self._delay_locks(moment, current_store)
         for session in store.sessions:
             for binding in bindings(session):
                 check = store.checks.get(binding)
                 if binding[1] and (check is None or check.status is HealthStatus.CRITICAL):
-                    store.sessions.lose(binding)
-        end_lost_sessions(store, moment)
+                    store.sessions.invalidate_bound(binding)
+        invalidate_lost_sessions(store, moment)
         if store.history.names:
             store.history.rebase_after_restore(moment)
             store.history.note(store.keys.commit(moment.index), store.keys, Stamp(moment.index, moment.date_ns))
         store.commit()
-        if store.keys or present.keys.index_below(b""):  # skipped without keys, so that a server that predates them can read the snapshot
+        # skipped without keys, so that a server that predates them can read the snapshot
+        if store.keys or current_store.keys.index_below(b""):
             store.keys.deletions.add(moment.index, b"", is_prefix=True)
         return store
 
-    def _add_frames(self, frames: Sequence[bytes], part: RestorePart, moment: Moment, present: Store) -> None:
+    def _add_frames(self, frames: Sequence[bytes], part: RestorePart, moment: Moment, current_store: Store) -> None:
         keys = decode_keys(frames) or []  # most parts have only keys
         for frame in map(decode_frame, frames[len(keys) :]):
             kind = frame.WhichOneof("content")
@@ -143,12 +144,12 @@ class Staging:
             elif kind == "key_batch" and part.has_key_batches:
                 keys += from_batch(frame.key_batch)
             else:
-                self._add_keys(keys, part, moment.index, present)
+                self._add_keys(keys, part, moment.index, current_store)
                 keys.clear()
-                self._add_frame(frame, kind, part, moment, present)
-        self._add_keys(keys, part, moment.index, present)
+                self._add_frame(frame, kind, part, moment, current_store)
+        self._add_keys(keys, part, moment.index, current_store)
 
-    def _add_frame(self, frame: command_pb2.StateFrame, kind: str | None, part: RestorePart, moment: Moment, present: Store) -> None:
+    def _add_frame(self, frame: command_pb2.StateFrame, kind: str | None, part: RestorePart, moment: Moment, current_store: Store) -> None:
         require(kind in CONTENT or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
         if kind == "lock_delay":
             self.store.keys.locks.set_delay(frame.lock_delay.key, moment.time_ns + min(part.lock_delay_ns, MAX_LOCK_DELAY_NS))
@@ -162,18 +163,18 @@ class Staging:
                 record = Record(record.row, record.key, replace(record.value, coordinate=None))
             # restore_virtual recognizes the file's instances by their new indexes
             is_agentless = part.keeps_virtual and kind == "service" and is_virtual(self.store.nodes.get(record.key[0]))
-            self._here(record, moment, present, keeps_indexes=part.keeps_indexes and not is_agentless).put(self.store)
+            self._adapt_to_cluster(record, moment, current_store, keeps_indexes=part.keeps_indexes and not is_agentless).put(self.store)
 
-    def _add_keys(self, keys: Sequence[KeyValue], part: RestorePart, index: int, present: Store) -> None:
+    def _add_keys(self, keys: Sequence[KeyValue], part: RestorePart, index: int, current_store: Store) -> None:
         """Adds keys with this cluster's indexes. To save memory, they share their bytes with the current keys where these are equal."""
         if not keys:
             return
         require(part.has_coordinates, "a frame out of place")
         restored: list[KeyValue] = []
-        for saved, old in zip(keys, present.keys.get_each([each.key for each in keys]), strict=True):
+        for saved, old in zip(keys, current_store.keys.get_each([each.key for each in keys]), strict=True):
             if saved.session:
                 require(saved.session in self.store.sessions, "a key without its session")
-            if part.keeps_indexes and self._can_keep_indexes(saved, saved, old, present):
+            if part.keeps_indexes and self._can_keep_indexes(saved, saved, old, current_store):
                 restored.append(saved)
             elif old is None:
                 restored.append(KeyValue(saved.key, saved.value, saved.flags, saved.session, saved.lock_index, index, index))
@@ -183,37 +184,37 @@ class Staging:
                 restored.append(KeyValue(old.key, value, saved.flags, saved.session, lock_index, old.create_index, index))
         self.store.keys.load_all(restored)
 
-    def _delay_locks(self, moment: Moment, present: Store) -> None:
+    def _delay_locks(self, moment: Moment, current_store: Store) -> None:
         """Carries over the current lock delays, and starts one for each lock that this restore releases."""
         locks = self.store.keys.locks
-        staged = {key: locks.delay_end(key) for key in present.keys.locks.between(b"", None)}
-        for key, until_ns in present.keys.locks.delays():
+        staged = {key: locks.delay_end(key) for key in current_store.keys.locks.between(b"", None)}
+        for key, until_ns in current_store.keys.locks.delays():
             locks.set_delay(key, max(until_ns, locks.delay_end(key)))
         for key, staged_ns in staged.items():
-            held, restored = present.keys.get(key), self.store.keys.get(key)
+            held, restored = current_store.keys.get(key), self.store.keys.get(key)
             assert held is not None, "a locked key exists"
             if restored is None or restored.session != held.session:
-                session = present.sessions.get(held.session)
+                session = current_store.sessions.get(held.session)
                 assert session is not None, "a lock has its session"
                 delay_lock(locks, moment, key, session)
                 if locks.delay_end(key) < staged_ns:
                     locks.set_delay(key, staged_ns)
 
-    def _here(self, record: Record, moment: Moment, present: Store, *, keeps_indexes: bool) -> Record:
+    def _adapt_to_cluster(self, record: Record, moment: Moment, current_store: Store, *, keeps_indexes: bool) -> Record:
         """Returns the record with this cluster's indexes and, for ``serfHealth``, the member's current status."""
         index = moment.index
-        old, value = record.row.table(present).get(record.key), record.value
+        old, value = record.row.table(current_store).get(record.key), record.value
         if isinstance(value, Check):
             if fold(value.check_id) == fold(SERF_HEALTH):
-                value = self._as_gossip_said(record.key[0], value, moment, present)
+                value = self._with_gossip_status(record.key[0], value, moment, current_store)
             if isinstance(old, Check):
                 value = replace(value, status_since_ns=status_since(old, value, moment))
-        if keeps_indexes and self._can_keep_indexes(record.value, value, old, present):
+        if keeps_indexes and self._can_keep_indexes(record.value, value, old, current_store):
             return Record(record.row, record.key, value)
         created = index if old is None else old.create_index
         return Record(record.row, record.key, replace(value, create_index=created, modify_index=index))
 
-    def _can_keep_indexes(self, saved: Any, value: Any, old: Any, present: Store) -> bool:
+    def _can_keep_indexes(self, saved: Any, value: Any, old: Any, current_store: Store) -> bool:
         """Whether a record can keep the file's indexes: every client that knows it, from Consul or from here, must see a higher index if it
         has changed.
 
@@ -225,22 +226,22 @@ class Staging:
             return False
         if isinstance(value, KeyValue):
             if old is None:
-                return present.keys.deletions.of(value.key) <= present.keys.deletions.floor
+                return current_store.keys.deletions.of(value.key) <= current_store.keys.deletions.floor
             if value.lock_index < old.lock_index + (value.session not in ("", old.session)):
                 return False
         if old is None or old.modify_index < value.modify_index:
             return True
         return bool(old == (replace(value, status_since_ns=old.status_since_ns) if isinstance(value, Check) else value))
 
-    def _as_gossip_said(self, name: str, check: Check, moment: Moment, present: Store) -> Check:
-        known = present.checks.get((name, fold(check.check_id)))
-        here, restored = present.nodes.get(name), self.store.nodes.get(name)
-        if known is None or here is None or restored is None or fold(here.id) != fold(restored.id):
+    def _with_gossip_status(self, name: str, check: Check, moment: Moment, current_store: Store) -> Check:
+        known = current_store.checks.get((name, fold(check.check_id)))
+        current_node, restored = current_store.nodes.get(name), self.store.nodes.get(name)
+        if known is None or current_node is None or restored is None or fold(current_node.id) != fold(restored.id):
             return replace(check, status=HealthStatus.CRITICAL, output=NOT_SEEN, status_since_ns=moment.date_ns)
         return replace(check, status=known.status, output=known.output)
 
 
-def _inflated(data: bytes) -> bytes:
+def _decompress(data: bytes) -> bytes:
     inflater = zlib.decompressobj()
     try:
         frames = inflater.decompress(data, 2 * MAX_FRAME_SIZE)

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from rostra.catalog.core.access_commands import with_ancestors
 from rostra.catalog.core.link_commands import keep_links
 from rostra.catalog.core.registrations import deregister
-from rostra.catalog.store.access_tables import ONLY, AccessTable, AccessTables, member_name
+from rostra.catalog.store.access_tables import SINGLETON_KEY, AccessTable, AccessTables, member_name
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.undo import Journal
@@ -30,15 +30,15 @@ from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms, Revived
 from rostra.errors import Conflict
 
-Linking = TypeVar("Linking", Token, Role)
-Kept = TypeVar("Kept", Token, Node, Check)
-Named = TypeVar("Named", Policy, Role)
+TokenOrRole = TypeVar("TokenOrRole", Token, Role)
+KeptRecord = TypeVar("KeptRecord", Token, Node, Check)
+PolicyOrRole = TypeVar("PolicyOrRole", Policy, Role)
 
-KEPT_OF_NAME: Final = 90
+MAX_NAME_PREFIX: Final = 90
 """Characters kept of a name when a hyphen and an ID are appended, so that the result stays within 128 characters."""
 
 
-class Origin(enum.Enum):
+class BackupOrigin(enum.Enum):
     """The cluster that saved a backup file."""
 
     THIS = enum.auto()
@@ -49,11 +49,11 @@ class Origin(enum.Enum):
     """An unrelated cluster."""
 
 
-def origin_of(terms: RestoreTerms, cluster_secrets: ClusterSecrets) -> Origin:
+def origin_of(terms: RestoreTerms, cluster_secrets: ClusterSecrets) -> BackupOrigin:
     """Returns the origin of the file that ``terms`` describes. ``cluster_secrets`` are those of the cluster that is restoring it."""
     if terms.cluster and terms.cluster in (terms.own_cluster, *cluster_secrets.ancestors):
-        return Origin.THIS
-    return Origin.LOST if terms.authority in (cluster_secrets.authority, *cluster_secrets.former_authorities) else Origin.OTHER
+        return BackupOrigin.THIS
+    return BackupOrigin.LOST if terms.authority in (cluster_secrets.authority, *cluster_secrets.former_authorities) else BackupOrigin.OTHER
 
 
 def is_admission(token: Token) -> bool:
@@ -67,33 +67,35 @@ def is_management(token: Token, roles: Mapping[str, Role] | AccessTable[Role]) -
     return any(link.id == MANAGEMENT_POLICY for holder in holders if holder is not None for link in holder.policies)
 
 
-def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms) -> None:
+def keep_trust(store: Store, current_store: Store, moment: Moment, terms: RestoreTerms) -> None:
     """Merges the current members, tokens and permissions into ``store``, which has the file's records. Raises ``Conflict``.
 
     The caller must invalidate the sessions of the nodes that this removes.
     """
-    secrets = present.access.secrets.get(ONLY)
+    secrets = current_store.access.secrets.get(SINGLETON_KEY)
     if secrets is None:
         raise Conflict("the leader has not stored the secrets of the cluster yet: try again")
     origin = origin_of(terms, secrets.cluster_secrets)
-    if origin is Origin.LOST:
+    if origin is BackupOrigin.LOST:
         cluster_secrets = with_ancestors(secrets.cluster_secrets, (*terms.ancestors, terms.cluster))
-        store.access.secrets.set(ONLY, replace(secrets, cluster_secrets=cluster_secrets, modify_index=moment.index))
-    keep_links(store, present, is_recovery=origin is Origin.LOST)
-    names = _member_names(present.access, store.access)
+        store.access.secrets.set(SINGLETON_KEY, replace(secrets, cluster_secrets=cluster_secrets, modify_index=moment.index))
+    keep_links(store, current_store, is_recovery=origin is BackupOrigin.LOST)
+    names = _member_names(current_store.access, store.access)
     saved_members = _members(store.access, names)
-    staying = _staying_tokens(store.access, present.access, names, origin, terms.caller)
-    _sift_tokens(store.access, present.access, staying, moment, origin, revives=terms.revives_tokens)
-    now, revived_roles = _with_revived(store.access, present.access, terms.revived, moment) if terms.revived else (present.access, {})
-    if origin is Origin.THIS:
-        _sift_grants(store.access, now, moment, revives=terms.revives_tokens)
-    _keep_tokens(store.access, now, staying, moment)
+    kept_tokens = _tokens_to_keep(store.access, current_store.access, names, origin, terms.caller)
+    _filter_tokens(store.access, current_store.access, kept_tokens, moment, origin, revives=terms.revives_tokens)
+    current, revived_roles = (
+        _with_revived(store.access, current_store.access, terms.revived, moment) if terms.revived else (current_store.access, {})
+    )
+    if origin is BackupOrigin.THIS:
+        _filter_grants(store.access, current, moment, revives=terms.revives_tokens)
+    _keep_tokens(store.access, current, kept_tokens, moment)
     for key, role in revived_roles.items():
         if key in store.access.roles:  # including its links to deleted policies, which are restored too
             store.access.roles.set(key, role)
-    if (bootstrap := present.access.bootstraps.get(ONLY)) is not None:
-        store.access.bootstraps.set(ONLY, bootstrap)
-    _keep_nodes(store, present, _members(store.access, names), saved_members)
+    if (bootstrap := current_store.access.bootstraps.get(SINGLETON_KEY)) is not None:
+        store.access.bootstraps.set(SINGLETON_KEY, bootstrap)
+    _keep_nodes(store, current_store, _members(store.access, names), saved_members)
 
 
 def _member_names(*accesses: AccessTables) -> dict[str, str]:
@@ -109,50 +111,52 @@ def _members(access: AccessTables, names: Mapping[str, str]) -> dict[str, str]:
     return {names[key]: token.secret_id for key, token in access.tokens.items() if key in names}
 
 
-def _staying_tokens(saved: AccessTables, now: AccessTables, members: Mapping[str, str], origin: Origin, caller: str) -> dict[str, Token]:
+def _tokens_to_keep(
+    saved: AccessTables, current: AccessTables, members: Mapping[str, str], origin: BackupOrigin, caller: str
+) -> dict[str, Token]:
     """Returns the current tokens that survive the restore unchanged.
 
     Every cluster has its own anonymous token, so one from another log does not count as the same token.
     """
 
-    def stays(key: str, token: Token) -> bool:
-        if key in members or token.invitation is not None or key == caller.lower() or is_management(token, now.roles):
+    def is_kept(key: str, token: Token) -> bool:
+        if key in members or token.invitation is not None or key == caller.lower() or is_management(token, current.roles):
             return True
         if key == ANONYMOUS_TOKEN:
-            return origin is Origin.THIS or key not in saved.tokens
+            return origin is BackupOrigin.THIS or key not in saved.tokens
         return key in saved.tokens or saved.tokens.find(digest(token.secret_id)) is not None
 
-    return {key: token for key, token in now.tokens.items() if stays(key, token)}
+    return {key: token for key, token in current.tokens.items() if is_kept(key, token)}
 
 
-def _sift_tokens(
-    saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment, origin: Origin, *, revives: bool
+def _filter_tokens(
+    saved: AccessTables, current: AccessTables, kept_tokens: Mapping[str, Token], moment: Moment, origin: BackupOrigin, *, revives: bool
 ) -> None:
     """Removes those of the file's tokens that must not be restored."""
-    taken = {token.secret_id for token in staying.values()}
+    taken = {token.secret_id for token in kept_tokens.values()}
 
-    def comes(token: Token) -> bool:
+    def is_restored(token: Token) -> bool:
         if token.secret_id in taken:
             return False
-        if origin is Origin.THIS:
-            return revives and not (is_admission(token) or is_management(token, saved.roles) or is_management(token, now.roles))
-        return origin is Origin.LOST or not is_admission(token)
+        if origin is BackupOrigin.THIS:
+            return revives and not (is_admission(token) or is_management(token, saved.roles) or is_management(token, current.roles))
+        return origin is BackupOrigin.LOST or not is_admission(token)
 
-    for key, token in [each for each in saved.tokens.items() if each[0] not in staying]:
-        if not comes(token):
+    for key, token in [each for each in saved.tokens.items() if each[0] not in kept_tokens]:
+        if not is_restored(token):
             saved.tokens.set(key, None)
         elif token.membership is not None:  # times and epochs of the lost log mean nothing in this one
             saved.tokens.set(key, replace(token, membership=replace(token.membership, seen_ns=moment.time_ns, epoch=0)))
 
 
-def _with_revived(saved: AccessTables, now: AccessTables, revived: Revived, moment: Moment) -> tuple[AccessTables, dict[str, Role]]:
+def _with_revived(saved: AccessTables, current: AccessTables, revived: Revived, moment: Moment) -> tuple[AccessTables, dict[str, Role]]:
     """Returns a copy of the current tables in which the records named in ``revived`` are as in the file. Also returns the revived roles."""
-    wanted, scratch = copy.copy(now), AccessTables(Journal())
-    wanted.policies, wanted.roles = _filled(scratch.policies, now.policies), _filled(scratch.roles, now.roles)
-    wanted.auth_methods = _filled(scratch.auth_methods, now.auth_methods)
-    wanted.binding_rules = _filled(scratch.binding_rules, now.binding_rules)
-    _put_named(wanted.policies, _revived_named(saved.policies, now.policies, revived.policies, moment), moment)
-    _put_named(wanted.roles, roles := _revived_named(saved.roles, now.roles, revived.roles, moment), moment)
+    wanted, scratch = copy.copy(current), AccessTables(Journal())
+    wanted.policies, wanted.roles = _copy_into(scratch.policies, current.policies), _copy_into(scratch.roles, current.roles)
+    wanted.auth_methods = _copy_into(scratch.auth_methods, current.auth_methods)
+    wanted.binding_rules = _copy_into(scratch.binding_rules, current.binding_rules)
+    _put_named(wanted.policies, _revived_named(saved.policies, current.policies, revived.policies, moment), moment)
+    _put_named(wanted.roles, roles := _revived_named(saved.roles, current.roles, revived.roles, moment), moment)
     for key in revived.auth_methods:
         if (method := saved.auth_methods.get(key)) is not None:
             wanted.auth_methods.set(key, replace(method, modify_index=moment.index))
@@ -162,103 +166,107 @@ def _with_revived(saved: AccessTables, now: AccessTables, revived: Revived, mome
     return wanted, roles
 
 
-def _filled(empty: AccessTable[Any], present: AccessTable[Any]) -> AccessTable[Any]:
-    for key, record in present.items():
+def _copy_into(empty: AccessTable[Any], source: AccessTable[Any]) -> AccessTable[Any]:
+    for key, record in source.items():
         empty.set(key, record)
     return empty
 
 
-def _revived_named(saved: AccessTable[Named], now: AccessTable[Named], keys: Iterable[str], moment: Moment) -> dict[str, Named]:
+def _revived_named(
+    saved: AccessTable[PolicyOrRole], current: AccessTable[PolicyOrRole], keys: Iterable[str], moment: Moment
+) -> dict[str, PolicyOrRole]:
     """Returns the file's records with these keys. One that was deleted and recreated gets the new ID, because the current links refer to
     that."""
     found = {}
     for key in keys:
         if (record := saved.get(key)) is not None:
-            heir = now.get(key) or now.find(record.name.lower()) or record
-            found[heir.id.lower()] = replace(record, id=heir.id, create_index=heir.create_index, modify_index=moment.index)
+            successor = current.get(key) or current.find(record.name.lower()) or record
+            found[successor.id.lower()] = replace(record, id=successor.id, create_index=successor.create_index, modify_index=moment.index)
     return found
 
 
-def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revives: bool) -> None:
+def _filter_grants(saved: AccessTables, current: AccessTables, moment: Moment, *, revives: bool) -> None:
     """For a backup of this cluster, keeps the records that grant permissions as they are now, or deleted.
 
     Only a deleted policy is restored, because it grants nothing until something links to it.
     """
     tables: tuple[tuple[AccessTable[Any], AccessTable[Any]], ...] = (
-        (saved.roles, now.roles),
-        (saved.auth_methods, now.auth_methods),
-        (saved.binding_rules, now.binding_rules),
+        (saved.roles, current.roles),
+        (saved.auth_methods, current.auth_methods),
+        (saved.binding_rules, current.binding_rules),
     )
-    for table, present in tables:
+    for table, current_table in tables:
         for key, _ in list(table.items()):
-            if key in present or not revives:
-                table.set(key, present.get(key))
-    roles = {key: _without_dead_links(role, now, moment) for key, role in now.roles.items() if key in saved.roles}
+            if key in current_table or not revives:
+                table.set(key, current_table.get(key))
+    roles = {key: _without_dead_links(role, current, moment) for key, role in current.roles.items() if key in saved.roles}
     _put_named(saved.roles, roles, moment)
     linked = {link.id.lower() for role in roles.values() for link in role.policies}
-    _put_named(saved.policies, {key: policy for key, policy in now.policies.items() if key in saved.policies or key in linked}, moment)
+    _put_named(saved.policies, {key: policy for key, policy in current.policies.items() if key in saved.policies or key in linked}, moment)
 
 
-def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment) -> None:
+def _keep_tokens(saved: AccessTables, current: AccessTables, kept_tokens: Mapping[str, Token], moment: Moment) -> None:
     """Stores the surviving tokens with their current roles and policies, and the built-in policies."""
-    for key, token in staying.items():
-        if _differs(saved.tokens.get(key), kept := _without_dead_links(token, now, moment)):
+    for key, token in kept_tokens.items():
+        if _needs_update(saved.tokens.get(key), kept := _without_dead_links(token, current, moment)):
             saved.tokens.set(key, kept)
-    linked = {link.id.lower() for token in staying.values() for link in token.roles}
-    roles = {key: _without_dead_links(role, now, moment) for key, role in now.roles.items() if key in linked}
+    linked = {link.id.lower() for token in kept_tokens.values() for link in token.roles}
+    roles = {key: _without_dead_links(role, current, moment) for key, role in current.roles.items() if key in linked}
     _put_named(saved.roles, roles, moment)
-    holders: list[Token | Role] = [*staying.values(), *roles.values()]
+    holders: list[Token | Role] = [*kept_tokens.values(), *roles.values()]
     linked = {link.id.lower() for holder in holders for link in holder.policies}
-    linked |= {link.id.lower() for token in staying.values() for link in token.offered_policies}
-    _put_named(saved.policies, {key: policy for key, policy in now.policies.items() if key in linked or key.startswith(RESERVED)}, moment)
+    linked |= {link.id.lower() for token in kept_tokens.values() for link in token.offered_policies}
+    _put_named(
+        saved.policies, {key: policy for key, policy in current.policies.items() if key in linked or key.startswith(RESERVED)}, moment
+    )
 
 
-def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> Linking:
+def _without_dead_links(record: TokenOrRole, current: AccessTables, moment: Moment) -> TokenOrRole:
     """Returns the record without its links to deleted policies and roles. They would grant permissions again if the file restored their
     targets."""
-    living = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in now.policies))
-    if isinstance(living, Token):
-        living = replace(living, roles=tuple(link for link in living.roles if link.id.lower() in now.roles))
-        if living.invitation is not None:
-            offered = tuple(link for link in living.offered_policies if link.id.lower() in now.policies)
-            living = replace(living, invitation=replace(living.invitation, policies=offered))
-    return record if living == record else replace(living, modify_index=moment.index)
+    cleaned = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in current.policies))
+    if isinstance(cleaned, Token):
+        cleaned = replace(cleaned, roles=tuple(link for link in cleaned.roles if link.id.lower() in current.roles))
+        if cleaned.invitation is not None:
+            offered = tuple(link for link in cleaned.offered_policies if link.id.lower() in current.policies)
+            cleaned = replace(cleaned, invitation=replace(cleaned.invitation, policies=offered))
+    return record if cleaned == record else replace(cleaned, modify_index=moment.index)
 
 
-def _put_named(table: AccessTable[Named], kept: Mapping[str, Named], moment: Moment) -> None:
+def _put_named(table: AccessTable[PolicyOrRole], kept: Mapping[str, PolicyOrRole], moment: Moment) -> None:
     """Stores current policies or roles in the table. Any other record with one of their names gets its ID appended to its name."""
     names = {record.name.lower() for record in kept.values()}
     for key, record in [each for each in table.items() if each[0] not in kept and each[1].name.lower() in names]:
-        table.set(key, replace(record, name=f"{record.name[:KEPT_OF_NAME]}-{key}", modify_index=moment.index))
+        table.set(key, replace(record, name=f"{record.name[:MAX_NAME_PREFIX]}-{key}", modify_index=moment.index))
     for key, record in kept.items():
         table.set(key, record)
 
 
-def _keep_nodes(store: Store, present: Store, members: Mapping[str, str], saved_members: Mapping[str, str]) -> None:
+def _keep_nodes(store: Store, current_store: Store, members: Mapping[str, str], saved_members: Mapping[str, str]) -> None:
     """Removes the file's agent nodes that are no longer members, or whose name now belongs to another machine.
 
     A member keeps its current node and ``serfHealth``; its agent registers the rest again. ``saved_members`` are the members in the file.
     """
     serf = fold(SERF_HEALTH)
-    known = {name: node for name, node in present.nodes.items() if name in members}
+    known = {name: node for name, node in current_store.nodes.items() if name in members}
     taken_ids = {fold(node.id) for node in known.values() if node.id}
 
-    def returns(name: str, node_id: str) -> bool:
+    def is_restored(name: str, node_id: str) -> bool:
         if name in known:
             return fold(known[name].id) == node_id
         if name in saved_members or (name, serf) in store.checks:
             return name in members and members[name] == saved_members.get(name) and node_id not in taken_ids
         return node_id not in taken_ids
 
-    for name in [name for name, node in store.nodes.items() if not returns(name, fold(node.id))]:
+    for name in [name for name, node in store.nodes.items() if not is_restored(name, fold(node.id))]:
         deregister(store, Deregistration(name))
     for name, node in known.items():
-        if _differs(store.nodes.get(name), node):
+        if _needs_update(store.nodes.get(name), node):
             store.set_node(name, node)
-        if (health := present.checks.get((name, serf))) is not None and _differs(store.checks.get((name, serf)), health):
+        if (health := current_store.checks.get((name, serf))) is not None and _needs_update(store.checks.get((name, serf)), health):
             store.set_check((name, serf), health)
 
 
-def _differs(staged: Kept | None, kept: Kept) -> bool:
+def _needs_update(staged: KeptRecord | None, kept: KeptRecord) -> bool:
     """Whether ``kept`` must replace the staged record. Most are the same as in the file, and comparing is much faster than storing."""
     return staged is None or staged.modify_index < kept.modify_index or replace(staged, modify_index=kept.modify_index) != kept

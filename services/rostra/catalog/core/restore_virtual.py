@@ -29,52 +29,54 @@ def batch_starts(current: Callable[[], Store]) -> Iterator[Key]:
         start = batch[-1][0]
 
 
-def copy_batch(staged: Store, present: Store, start: Key, first_index: int) -> None:
+def copy_batch(staged: Store, current_store: Store, start: Key, first_index: int) -> None:
     """Copies the batch of instances that follows ``start``."""
-    for key, service in _batch(present, start):
-        if service.modify_index < first_index and is_virtual(present.nodes.get(key[0])):
-            _copy(staged, present, key)
-    staged.sessions.take_lost()  # the last part evaluates all sessions against the final checks
+    for key, service in _batch(current_store, start):
+        if service.modify_index < first_index and is_virtual(current_store.nodes.get(key[0])):
+            _copy(staged, current_store, key)
+    staged.sessions.take_invalidated()  # the last part evaluates all sessions against the final checks
 
 
-def copy_changes(staged: Store, present: Store, first_index: int) -> None:
+def copy_changes(staged: Store, current_store: Store, first_index: int) -> None:
     """Applies the registrations, status changes and deregistrations that the batches missed."""
-    for key, service in [(key, service) for key, service in staged.services.items() if key not in present.services]:
+    for key, service in [(key, service) for key, service in staged.services.items() if key not in current_store.services]:
         if service.modify_index < first_index and is_virtual(staged.nodes.get(key[0])):
             _remove(staged, key)
-    changed = {key for key, service in present.services.items() if _in_range(key) and staged.services.get(key) != service}
-    for one, other in ((present, staged), (staged, present)):
+    changed = {key for key, service in current_store.services.items() if _has_virtual_prefix(key) and staged.services.get(key) != service}
+    for source, other in ((current_store, staged), (staged, current_store)):
         changed.update(
-            (key[0], fold(check.service_id)) for key, check in one.checks.items() if _in_range(key) and other.checks.get(key) != check
+            (key[0], fold(check.service_id))
+            for key, check in source.checks.items()
+            if _has_virtual_prefix(key) and other.checks.get(key) != check
         )
     for key in sorted(changed):
-        if key in present.services and is_virtual(present.nodes.get(key[0])):
-            _copy(staged, present, key)
-    staged.sessions.take_lost()
+        if key in current_store.services and is_virtual(current_store.nodes.get(key[0])):
+            _copy(staged, current_store, key)
+    staged.sessions.take_invalidated()
 
 
-def _in_range(key: Key) -> bool:
+def _has_virtual_prefix(key: Key) -> bool:
     return VIRTUAL_PREFIX <= key[0] < VIRTUAL_END
 
 
 def _batch(store: Store, start: Key) -> list[tuple[Key, Service]]:
-    return [(key, service) for key, service in store.services.behind(start, BATCH_INSTANCES) if _in_range(key)]
+    return [(key, service) for key, service in store.services.after(start, BATCH_INSTANCES) if _has_virtual_prefix(key)]
 
 
-def _copy(staged: Store, present: Store, key: Key) -> None:
+def _copy(staged: Store, current_store: Store, key: Key) -> None:
     node = key[0]
     if node not in staged.nodes:
-        staged.set_node(node, present.nodes.get(node))
+        staged.set_node(node, current_store.nodes.get(node))
     elif not is_virtual(staged.nodes.get(node)):
         return  # the file has an ordinary node with this name
-    checks = {fold(check.check_id): check for check in present.checks_of(*key)}
+    checks = {fold(check.check_id): check for check in current_store.checks_of(*key)}
     for check in staged.checks_of(*key):
         if fold(check.check_id) not in checks:
             staged.set_check((node, fold(check.check_id)), None)
-    staged.set_service(key, present.services.get(key))
+    staged.set_service(key, current_store.services.get(key))
     for check_id, check in checks.items():
         saved = staged.checks.get((node, check_id))
-        if saved is not None and saved.service_id and (owner := (node, fold(saved.service_id))) not in present.services:
+        if saved is not None and saved.service_id and (owner := (node, fold(saved.service_id))) not in current_store.services:
             _remove(staged, owner)  # it loses this check, and would then stay healthy forever
         staged.set_check((node, check_id), check)
 

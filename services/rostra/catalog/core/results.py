@@ -66,7 +66,7 @@ class Results:
         """Returns the first outcome of the request, or None if it is unknown or no longer remembered."""
         return self._results.get(request_id)
 
-    def repeats(self, request_id: bytes, command: Command) -> bool:
+    def is_repeat(self, request_id: bytes, command: Command) -> bool:
         """Whether this request has been applied before. If its subject is not remembered, a matching ID is enough."""
         return request_id in self._results and self._subjects.get(request_id) in (None, subject_of(command))
 

@@ -3,8 +3,8 @@
 This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
 A session is invalidated when it is destroyed, when its node is removed, and when one of its checks becomes critical or is removed. The
-store marks such sessions as lost, and ``end_lost_sessions`` runs after each step of a command. TTLs are not handled here: the leader tracks
-them and destroys expired sessions.
+store marks such sessions as lost, and ``invalidate_lost_sessions`` runs after each step of a command. TTLs are not handled here: the leader
+tracks them and destroys expired sessions.
 
 A session can own its node: one group of commands creates both, and invalidating the session removes the node. Applications without an agent
 register in this way (``registration_servicer``).
@@ -54,7 +54,7 @@ def _require_new_node(store: Store, moment: Moment, session: Session) -> None:
         raise Conflict(f'node "{session.node}" is already registered')
 
 
-def end_session(store: Store, moment: Moment, session_id: str) -> None:
+def invalidate_session(store: Store, moment: Moment, session_id: str) -> None:
     """Removes a session, its prepared queries and the node that it owns, and releases or deletes its locked keys. Ignores an unknown
     session."""
     session = store.sessions.get(fold(session_id))
@@ -83,9 +83,9 @@ def delay_lock(locks: KeyLocks, moment: Moment, key: bytes, session: Session) ->
         locks.set_delay(key, moment.time_ns + delay_ns)
 
 
-def end_lost_sessions(store: Store, moment: Moment) -> None:
+def invalidate_lost_sessions(store: Store, moment: Moment) -> None:
     """Invalidates the sessions that have lost their node or a check. If one of them owned a node, that node's other sessions are lost
     too."""
-    while lost := store.sessions.take_lost():
+    while lost := store.sessions.take_invalidated():
         for session_id in lost:
-            end_session(store, moment, session_id)
+            invalidate_session(store, moment, session_id)

@@ -16,9 +16,9 @@ from rostra.catalog.core.frames import RecordCapture, is_in, pieces, record_of, 
 from rostra.catalog.core.restore import Staging
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.access_tables import ONLY
+from rostra.catalog.store.access_tables import SINGLETON_KEY
 from rostra.catalog.store.changes import Changes
-from rostra.catalog.store.forgotten import Deletion, Forgotten
+from rostra.catalog.store.forgotten import Deletion, ForgottenDeletions
 from rostra.catalog.store.record_types import RECORD_OF_FRAME
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import capture_topics
@@ -34,12 +34,12 @@ from rostra.v1 import command_pb2
 FORMAT_VERSION: Final = 1
 FRAMES_PER_STEP: Final = 64
 
-_STATE: Final = ("preamble", *RECORD_OF_FRAME, "secrets", "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
-_OF_RESTORE: Final = (*CONTENT, "lock_delay")
-_ORDER: Final = (*_STATE, "staged", *_OF_RESTORE, "trailer")
+_STATE_KINDS: Final = ("preamble", *RECORD_OF_FRAME, "secrets", "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
+_RESTORE_KINDS: Final = (*CONTENT, "lock_delay")
+_ORDER: Final = (*_STATE_KINDS, "staged", *_RESTORE_KINDS, "trailer")
 """The order of the frame kinds. The frames after ``staged`` belong to an unfinished restore."""
 _STAGED: Final = _ORDER.index("staged")
-_UNREAD: Final = Topic(TopicKind.NODES, "forgotten")
+_CARRIER_TOPIC: Final = Topic(TopicKind.NODES, "forgotten")
 """A dummy topic whose frames carry newer data. Older servers load it, but neither read nor save it."""
 
 
@@ -57,7 +57,7 @@ class Saver:
         self._keys_restored_at = state.store.keys.restored_at
         self._lowest_lock_index = state.store.keys.lowest_lock_index
         self._records = RecordCapture(state.store)
-        self._secrets = state.store.access.secrets.get(ONLY)
+        self._secrets = state.store.access.secrets.get(SINGLETON_KEY)
         self._delays = state.store.keys.locks.delays()
         self._deletions = state.store.keys.deletions.capture()
         self._keys_floor = state.store.keys.deletions.floor
@@ -103,10 +103,10 @@ class Saver:
         yield from _delay_frames(self._delays)
         for index, (is_prefix, key) in self._deletions:
             yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(key=key, with_prefix=is_prefix, index=index))
-        for removals in _removals(*self._forgotten_keys):
+        for removals in _encode_forgotten(*self._forgotten_keys):
             yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(with_prefix=True, index=self._keys_floor, forgotten=removals))
-        for removals in _removals(*self._forgotten_topics):
-            frame = _topic_frame(_UNREAD, self._floor)
+        for removals in _encode_forgotten(*self._forgotten_topics):
+            frame = _topic_frame(_CARRIER_TOPIC, self._floor)
             frame.topic_index.forgotten.CopyFrom(removals)
             yield frame
         for topic in self._topics:
@@ -133,8 +133,8 @@ def _delay_frames(delays: Iterable[tuple[bytes, int]]) -> Iterator[command_pb2.S
     return (command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key, until_ns=until_ns)) for key, until_ns in delays)
 
 
-def _removals(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.ForgottenRemovals]:
-    """Encodes a ``Forgotten``, the summary of deletions that are too old to be tracked individually.
+def _encode_forgotten(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.ForgottenRemovals]:
+    """Encodes a ``ForgottenDeletions``, the summary of deletions that are too old to be tracked individually.
 
     Older servers reject unknown kinds of frame, so the caller attaches each message to a frame that has no effect on them.
     """
@@ -144,7 +144,7 @@ def _removals(base: int, entries: Iterable[Deletion]) -> Iterator[command_pb2.Fo
         yield command_pb2.ForgottenRemovals(prefix=entry.key, index=entry.modify_index, base=base)
 
 
-def _load_removals(forgotten: Forgotten, removals: command_pb2.ForgottenRemovals) -> None:
+def _load_forgotten(forgotten: ForgottenDeletions, removals: command_pb2.ForgottenRemovals) -> None:
     forgotten.base = removals.base
     forgotten.is_inherited = False
     forgotten.add(removals.prefix, removals.index)
@@ -192,8 +192,8 @@ class Loader:
         self._frames = 0
         self._position = 0
         self._floor = 0
-        self._forgotten_topics = Forgotten()
-        self._notes: list[tuple[Topic, int]] = []
+        self._forgotten_topics = ForgottenDeletions()
+        self._topic_indexes: list[tuple[Topic, int]] = []
         self._results: list[tuple[bytes, CommandOutcome]] = []
         self._subjects: list[tuple[bytes, bytes]] = []
         self._complete = False
@@ -212,7 +212,7 @@ class Loader:
         return len(frames) == FRAMES_PER_STEP
 
     @property
-    def is_untouched(self) -> bool:
+    def is_empty(self) -> bool:
         """Whether no bytes have been fed."""
         return not self._frames and self._reader.is_empty
 
@@ -221,7 +221,7 @@ class Loader:
         if not self._complete or not self._reader.is_empty:
             raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
         topics = self._state.topics
-        topics.load(self._floor, self._notes)
+        topics.load(self._floor, self._topic_indexes)
         topics.forgotten = self._forgotten_topics
         # The index of SERVICES_WITH_INSTANCES is derived, so that snapshots stay equal to those of older servers. Removing an instance also
         # changes SERVICES.
@@ -239,25 +239,25 @@ class Loader:
         if position < 0 or self._complete or (position == 0) is not (self._frames == 0):
             raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
         self._position = position
-        self._take(kind, frame)
+        self._load_frame(kind, frame)
         self._frames += 1
 
-    def _take(self, kind: str, frame: command_pb2.StateFrame) -> None:
+    def _load_frame(self, kind: str, frame: command_pb2.StateFrame) -> None:
         match kind:
             case "preamble":
-                self._take_preamble(frame.preamble)
+                self._load_preamble(frame.preamble)
             case "topic_index" if frame.topic_index.HasField("forgotten"):
-                _load_removals(self._forgotten_topics, frame.topic_index.forgotten)
+                _load_forgotten(self._forgotten_topics, frame.topic_index.forgotten)
             case "topic_index":
                 note = frame.topic_index
                 require(note.kind in {kind.value for kind in TopicKind}, "a topic of an unknown kind")
-                self._notes.append((Topic(TopicKind(note.kind), note.name), note.index))
+                self._topic_indexes.append((Topic(TopicKind(note.kind), note.name), note.index))
             case "secrets":
-                self._store.access.secrets.set(ONLY, secrets_from_proto(frame.secrets))
+                self._store.access.secrets.set(SINGLETON_KEY, secrets_from_proto(frame.secrets))
             case "lock_delay":
                 self._store.keys.locks.set_delay(frame.lock_delay.key, frame.lock_delay.until_ns)
             case "key_deletion" if frame.key_deletion.HasField("forgotten"):
-                _load_removals(self._store.keys.deletions.forgotten, frame.key_deletion.forgotten)
+                _load_forgotten(self._store.keys.deletions.forgotten, frame.key_deletion.forgotten)
             case "key_deletion":
                 removed = frame.key_deletion
                 self._store.keys.deletions.add(removed.index, removed.key, is_prefix=removed.with_prefix)
@@ -271,7 +271,7 @@ class Loader:
                 if frame.result.subject:
                     self._subjects.append((frame.result.request_id, frame.result.subject))
             case "staged":
-                self._take_staging(frame.staged)
+                self._load_staging(frame.staged)
             case "trailer":
                 require(frame.trailer.frames == self._frames, f"{self._frames} frames and not {frame.trailer.frames}")
                 self._complete = True
@@ -282,7 +282,7 @@ class Loader:
             case _:
                 record_of(frame, is_in(self._store)).put(self._store)
 
-    def _take_preamble(self, preamble: command_pb2.StatePreamble) -> None:
+    def _load_preamble(self, preamble: command_pb2.StatePreamble) -> None:
         require(preamble.format_version == FORMAT_VERSION, f"format {preamble.format_version}, this version reads {FORMAT_VERSION}")
         self._state.applied_index = preamble.applied_index
         self._state.skipped_indexes = preamble.skipped_indexes
@@ -294,7 +294,7 @@ class Loader:
         self._store.keys.restored_at = preamble.keys_restored_at
         self._store.keys.lowest_lock_index = preamble.lowest_lock_index
 
-    def _take_staging(self, head: command_pb2.StagedRestore) -> None:
+    def _load_staging(self, head: command_pb2.StagedRestore) -> None:
         self._store.commit()
         staging = self._state.staging = Staging(head.restore_id, head.first_index)
         staging.next_number, staging.time_ns = head.next_number, head.time_ns
@@ -303,12 +303,14 @@ class Loader:
 
 def _next_position(kind: str, after: int) -> int:
     """Returns the first position of this kind of frame in ``_ORDER`` at or after ``after``, or -1 if there is none."""
-    return next((position for position in range(after, len(_ORDER)) if _ORDER[position] == kind and not _skips(kind, after, position)), -1)
+    return next(
+        (position for position in range(after, len(_ORDER)) if _ORDER[position] == kind and not _skips_staged(kind, after, position)), -1
+    )
 
 
-def _skips(kind: str, after: int, position: int) -> bool:
+def _skips_staged(kind: str, after: int, position: int) -> bool:
     """Whether moving to this position would enter the restore section although no ``staged`` frame has been read."""
-    return kind in _OF_RESTORE and after < _STAGED < position
+    return kind in _RESTORE_KINDS and after < _STAGED < position
 
 
 def outcome_to_proto(outcome: CommandOutcome) -> command_pb2.CommandResult:

@@ -44,7 +44,7 @@ from rostra.catalog.core.registrations import deregister, register
 from rostra.catalog.core.request_ids import subject_of
 from rostra.catalog.core.restore import MAX_ANCESTORS, Staging
 from rostra.catalog.core.results import CommandOutcome, Results
-from rostra.catalog.core.session_commands import create_session, end_lost_sessions, end_session
+from rostra.catalog.core.session_commands import create_session, invalidate_lost_sessions, invalidate_session
 from rostra.catalog.core.transactions import rolled_back, run
 from rostra.catalog.store.changes import Changes, Restore
 from rostra.catalog.store.key_store import NO_KEYS, KeyChanges
@@ -139,7 +139,7 @@ class CatalogState:
     def set_date(self, date_ns: int) -> None:
         """Sets the wall-clock date from the one that the last entry carries."""
         self.date_lead_ns = date_ns - self.time_ns
-        self.changes.end_at(date_ns)
+        self.changes.clamp_times(date_ns)
 
     def time_at(self, wall_ns: int) -> int:
         """Converts a wall-clock time to log time, for comparison with the times that the state has from entries."""
@@ -166,7 +166,7 @@ class CatalogState:
         self.skip(index, term, time_ns)
         index = self.applied_index
         if author is not UNKNOWN:
-            self.changes.note_author(author)
+            self.changes.record_author(author)
         outcome = self.results.get(request_id) if request_id else None
         if outcome is not None:
             return ApplyResult(outcome, NOTHING_TOUCHED)
@@ -179,7 +179,7 @@ class CatalogState:
                 if result.errors:
                     raise rolled_back(result)
             else:
-                self._do(command, Moment(index, self.time_ns, self.date_lead_ns))
+                self._apply_command(command, Moment(index, self.time_ns, self.date_lead_ns))
         except RostraError as error:
             self.store.rollback()
             outcome, touched, keys = CommandOutcome(index, error, result), NOTHING_TOUCHED, NO_KEYS
@@ -189,7 +189,7 @@ class CatalogState:
             keys, touched = self.store.keys.commit(index), self.store.commit()
             if keys is not NO_KEYS:
                 self.changes.add_keys(index, self.date_ns, keys, author)
-                if self.store.history.names and self.store.history.concerns(keys):
+                if self.store.history.names and self.store.history.may_record(keys):
                     self.store.history.note(keys, self.store.keys, self._stamp(author))
             outcome = CommandOutcome(index, None, result)
             if touched:
@@ -213,7 +213,7 @@ class CatalogState:
         self.term_before = self.applied_term
         self.applied_index, self.applied_term, self.time_ns = index, term, max(time_ns, self.time_ns)
         self.store.keys.locks.expire(self.time_ns)
-        if self.staging is not None and self.staging.is_over(self.time_ns):
+        if self.staging is not None and self.staging.has_timed_out(self.time_ns):
             self.staging = None
 
     def _stamp(self, author: Author) -> Stamp:
@@ -270,7 +270,7 @@ class CatalogState:
 
     # --- commands ---
 
-    def _do(self, command: Command, moment: Moment) -> None:
+    def _apply_command(self, command: Command, moment: Moment) -> None:
         match command:
             case KeyOperation():
                 write_key(self.store, moment, command)
@@ -283,7 +283,7 @@ class CatalogState:
                 self.store.keys.deletions.forgotten.reset(self.store.keys.deletions.floor)
             case CommandGroup():
                 for part in command.commands:
-                    self._do(part, moment)
+                    self._apply_command(part, moment)
             case AutopilotChange():
                 self._change_autopilot(command)
             case CoordinateUpdate():
@@ -292,7 +292,7 @@ class CatalogState:
             case CreateSession(session):
                 create_session(self.store, moment, session)
             case DestroySession(session_id):
-                end_session(self.store, moment, session_id)
+                invalidate_session(self.store, moment, session_id)
             case SetAccess():
                 set_access(self.store, moment, command)
             case RemoveAccess(kind, record_id):
@@ -319,7 +319,7 @@ class CatalogState:
                 self.store.history.apply(command, moment)
             case RestorePart() | Transaction():
                 raise BadRequest("a restore is no part of a group", field="command.group")
-        end_lost_sessions(self.store, moment)
+        invalidate_lost_sessions(self.store, moment)
 
     def _change_autopilot(self, change: AutopilotChange) -> None:
         """Replaces the configuration. The only possible error comes before the change, so no rollback is needed."""

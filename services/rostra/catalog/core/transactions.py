@@ -12,9 +12,9 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
-from rostra.catalog.core.key_commands import shown, write_key
+from rostra.catalog.core.key_commands import printable_key, write_key
 from rostra.catalog.core.registrations import deregister, register_check, register_node, register_service
-from rostra.catalog.core.session_commands import end_lost_sessions
+from rostra.catalog.core.session_commands import invalidate_lost_sessions
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.sorted_records import end_of_prefix
 from rostra.catalog.store.store import Store, fold, without_coordinate
@@ -46,11 +46,11 @@ def run(store: Store, moment: Moment, transaction: Transaction) -> TransactionRe
     """Runs all operations. If the result has errors, the caller must undo the changes."""
     results: list[Record] = []
     errors: list[OperationError] = []
-    room = _Room()
+    budget = _ResultBudget()
     for number, operation in enumerate(transaction.operations):
         try:
-            found = _run_one(store, moment, operation, room)
-            end_lost_sessions(store, moment)
+            found = _run_one(store, moment, operation, budget)
+            invalidate_lost_sessions(store, moment)
         except RostraError as error:
             errors.append(OperationError(number, str(error)))
         else:
@@ -63,7 +63,7 @@ def rolled_back(result: TransactionResult) -> Conflict:
     return Conflict(f"the transaction was rolled back: {result.errors[0].message}")
 
 
-class _Room:
+class _ResultBudget:
     """Tracks how many more bytes the result may contain."""
 
     def __init__(self) -> None:
@@ -77,13 +77,13 @@ class _Room:
         return record
 
 
-def _run_one(store: Store, moment: Moment, operation: Operation, room: _Room) -> Sequence[Record]:
+def _run_one(store: Store, moment: Moment, operation: Operation, budget: _ResultBudget) -> Sequence[Record]:
     match operation:
         case KeyOperation():
             if operation.verb.writes:
                 written = write_key(store, moment, operation)
-                return () if written is None else (room.take(_without_value(written)),)
-            return [room.take(record) for record in _read_key(store, operation)]
+                return () if written is None else (budget.take(_without_value(written)),)
+            return [budget.take(record) for record in _read_key(store, operation)]
         case NodeOperation():
             return _run_node(store, moment.index, operation)
         case ServiceOperation(verb, node_name, service):
@@ -105,26 +105,26 @@ def _read_key(store: Store, operation: KeyOperation) -> Iterable[KeyValue]:
     match verb:
         case KeyVerb.CHECK_NOT_EXISTS:
             if record is not None:
-                raise Conflict(f'key "{shown(key)}" exists')
+                raise Conflict(f'key "{printable_key(key)}" exists')
             return ()
         case KeyVerb.GET_OR_EMPTY:
             return (record or KeyValue(key),)
         case KeyVerb.GET:
             if record is None:
-                raise NotFound(f'key "{shown(key)}" doesn\'t exist')
+                raise NotFound(f'key "{printable_key(key)}" doesn\'t exist')
             return (record,)
         case KeyVerb.CHECK_INDEX:
             if record is None:
-                raise NotFound(f'failed to check index, key "{shown(key)}" doesn\'t exist')
+                raise NotFound(f'failed to check index, key "{printable_key(key)}" doesn\'t exist')
             if record.modify_index != operation.index:
                 found = f"current modify index {record.modify_index} != {operation.index}"
-                raise Conflict(f'failed index check for key "{shown(key)}", {found}')
+                raise Conflict(f'failed index check for key "{printable_key(key)}", {found}')
         case _:
             if record is None:
-                raise NotFound(f'failed to check session, key "{shown(key)}" doesn\'t exist')
+                raise NotFound(f'failed to check session, key "{printable_key(key)}" doesn\'t exist')
             if record.session != fold(operation.session):
                 found = f'current session "{record.session}" != "{operation.session}"'
-                raise Conflict(f'failed session check for key "{shown(key)}", {found}')
+                raise Conflict(f'failed session check for key "{printable_key(key)}", {found}')
     return (_without_value(record),)
 
 
@@ -189,16 +189,16 @@ def _run_check(store: Store, moment: Moment, verb: CatalogVerb, check: Check) ->
     return (old,)
 
 
-def _must_write(verb: CatalogVerb, old: Node | Service | Check | None, new: Node | Service | Check, what: str) -> bool:
+def _must_write(verb: CatalogVerb, old: Node | Service | Check | None, new: Node | Service | Check, description: str) -> bool:
     """Checks the condition of the verb. Returns whether the record is to be written."""
     index = 0 if old is None else old.modify_index
     match verb:
         case CatalogVerb.GET if old is None:
-            raise NotFound(f"{what} doesn't exist")
+            raise NotFound(f"{description} doesn't exist")
         case CatalogVerb.CAS if index != new.modify_index:
-            raise Conflict(f"failed to set {what}, index is stale")
+            raise Conflict(f"failed to set {description}, index is stale")
         case CatalogVerb.DELETE_CAS if old is not None and index != new.modify_index:
-            raise Conflict(f"failed to delete {what}, index is stale")
+            raise Conflict(f"failed to delete {description}, index is stale")
         case _:
             return verb in (CatalogVerb.SET, CatalogVerb.CAS)
 

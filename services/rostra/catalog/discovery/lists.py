@@ -39,7 +39,7 @@ from rostra.v1.common_pb2 import ReadMeta
 SERVICE: Final = "service"
 CHECK: Final = "check"
 """The first element of a page key in a node's list, which contains both services and checks."""
-COORDINATE_PAGES: Final = 16
+COORDINATE_PAGE_FACTOR: Final = 16
 """A page of coordinates is this many times the usual size, about 17,000 nodes, because each page fetches all coordinates from gossip."""
 
 
@@ -57,14 +57,14 @@ class CatalogLists:
     ) -> catalog_pb2.ListServicesResponse:
         page = NamedPage(request, "services")
         entries, sieve = Entries(self._store, page), Sieve(caller, NO_CONDITIONS, wanted)
-        of_nodes = Sieve(caller, Conditions.of(node_meta=request.node_meta.items()), None)
-        found = entries.summaries_on(lambda node: bool(of_nodes.nodes([node]))) if request.node_meta else entries.summaries()
+        node_sieve = Sieve(caller, Conditions.of(node_meta=request.node_meta.items()), None)
+        found = entries.summaries_on(lambda node: bool(node_sieve.nodes([node]))) if request.node_meta else entries.summaries()
 
-        def shown(summary: ServiceSummary) -> catalog_pb2.ServiceSummary | None:
+        def to_message(summary: ServiceSummary) -> catalog_pb2.ServiceSummary | None:
             return summary_to_proto(summary) if sieve.summaries([summary]) else None
 
         response = catalog_pb2.ListServicesResponse(meta=meta)
-        await page.fill(response.services, found, shown, await start_request())
+        await page.fill(response.services, found, to_message, await start_request())
         response.next = page.next
         return response
 
@@ -80,18 +80,18 @@ class CatalogLists:
         services = () if kind == CHECK else entries.services_on(fold(node.name), after)
         checks = entries.checks_on(fold(node.name), after if kind == CHECK else "")
 
-        def shown_service(service: Service) -> catalog_pb2.Service | None:
+        def service_message(service: Service) -> catalog_pb2.Service | None:
             is_listed = caller.allows(Resource.SERVICE, Level.READ, service.name) and (wanted is None or wanted(service))
             return service_to_proto(service) if is_listed else None
 
-        def shown_check(check: Check) -> catalog_pb2.Check | None:
+        def to_check_message(check: Check) -> catalog_pb2.Check | None:
             return check_message(check, without_output=request.without_check_outputs) if sees_check(caller, check, self._store()) else None
 
         response = catalog_pb2.ListNodeServicesResponse(node=node_to_proto(node), meta=meta)
         page.count(response.node)
         time_slice = await start_request()
-        await page.fill(response.services, (((SERVICE, key[1]), each) for key, each in services), shown_service, time_slice)
-        await page.fill(response.checks, (((CHECK, key[1]), each) for key, each in checks), shown_check, time_slice)
+        await page.fill(response.services, (((SERVICE, key[1]), each) for key, each in services), service_message, time_slice)
+        await page.fill(response.checks, (((CHECK, key[1]), each) for key, each in checks), to_check_message, time_slice)
         response.next = page.next
         return response
 
@@ -131,33 +131,33 @@ class CatalogLists:
         return False
 
     async def coordinates(
-        self, request: catalog_pb2.ListNodeCoordinatesRequest, caller: Caller, of_members: Mapping[str, Coordinate]
+        self, request: catalog_pb2.ListNodeCoordinatesRequest, caller: Caller, member_coordinates: Mapping[str, Coordinate]
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
         """Lists the nodes' coordinates, from gossip or else from the store.
 
         Pages are sorted by lowercase name, like the store. A whole list is sorted by the name as written.
         """
         page = NamedPage(request, "coordinates", parts=2, max_bytes=RAISED_BYTES)
-        page.page_bytes *= COORDINATE_PAGES
+        page.page_bytes *= COORDINATE_PAGE_FACTOR
         nodes = Entries(self._store, page).of_table(lambda store: store.nodes)
         stored = (
-            ((key, node.name), None if node.coordinate is None or node.name in of_members else (node.name, node.coordinate))
+            ((key, node.name), None if node.coordinate is None or node.name in member_coordinates else (node.name, node.coordinate))
             for key, node in nodes
         )
-        gossiped = (((fold(name), name), (name, each)) for name, each in of_members.items())
+        gossiped = (((fold(name), name), (name, each)) for name, each in member_coordinates.items())
         time_slice = await start_request()
         found: Iterable[tuple[Key, tuple[str, Coordinate] | None]]
         if page.is_whole:
             found = await sorted_in_slices(chain(stored, gossiped), lambda entry: entry[0][1], time_slice)
         else:
-            behind = await sorted_in_slices((entry for entry in gossiped if entry[0] > page.after), itemgetter(0), time_slice)
-            found = merge(stored, behind, key=itemgetter(0))
+            remaining = await sorted_in_slices((entry for entry in gossiped if entry[0] > page.after), itemgetter(0), time_slice)
+            found = merge(stored, remaining, key=itemgetter(0))
 
-        def shown(named: tuple[str, Coordinate]) -> gossip_pb2.MemberCoordinate | None:
+        def to_message(named: tuple[str, Coordinate]) -> gossip_pb2.MemberCoordinate | None:
             name, coordinate = named
             return gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate)) if sees_node(caller, name) else None
 
         response = catalog_pb2.ListNodeCoordinatesResponse(may_hide=caller.hides_any(Resource.NODE))
-        await page.fill(response.coordinates, found, shown, time_slice)
+        await page.fill(response.coordinates, found, to_message, time_slice)
         response.next = page.next
         return response

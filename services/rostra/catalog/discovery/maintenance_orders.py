@@ -15,12 +15,12 @@ from rostra.catalog.store.store import fold
 from rostra.common.model.maintenance import FETCH_S, NOTICE, REPORT_S, MaintenanceOrder, notice_for
 from rostra.errors import Busy, Conflict, NotLeader, RostraError, UnknownOutcome
 
-MAX_OPEN: Final = 256
+MAX_PENDING: Final = 256
 NOTICE_EVERY_S: Final = 1.0
 """Gossip may lose an event, so the notice is repeated."""
 
 
-class _Open:
+class _PendingOrder:
     def __init__(self, node: str, order: MaintenanceOrder) -> None:
         self.node = fold(node)
         self.order = order
@@ -35,7 +35,7 @@ class MaintenanceOrders:
     def __init__(self, send_event: Callable[[str, bytes], Awaitable[object]], is_leader: Callable[[], bool]) -> None:
         self._send_event = send_event
         self._is_leader = is_leader
-        self._open: dict[bytes, _Open] = {}
+        self._pending: dict[bytes, _PendingOrder] = {}
 
     async def deliver(self, node: str, order: MaintenanceOrder) -> None:
         """Delivers an order, and returns when the node's agent has stored the change.
@@ -43,34 +43,34 @@ class MaintenanceOrders:
         Raises ``UnknownOutcome`` if the agent has fetched the order but does not report. After any other error nothing has changed, and the
         agent can no longer fetch the order.
         """
-        if len(self._open) >= MAX_OPEN:
-            raise Busy(f"{MAX_OPEN} orders for maintenance are open", retry_after_s=NOTICE_EVERY_S)
-        waiting = self._open[order.id] = _Open(node, order)
+        if len(self._pending) >= MAX_PENDING:
+            raise Busy(f"{MAX_PENDING} orders for maintenance are open", retry_after_s=NOTICE_EVERY_S)
+        waiting = self._pending[order.id] = _PendingOrder(node, order)
         try:
             await self._wait_for_fetch(node, waiting)
             if not await _is_set_within(waiting.reported, REPORT_S):
                 raise UnknownOutcome(f'the agent of node "{node}" has the order, but did not report in time: it may or may not be done')
         finally:
-            del self._open[order.id]
+            del self._pending[order.id]
         if waiting.refusal:
             raise Conflict(f'the agent of node "{node}" changed nothing: {waiting.refusal}')
 
     def fetch(self, node: str) -> Sequence[MaintenanceOrder]:
         """Returns the node's orders that have no result yet, including those fetched before, because a response may be lost."""
         key = fold(node)
-        found = [each for each in self._open.values() if each.node == key and not each.reported.is_set()]
+        found = [each for each in self._pending.values() if each.node == key and not each.reported.is_set()]
         for each in found:
             each.fetched.set()
         return [each.order for each in found]
 
     def report(self, node: str, order_id: bytes, refusal: str) -> None:
         """Records an order's result; ``refusal`` is empty on success. Ignores an unknown order, and one for another node."""
-        waiting = self._open.get(order_id)
+        waiting = self._pending.get(order_id)
         if waiting is not None and waiting.node == fold(node):
             waiting.refusal = refusal
             waiting.reported.set()
 
-    async def _wait_for_fetch(self, node: str, waiting: _Open) -> None:
+    async def _wait_for_fetch(self, node: str, waiting: _PendingOrder) -> None:
         cause = "it may be down, or its token may lack node:write"
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(FETCH_S):

@@ -42,8 +42,8 @@ from rostra.v1.maintenance_pb2_grpc import MaintenanceServiceServicer, Maintenan
 
 MAX_NAME_CHARACTERS: Final = 4096
 ID_BYTES: Final = 16
-NAME_AUTHOR_S: Final = 1.0
-WITHOUT_ORDERS: Final = ("0.1.", "0.2.")
+ATTRIBUTION_TIMEOUT_S: Final = 1.0
+UNSUPPORTED_VERSIONS: Final = ("0.1.", "0.2.")
 """The versions that do not support this service."""
 
 
@@ -57,13 +57,13 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
 
     @in_any_datacenter(MaintenanceServiceStub)
     async def OrderMaintenance(self, request: maintenance_pb2.OrderMaintenanceRequest, context: Any) -> Any:
-        _check(request)
+        _validate(request)
         if not self._leader.is_here:
-            return await self._at_leader("OrderMaintenance", request, context)
+            return await self._forward_to_leader("OrderMaintenance", request, context)
         change = Change("enable" if request.enable else "disable", "maintenance", id=request.service_id, node=request.node)
         with self._audit.record(change, request.header.request_id) as recording:
             caller = await self._fresh_caller(request.header)
-            service = self._service(caller, request.node, request.service_id) if request.service_id else None
+            service = self._writable_service(caller, request.node, request.service_id) if request.service_id else None
             if service is None:
                 self._require_node(caller, request.node)
             node = self._state.store.node(fold(request.node))
@@ -73,16 +73,16 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
             node = self._node_with_agent(request.node)
             service_id, name = (service.id, service.name) if service is not None else ("", "")
             order = MaintenanceOrder(secrets.token_bytes(ID_BYTES), service_id, name, request.enable, request.reason)
-            before = self._state.applied_index
+            reset_token = self._state.applied_index
             await self._orders.deliver(node.name, order)
             recording.outcome = CommandOutcome(self._state.applied_index)
-        await self._name_author(caller, node.name, order, before)
+        await self._attribute_to_caller(caller, node.name, order, reset_token)
         return maintenance_pb2.OrderMaintenanceResponse(index=recording.outcome.index)
 
     @in_any_datacenter(MaintenanceServiceStub)
     async def FetchMaintenanceOrders(self, request: maintenance_pb2.FetchMaintenanceOrdersRequest, context: Any) -> Any:
         if not self._leader.is_here:
-            return await self._at_leader("FetchMaintenanceOrders", request, context)
+            return await self._forward_to_leader("FetchMaintenanceOrders", request, context)
         self._require_node(await self._reads.caller(request.header), request.node)
         orders = [maintenance_pb2.MaintenanceOrder(**asdict(order)) for order in self._orders.fetch(request.node)]
         return maintenance_pb2.FetchMaintenanceOrdersResponse(orders=orders)
@@ -90,7 +90,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
     @in_any_datacenter(MaintenanceServiceStub)
     async def ReportMaintenance(self, request: maintenance_pb2.ReportMaintenanceRequest, context: Any) -> Any:
         if not self._leader.is_here:
-            return await self._at_leader("ReportMaintenance", request, context)
+            return await self._forward_to_leader("ReportMaintenance", request, context)
         self._require_node(await self._fresh_caller(request.header), request.node)
         self._orders.report(request.node, request.id, request.refusal[:MAX_REASON_BYTES])
         return maintenance_pb2.ReportMaintenanceResponse()
@@ -109,14 +109,14 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         )
         return await self._commands.write(command, timeout_s=timeout_s(request.header), author=client_author(caller.accessor_id))
 
-    async def _name_author(self, caller: Caller, node: str, order: MaintenanceOrder, after_index: int) -> None:
+    async def _attribute_to_caller(self, caller: Caller, node: str, order: MaintenanceOrder, after_index: int) -> None:
         """Records on all servers that the agent made its change on the caller's behalf. If that fails, the agent remains the author."""
         changes, check_id = self._state.changes, maintenance_check_id(order.service_id)
         for effect in changes.of_check(node, check_id, after_index + 1):
             if effect.author.kind is AuthorKind.AGENT and bool(effect.after) == order.enable:
                 author = replace(client_author(caller.accessor_id), ordered=EarlierCheck(effect.index, node, check_id))
                 with contextlib.suppress(RostraError):
-                    await self._commands.write(CommandGroup(()), timeout_s=NAME_AUTHOR_S, author=author)
+                    await self._commands.write(CommandGroup(()), timeout_s=ATTRIBUTION_TIMEOUT_S, author=author)
                 return
 
     async def _fresh_caller(self, header: common_pb2.RequestHeader) -> Caller:
@@ -124,13 +124,13 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return await self._access.caller()
 
-    async def _at_leader(self, method: str, request: Any, context: Any) -> Any:
+    async def _forward_to_leader(self, method: str, request: Any, context: Any) -> Any:
         stub = MaintenanceServiceStub(await self._leader.get())
-        before = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
+        reset_token = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
         try:
             return await response_of(getattr(stub, method)(request, timeout=context.time_remaining()))
         finally:
-            CLIENT.reset(before)
+            CLIENT.reset(reset_token)
 
     def _require_node(self, caller: Caller, name: str) -> None:
         """Requires write permission on the node. ACL rules are case-sensitive and the catalog is not, so the stored spelling is checked."""
@@ -138,7 +138,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         if not caller.allows(Resource.NODE, Level.WRITE, name if node is None else node.name):
             raise PermissionDenied(caller.refusal(Resource.NODE, Level.WRITE, name))
 
-    def _service(self, caller: Caller, node_name: str, service_id: str) -> Service:
+    def _writable_service(self, caller: Caller, node_name: str, service_id: str) -> Service:
         """Returns the service if the caller may write it. One that the caller may neither write nor see is reported as not found."""
         if not caller.allows_any(Resource.SERVICE, Level.WRITE):
             raise PermissionDenied(caller.refusal(Resource.SERVICE, Level.WRITE, None))
@@ -159,20 +159,20 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         if not self._members.is_current:
             raise NotReady("the leader cannot reach its gossip")
         agents = [each for each in self._members.named(name) if is_rostra_agent(each.tags, datacenter)]
-        agent = next((each for each in agents if _may_run(each)), None)
+        agent = next((each for each in agents if _may_be_running(each)), None)
         if agent is None:
             why = f"its agent is {agents[0].status.value}" if agents else "it has no running agent of rostra"
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
-        if _is_older(agent):
+        if _is_too_old(agent):
             why = f'its agent has version {agent.tags["build"]}; run "rostra maint" there'
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
         for member in self._members.members.values():  # the agent may fetch from any server
-            if _is_older(member) and _may_run(member) and is_server(member.tags, datacenter):
+            if _is_too_old(member) and _may_be_running(member) and is_server(member.tags, datacenter):
                 raise Unsupported(f'server "{member.name}" has version {member.tags["build"]}')
         return node
 
 
-def _check(request: maintenance_pb2.OrderMaintenanceRequest) -> None:
+def _validate(request: maintenance_pb2.OrderMaintenanceRequest) -> None:
     if not request.node:
         raise BadRequest("Missing node name", field="node")
     for field in ("node", "service_id"):
@@ -182,9 +182,9 @@ def _check(request: maintenance_pb2.OrderMaintenanceRequest) -> None:
         raise BadRequest(f"reason has more than {MAX_REASON_BYTES} bytes", field="reason")
 
 
-def _may_run(member: Member) -> bool:
+def _may_be_running(member: Member) -> bool:
     return member.status not in (MemberStatus.FAILED, MemberStatus.LEFT)
 
 
-def _is_older(member: Member) -> bool:
-    return member.tags.get("build", "").startswith(WITHOUT_ORDERS)
+def _is_too_old(member: Member) -> bool:
+    return member.tags.get("build", "").startswith(UNSUPPORTED_VERSIONS)

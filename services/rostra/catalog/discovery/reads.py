@@ -12,7 +12,7 @@ from sortedcontainers import SortedDict
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store import topic_walks
 from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.tables import Changing, FrozenTable, Key, Table
+from rostra.catalog.store.tables import FrozenTable, Key, Table, VersionedRecord
 from rostra.catalog.store.topic_walks import capture_instances
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.sessions import Session
@@ -22,7 +22,7 @@ from rostra.common.rpc.pages import CHUNK, NamedPage, entries_behind
 FIRST: Final[Key] = ("", "")
 """A key that sorts before all others. Also used for the entries of an unpaginated list, which need no key."""
 
-R = TypeVar("R", bound=Changing)
+R = TypeVar("R", bound=VersionedRecord)
 
 
 def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
@@ -52,7 +52,7 @@ class Entries:
         """Yields the records of a table whose keys are names or IDs."""
         if self._is_whole:
             return table(self._store()).capture()
-        return entries_behind(lambda key: table(self._store()).behind(key, CHUNK), self._after[0])
+        return entries_behind(lambda key: table(self._store()).after(key, CHUNK), self._after[0])
 
     def sessions(self, node: str) -> Iterator[tuple[str, Session]]:
         """Yields the sessions on the node, and possibly others; all sessions if ``node`` is empty.
@@ -76,17 +76,17 @@ class Entries:
             return ((each.name, each) for each in self._store().summaries())
         return ((name, self._store().summary(name)) for name in self.service_names())
 
-    def summaries_on(self, counts: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
-        """Yields the service summaries, counting only instances on nodes for which ``counts`` is true."""
+    def summaries_on(self, is_included: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
+        """Yields the service summaries, counting only instances on nodes for which ``is_included`` is true."""
         if self._is_whole:
-            return _captured_summaries(self._store().nodes.capture(), self._store().services.frozen(), counts)
-        return self._live_summaries(counts)
+            return _captured_summaries(self._store().nodes.capture(), self._store().services.frozen(), is_included)
+        return self._live_summaries(is_included)
 
-    def _live_summaries(self, counts: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
+    def _live_summaries(self, is_included: Callable[[Node], bool]) -> Iterator[tuple[str, ServiceSummary | None]]:
         for name in self.service_names():
             tags, count = set[str](), 0
             for _, each in self.live_instances(fold(name)):
-                if each.service.name == name and counts(each.node):
+                if each.service.name == name and is_included(each.node):
                     tags.update(each.service.tags)
                     count += 1
                 yield name, None
@@ -98,7 +98,7 @@ class Entries:
         return self.live_instances(service, (self._after[0], self._after[1]))
 
     def live_instances(self, service: str, after: Key = FIRST) -> Iterator[tuple[Key, ServiceInstance]]:
-        return entries_behind(lambda key: self._store().instances_behind(service, key, CHUNK), after)
+        return entries_behind(lambda key: self._store().instances_after(service, key, CHUNK), after)
 
     def services_on(self, node: str, after: str) -> Iterator[tuple[Key, Service]]:
         """Yields the node's services whose IDs sort after ``after``."""
@@ -118,8 +118,8 @@ class Entries:
             return self._store().checks.capture() if status is None else ((FIRST, each) for each in self._store().checks_in(status))
         after = (self._after[0], self._after[1])
         if status is None:
-            return entries_behind(lambda key: self._store().checks.behind(key, CHUNK), after)
-        return entries_behind(lambda key: self._store().checks_behind(status, key, CHUNK), after)
+            return entries_behind(lambda key: self._store().checks.after(key, CHUNK), after)
+        return entries_behind(lambda key: self._store().checks_after(status, key, CHUNK), after)
 
     def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
         """Yields the checks of the service's instances, without those of their nodes."""
@@ -130,13 +130,13 @@ class Entries:
 
 
 def _captured_summaries(
-    nodes: Iterable[tuple[str, Node]], services: FrozenTable[Key, Service], counts: Callable[[Node], bool]
+    nodes: Iterable[tuple[str, Node]], services: FrozenTable[Key, Service], is_included: Callable[[Node], bool]
 ) -> Iterator[tuple[str, ServiceSummary | None]]:
     instances: Counter[str] = Counter()
     tags: SortedDict[str, set[str]] = SortedDict()
     for key, node in nodes:
         yield "", None
-        if counts(node):
+        if is_included(node):
             for service in services.between((key, ""), (f"{key}\0", "")):
                 instances[service.name] += 1
                 tags.setdefault(service.name, set()).update(service.tags)
@@ -146,7 +146,7 @@ def _captured_summaries(
 
 
 def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
-    return takewhile(lambda entry: entry[0][0] == node, entries_behind(lambda key: table().behind(key, CHUNK), (node, after)))
+    return takewhile(lambda entry: entry[0][0] == node, entries_behind(lambda key: table().after(key, CHUNK), (node, after)))
 
 
 def _own_checks(instances: Iterable[tuple[Key, ServiceInstance]], after: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Check | None]]:

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.discovery import forms
 from rostra.catalog.discovery.reads import Entries
-from rostra.catalog.discovery.repeated import RepeatedLists
+from rostra.catalog.discovery.repeated_lists import RepeatedLists
 from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_types import ANY
@@ -49,7 +49,7 @@ ListRequest: TypeAlias = catalog_pb2.ListNodesRequest | catalog_pb2.ListServiceI
 ListResponse: TypeAlias = catalog_pb2.ListNodesResponse | catalog_pb2.ListServiceInstancesResponse | catalog_pb2.ListChecksResponse
 
 
-class _Read(Struct, frozen=True, kw_only=True):
+class _ListRead(Struct, frozen=True, kw_only=True):
     """One request for a list."""
 
     topic: Topic
@@ -86,7 +86,7 @@ class RecordLists:
 
     async def nodes(self, request: catalog_pb2.ListNodesRequest, meta: ReadMeta, caller: Caller, wanted: Predicate | None) -> bytes:
         sieve, selection = _sieve(request, caller, Conditions.of(node_meta=request.node_meta.items()), wanted)
-        read = _Read(
+        read = _ListRead(
             topic=NODES,
             form=forms.NODES,
             page=_page(request, "nodes", parts=1),
@@ -103,7 +103,7 @@ class RecordLists:
         service = fold(request.service)
         conditions = Conditions.of(request.tags, request.node_meta.items(), passing_only=request.passing_only)
         sieve, selection = _sieve(request, caller, conditions, wanted)
-        read = _Read(
+        read = _ListRead(
             topic=Topic(TopicKind.SERVICE, service),
             form=forms.WITHOUT_OUTPUTS[forms.INSTANCES] if request.without_check_outputs else forms.INSTANCES,
             page=_page(request, f"instances/{service}", parts=2),
@@ -134,7 +134,7 @@ class RecordLists:
         sieve, selection = _sieve(request, caller, Conditions.of(node_meta=request.node_meta.items()), wanted)
         store = self._store()
         node_of = store.nodes.finder(is_frozen=True) if request.node_meta and page.is_whole else store.nodes.get
-        read = _Read(
+        read = _ListRead(
             topic=topic,
             form=forms.WITHOUT_OUTPUTS[form] if request.without_check_outputs else form,
             page=page,
@@ -145,7 +145,7 @@ class RecordLists:
         )
         return await self._respond(read, request.near, caller, catalog_pb2.ListChecksResponse(meta=meta))
 
-    async def _respond(self, read: _Read, near: str, caller: Caller, response: ListResponse) -> bytes:
+    async def _respond(self, read: _ListRead, near: str, caller: Caller, response: ListResponse) -> bytes:
         """Returns the encoded response. ``response`` holds its fields other than the list."""
         page, listing = read.page, self._repeated.find(read.topic, read.form)
         parts = self._from_store(read) if listing is None else self._from_listing(read, listing)
@@ -163,7 +163,7 @@ class RecordLists:
                     await time_slice.next()
         finally:
             if listing is not None:
-                self._publications.count(read.topic)
+                self._publications.update_size(read.topic)
         if listing is None and not page.next:
             self._repeated.note_read(read.topic, read.form)
         if near and (distance := await self._distances(near, caller, time_slice)) is not None:
@@ -174,12 +174,12 @@ class RecordLists:
         fragments.append(response.SerializeToString())
         return b"".join(fragments)
 
-    def _from_store(self, read: _Read) -> Iterator[Selected]:
+    def _from_store(self, read: _ListRead) -> Iterator[Selected]:
         entries = iter(read.stored(Entries(self._store, read.page)))
         chunks = iter(lambda: list(islice(entries, CHUNK)), [])
         return (read.form.encode(read.select([record for _, record in chunk if record is not None])) for chunk in chunks)
 
-    def _from_listing(self, read: _Read, listing: Listing) -> Iterator[Selected]:
+    def _from_listing(self, read: _ListRead, listing: Listing) -> Iterator[Selected]:
         parts = _selected(read, listing, listing.capture(read.page.after))
         if read.form is forms.NODES and (coordinates := self._store().coordinates):
             return map(partial(_with_coordinates, coordinates.copy() if read.page.is_whole else coordinates), parts)
@@ -188,12 +188,12 @@ class RecordLists:
     async def _distances(self, origin: str, caller: Caller, time_slice: TimeSlice) -> Callable[[str], float] | None:
         """Returns the distance of each node from ``origin``, as the HTTP API computes it. None if ``origin`` has no known coordinate."""
         try:
-            of_members = await self._member_coordinates()
+            from_gossip = await self._member_coordinates()
         except RostraError:
             return None
         stored = in_slices(self._store().coordinates.copy().items(), time_slice)
         visible = {name: coordinate async for name, coordinate in stored if not caller.hides(Resource.NODE, name)}
-        return distances_from(origin, {**visible, **of_members})
+        return distances_from(origin, {**visible, **from_gossip})
 
 
 def _page(request: ListRequest, name: str, *, parts: int) -> NamedPage:
@@ -212,7 +212,7 @@ def _sieve(request: ListRequest, caller: Caller, conditions: Conditions, wanted:
     return Sieve(caller if visible else None, conditions, wanted), digest
 
 
-def _selected(read: _Read, listing: Listing, blocks: list[Block]) -> Iterator[Selected]:
+def _selected(read: _ListRead, listing: Listing, blocks: list[Block]) -> Iterator[Selected]:
     rest = iter(blocks)
     if not read.page.is_whole:  # the previous page may have ended within the first block
         first = listing.select(next(rest), read.select, read.selection)

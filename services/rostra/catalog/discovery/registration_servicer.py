@@ -14,7 +14,13 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import replace
 
-from rostra.catalog.discovery.programs import DEFAULT_GRACE_S, is_unchanged, program_registration, program_session, report_interval_s
+from rostra.catalog.discovery.applications import (
+    DEFAULT_GRACE_S,
+    application_registration,
+    application_session,
+    is_unchanged,
+    report_interval_s,
+)
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.store.store import fold
@@ -56,17 +62,17 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
             return
         if not request.HasField("registration"):
             raise BadRequest("the first message must have the registration", field="registration")
-        program = _Program(self._parts, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
+        application = _Application(self._parts, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
         while request is not None:
             if request.HasField("registration"):
-                program.change(registration_from_proto(request.registration))
-            index = await (program.leave() if request.leaves else program.keep())
-            yield registration_pb2.RegisterProgramResponse(index=index, next_within_ms=milliseconds(program.interval_s))
+                application.change(registration_from_proto(request.registration))
+            index = await (application.leave() if request.leaves else application.keep_alive())
+            yield registration_pb2.RegisterProgramResponse(index=index, next_within_ms=milliseconds(application.interval_s))
             # A stream that closes without ``leaves`` is only a disconnect: the application may already be continuing on another server.
             request = None if request.leaves else await anext(requests, None)
 
 
-class _Program:
+class _Application:
     """The application at the other end of a stream."""
 
     def __init__(self, parts: CatalogParts, writes: ClientWrites, renew: Renew, grace_s: float) -> None:
@@ -81,12 +87,12 @@ class _Program:
         self.interval_s = report_interval_s(grace_s)
 
     def change(self, requested: Registration) -> None:
-        """Replaces the registration. ``keep`` writes it."""
+        """Replaces the registration. ``keep_alive`` writes it."""
         if self._registration is None:
             warn_about_dns_names(requested.service)
-        self._registration, self._index = program_registration(requested, self._registration), 0
+        self._registration, self._index = application_registration(requested, self._registration), 0
 
-    async def keep(self) -> int:
+    async def keep_alive(self) -> int:
         """Creates the session together with the registration, or renews the session and writes any changes.
 
         Returns the index at which the catalog has the registration. Raises ``NotFound`` if the session has just been invalidated; the
@@ -115,7 +121,7 @@ class _Program:
     @property
     def _records(self) -> tuple[Registration, Session]:
         assert self._registration is not None, "the first message has the registration"
-        return self._registration, program_session(self._registration, self._grace_s)
+        return self._registration, application_session(self._registration, self._grace_s)
 
 
 def _register(channel: aio.Channel) -> Any:

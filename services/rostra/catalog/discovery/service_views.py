@@ -81,7 +81,7 @@ class StoreReader:
     The caller sets ``changed`` when the service, a permission or the leader has changed.
     """
 
-    is_cut_off = False
+    is_partitioned = False
     """Always False, because a forwarded watch is closed when its agent disconnects from this server."""
 
     def __init__(self, views: ServiceViews, request: WatchServiceInstancesRequest) -> None:

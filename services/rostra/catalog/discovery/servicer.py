@@ -63,7 +63,7 @@ from rostra.views.instances.selected import Selection, service_topic
 
 LEADER_TIMEOUT_S: Final = 2.0
 MAX_MEMBER_CHARACTERS: Final = 1024
-_OF_KEYS: Final = {
+_KEYRING_CHANGES: Final = {
     GossipOperation.INSTALL_KEY: Change("install", "gossip key"),
     GossipOperation.USE_KEY: Change("use", "gossip key"),
     GossipOperation.REMOVE_KEY: Change("remove", "gossip key"),
@@ -168,7 +168,9 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         operation = _operation(request)
         if self._agreement is not None:  # a catalog that has just started does not know yet whether the cluster uses ACLs
             await self._agreement.wait_until_queried(min(timeout_s(request.header) or HOLD_S, HOLD_S))
-        change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
+        change = (
+            Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _KEYRING_CHANGES.get(operation)
+        )
         with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
             (await self._reads.caller_despite_outage(request.header)).require(*operation.required_permission)
             recording.outcome = CommandOutcome(0)
@@ -205,8 +207,8 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         self, request: catalog_pb2.ListNodeCoordinatesRequest, context: Any
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
         caller = await self._reads.caller(request.header, Consistency.STALE)
-        of_members = {} if request.told_only else await self.datacenters.node_coordinates()
-        return await self._lists.coordinates(request, caller, of_members)
+        member_coordinates = {} if request.told_only else await self.datacenters.node_coordinates()
+        return await self._lists.coordinates(request, caller, member_coordinates)
 
     @in_any_datacenter(CatalogServiceStub)
     async def FireEvent(self, request: catalog_pb2.FireEventRequest, context: Any) -> catalog_pb2.FireEventResponse:
@@ -221,14 +223,14 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     @in_any_datacenter(CatalogServiceStub)
     async def ListNodes(self, request: catalog_pb2.ListNodesRequest, context: Any) -> bytes:
         check_near(request)
-        wanted = _wanted(request.options, self._schemas.node)
+        wanted = _compile_filter(request.options, self._schemas.node)
         meta, caller = await self._read(request.header, request.options, lambda: (NODES,))
         meta.may_hide = may_hide(caller, Resource.NODE)
         return await self._records.nodes(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListServices(self, request: catalog_pb2.ListServicesRequest, context: Any) -> catalog_pb2.ListServicesResponse:
-        wanted = _wanted(request.options, SUMMARY)
+        wanted = _compile_filter(request.options, SUMMARY)
         topics = (SERVICES, SERVICES_WITH_INSTANCES, NODES) if request.node_meta else (SERVICES,)
         meta, caller = await self._read(request.header, request.options, lambda: topics)
         meta.may_hide = may_hide_instances(caller) if request.node_meta else may_hide(caller, Resource.SERVICE)
@@ -237,7 +239,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     @in_any_datacenter(CatalogServiceStub)
     async def ListServiceInstances(self, request: catalog_pb2.ListServiceInstancesRequest, context: Any) -> bytes:
         check_near(request)
-        topic, wanted = service_topic(request), _wanted(request.options, self._schemas.instance)
+        topic, wanted = service_topic(request), _compile_filter(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (topic,))
         meta.may_hide = may_hide_instances(caller, service=request.service)
         return await self._records.instances(request, meta, caller, wanted)
@@ -247,7 +249,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         reader, selection = StoreReader(self._service_views, request), Selection.of(request, self._schemas.instance)
         await self._reads.wait(reader.consistency, timeout_s(request.header))
         responses = watch_responses(reader, selection, in_parts=request.in_parts)
-        async with self._reads.waking(reader.changed, reader.topic), aclosing(responses):
+        async with self._reads.notify_on_change(reader.changed, reader.topic), aclosing(responses):
             async for response in responses:
                 yield response
 
@@ -255,7 +257,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def ListNodeServices(self, request: catalog_pb2.ListNodeServicesRequest, context: Any) -> catalog_pb2.ListNodeServicesResponse:
         if not request.node:
             raise BadRequest("Missing node name", field="node")
-        wanted = _wanted(request.options, SERVICE)
+        wanted = _compile_filter(request.options, SERVICE)
 
         def topics() -> Sequence[Topic]:
             node = queries.find_node(self._state.store, request.node)
@@ -269,7 +271,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     @in_any_datacenter(CatalogServiceStub)
     async def ListChecks(self, request: catalog_pb2.ListChecksRequest, context: Any) -> bytes:
         check_near(request)
-        wanted = _wanted(request.options, CHECK)
+        wanted = _compile_filter(request.options, CHECK)
         match request.WhichOneof("scope"):
             case "node":
                 topics: Sequence[Topic] = (Topic(TopicKind.NODE, fold(request.node)),)
@@ -286,7 +288,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListInventory(self, request: catalog_pb2.ListInventoryRequest, context: Any) -> catalog_pb2.ListInventoryResponse:
-        wanted = _wanted(request.options, self._schemas.instance)
+        wanted = _compile_filter(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (SERVICES_WITH_INSTANCES, NODES, ANY_CHECKS))
         meta.may_hide = may_hide_instances(caller)
         return await self._lists.inventory(request, meta, caller, wanted)
@@ -331,6 +333,6 @@ def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperatio
         raise BadRequest(f"operation {request.operation} is not one that this version knows", field="operation") from None
 
 
-def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:
+def _compile_filter(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:
     """Returns the compiled filter expression, or None if the request has none. Raises ``BadRequest`` if it is invalid."""
     return compile_filter(options.filter, schema) if options.filter else None

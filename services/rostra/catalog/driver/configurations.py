@@ -11,9 +11,9 @@ from typing import Final
 from rostra.common.role_clients.consensus import Configuration, ConsensusClient
 from rostra.errors import Timeout
 
-SAME_BEAT_S: Final = 0.25
+MAX_AGE_S: Final = 0.25
 """A report of at most this age is current. The checks run on the same timer tick as the reports, so one may arrive just before them."""
-REPORT_S: Final = 1.0
+REPORT_INTERVAL_S: Final = 1.0
 
 
 class Configurations:
@@ -25,7 +25,7 @@ class Configurations:
         self._received_at = 0.0
         self._arrived = asyncio.Event()
 
-    def take(self, configuration: Configuration | None) -> None:
+    def update(self, configuration: Configuration | None) -> None:
         """Stores a reported configuration, or None when the stream has closed."""
         self._latest = configuration
         self._received_at = asyncio.get_running_loop().time()
@@ -36,9 +36,9 @@ class Configurations:
         """Returns the configuration if it has just been reported, or else waits for the next report. Raises ``Timeout`` if that is
         ``timeout_s`` late."""
         age_s = asyncio.get_running_loop().time() - self._received_at
-        if self._latest is not None and age_s > SAME_BEAT_S:
+        if self._latest is not None and age_s > MAX_AGE_S:
             try:
-                async with asyncio.timeout(max(0.0, REPORT_S - age_s) + timeout_s):
+                async with asyncio.timeout(max(0.0, REPORT_INTERVAL_S - age_s) + timeout_s):
                     await self._arrived.wait()
             except TimeoutError:
                 raise Timeout("consensus does not report its configuration") from None

@@ -19,12 +19,12 @@ from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Conflict
 
-UNDECIDED_S: Final = 1.0
+UNDECIDED_RETRY_S: Final = 1.0
 """The ``retry_after_s`` of a rejection that may be temporary, because gossip does not show the other machine alive."""
 
 _LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
 
-Named = Callable[[str], Sequence[Member]]
+FindMembers = Callable[[str], Sequence[Member]]
 """Returns the LAN members with this name, ignoring case."""
 
 
@@ -40,32 +40,32 @@ class Sender(NamedTuple):
     is_sync: bool = False
 
 
-def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: Named | None) -> None:
-    """Raises ``Conflict`` if the command takes the name or the ID of another machine. ``named`` is None if gossip is unavailable."""
+def refuse_duplicate_id(command: Command, sender: Sender, store: Store, find_members: FindMembers | None) -> None:
+    """Raises ``Conflict`` if the command takes the name or the ID of another machine. ``find_members`` is None if gossip is unavailable."""
     match command:
         case CommandGroup():
             for part in command.commands:
-                refuse_duplicate_id(part, sender, store, named)
+                refuse_duplicate_id(part, sender, store, find_members)
         case Transaction():
             for operation in command.operations:
                 if isinstance(operation, NodeOperation) and operation.verb in (CatalogVerb.SET, CatalogVerb.CAS):
-                    refuse_duplicate_id(Registration(operation.node), sender, store, named)
+                    refuse_duplicate_id(Registration(operation.node), sender, store, find_members)
         case Registration(node=node) if node.id:
             holder = store.nodes.get(fold(node.name))
             if holder is not None and (holder.name, holder.id, holder.address) == (node.name, node.id, node.address):
                 return  # the common case
             is_own = sender.is_sync or (node.name, node.id) == (sender.name, sender.id)
             if is_own or not (command.skip_node_update and holder is not None):
-                _require_id(node, store, named, is_sync=sender.is_sync, is_own=is_own)
+                _require_id(node, store, find_members, is_sync=sender.is_sync, is_own=is_own)
             if is_own:
-                _require_name(node.name, node.id, store, named)
+                _require_name(node.name, node.id, store, find_members)
         case Deregistration(node=name) if sender.id and name == sender.name and (command.service_id or command.check_id):
-            _require_name(name, sender.id, store, named)
+            _require_name(name, sender.id, store, find_members)
         case _:
             pass  # no other command claims a node's identity
 
 
-def _require_name(name: str, node_id: str, store: Store, named: Named | None) -> None:
+def _require_name(name: str, node_id: str, store: Store, find_members: FindMembers | None) -> None:
     """Raises ``Conflict`` if the name belongs to a machine with another ID.
 
     The node in the catalog keeps the name while it is passing or alive. Otherwise gossip decides, which reserves a failed member's name for
@@ -74,18 +74,18 @@ def _require_name(name: str, node_id: str, store: Store, named: Named | None) ->
     holder, node_id = store.nodes.get(fold(name)), fold(node_id)
     if holder is not None and fold(holder.id) == node_id:
         return
-    members = [each for each in (named(name) if named is not None else ()) if _id(each)]
+    members = [each for each in (find_members(name) if find_members is not None else ()) if _id(each)]
     living = {_id(each) for each in members if each.status in _LIVING}
     if holder is not None and holder.id and (fold(holder.id) in living or _is_passing(store, holder)):
-        raise _reserved(name, holder, is_alive=fold(holder.id) in living)
+        raise _name_reserved_error(name, holder, is_alive=fold(holder.id) in living)
     if node_id in living:
         return
     for other in members:
         if _id(other) != node_id and other.status is not MemberStatus.LEFT and not other.is_recalled:
-            raise _reserved(name, Node(other.name, other.address, _id(other)), is_alive=other.status in _LIVING)
+            raise _name_reserved_error(name, Node(other.name, other.address, _id(other)), is_alive=other.status in _LIVING)
 
 
-def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool, is_own: bool) -> None:
+def _require_id(node: Node, store: Store, find_members: FindMembers | None, *, is_sync: bool, is_own: bool) -> None:
     """Raises ``Conflict`` if the ID belongs to another node that gossip shows alive.
 
     Users may give a node another address, but not another name: even a change of case removes its services and sessions. ``is_own`` says
@@ -94,21 +94,21 @@ def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool,
     holder = store.node_with_id(node.id)
     if holder is None or (not is_sync and holder.name == node.name):
         return
-    if named is None:
+    if find_members is None:
         if _is_passing(store, holder) and not (is_own and same_host(holder.address, node.address)):
             raise Conflict(
                 f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), and gossip cannot be asked whether that is alive',
-                retry_after_s=UNDECIDED_S,
+                retry_after_s=UNDECIDED_RETRY_S,
             )
         return
-    former = next((each for each in named(holder.name) if each.name == holder.name and _id(each) == fold(node.id)), None)
-    if former is None or former.status not in _LIVING or _stands_for(former, node):
+    former = next((each for each in find_members(holder.name) if each.name == holder.name and _id(each) == fold(node.id)), None)
+    if former is None or former.status not in _LIVING or _is_same_machine(former, node):
         return
-    if not _is_renamed(former, node, named, is_own=is_own):
+    if not _is_renamed(former, node, find_members, is_own=is_own):
         raise Conflict(f'node ID "{node.id}" is that of node {former.name} ({former.address}), which gossip shows alive')
 
 
-def _is_renamed(former: Member, node: Node, named: Named, *, is_own: bool) -> bool:
+def _is_renamed(former: Member, node: Node, find_members: FindMembers, *, is_own: bool) -> bool:
     """Whether the same agent was restarted under a new name before gossip noticed that the old member is gone.
 
     It then has the same address and port, whereas a second agent on that host would have another port. The later run has the higher
@@ -116,18 +116,18 @@ def _is_renamed(former: Member, node: Node, named: Named, *, is_own: bool) -> bo
     """
     if not same_host(former.address, node.address):
         return False
-    now = next((each for each in named(node.name) if _stands_for(each, node) and each.status in _LIVING), None)
-    if now is None:
+    current = next((each for each in find_members(node.name) if _is_same_machine(each, node) and each.status in _LIVING), None)
+    if current is None:
         return is_own
-    return former.port == now.port and former.incarnation <= now.incarnation
+    return former.port == current.port and former.incarnation <= current.incarnation
 
 
-def _reserved(name: str, holder: Node, *, is_alive: bool) -> Conflict:
+def _name_reserved_error(name: str, holder: Node, *, is_alive: bool) -> Conflict:
     text = f"Node name {name} is reserved by node {holder.id} with name {holder.name} ({holder.address})"
-    return Conflict(text) if is_alive else Conflict(f"{text}, which may return", retry_after_s=UNDECIDED_S)
+    return Conflict(text) if is_alive else Conflict(f"{text}, which may return", retry_after_s=UNDECIDED_RETRY_S)
 
 
-def _stands_for(member: Member, node: Node) -> bool:
+def _is_same_machine(member: Member, node: Node) -> bool:
     return member.name == node.name and _id(member) == fold(node.id) and same_host(member.address, node.address)
 
 

@@ -26,11 +26,11 @@ def with_kept_results(registration: Registration, store: Store) -> Registration:
         return registration
     assignments = Assignments(store, unrestricted())
 
-    def kept(check: Check) -> Check:
+    def with_result(check: Check) -> Check:
         old = store.checks.get((key, fold(check.check_id or check.name)))
         has_result = check.status is not HealthStatus.CRITICAL or check.output
         if has_result or old is None or (old.service_id, old.definition) != (check.service_id, check.definition):
             return check
         return replace(check, status=old.status, output=old.output) if assignments.of(node, old).runner else check
 
-    return replace(registration, checks=tuple(map(kept, registration.checks)))
+    return replace(registration, checks=tuple(map(with_result, registration.checks)))

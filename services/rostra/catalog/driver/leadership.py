@@ -35,8 +35,8 @@ class LeadershipWatch:
         self._rng = rng
         self._applied = applied
         self._age = StateAge(is_remote=consensus.in_process_log is None)
-        self._heard = False
-        self._heard_at = clock()
+        self._is_connected = False
+        self._reported_at = clock()
         self._leaderless_since: float | None = clock()
         self._listeners: set[Callable[[], None]] = set()
 
@@ -45,24 +45,24 @@ class LeadershipWatch:
         backoff = BackOff(self._rng)
         while True:
             try:
-                async for leadership in self._consensus.watch_leadership(self.configurations.take):
+                async for leadership in self._consensus.watch_leadership(self.configurations.update):
                     backoff.reset()
-                    self._take(leadership)
+                    self._on_report(leadership)
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
-            self.configurations.take(None)
-            self._lose()
+            self.configurations.update(None)
+            self._on_disconnect()
             await asyncio.sleep(backoff.next_delay_s())
 
     @property
     def commit_index(self) -> int | None:
         """The last commit index from consensus. None while consensus is unreachable."""
-        return self.current.commit_index if self._heard else None
+        return self.current.commit_index if self._is_connected else None
 
     def contact(self, applied_index: int) -> Contact:
         """Returns the heartbeat (``Contact``) with which this server reports to a hub how fresh its state is."""
         current = self.current
-        elapsed_ms = 0 if current.is_leader else round((self._clock() - self._heard_at) * 1000)
+        elapsed_ms = 0 if current.is_leader else round((self._clock() - self._reported_at) * 1000)
         age_ms: float = current.last_contact_ms + elapsed_ms
         if current.needed_index:
             age_ms = max(age_ms, 1000 * self._age.age_s(self._applied().index, self._clock(), leads=current.is_leader))
@@ -78,7 +78,7 @@ class LeadershipWatch:
         """Calls ``report`` whenever the state has caught up with a new leader, because only then does its age drop. Runs until
         cancelled."""
         changed = asyncio.Event()
-        forget = self.listen(changed.set)
+        stop_listening = self.listen(changed.set)
         try:
             while True:
                 await changed.wait()
@@ -89,9 +89,9 @@ class LeadershipWatch:
                             await self._applied().wait_for(self.current.needed_index)
                         report()
         finally:
-            forget()
+            stop_listening()
 
-    def patience_s(self, hold_s: float) -> float:
+    def leader_wait_s(self, hold_s: float) -> float:
         """Returns how long a request should wait for a leader: ``hold_s`` minus the time for which there has been none.
 
         Requests therefore fail immediately during a long outage.
@@ -105,9 +105,9 @@ class LeadershipWatch:
         self._listeners.add(listener)
         return lambda: self._listeners.discard(listener)
 
-    def _take(self, leadership: Leadership) -> None:
-        old, self.current, self._heard_at, self._heard = self.current, leadership, self._clock(), True
-        self._age.reported(leadership.needed_index, leadership.last_contact_ms / 1000, self._applied().index, self._heard_at)
+    def _on_report(self, leadership: Leadership) -> None:
+        old, self.current, self._reported_at, self._is_connected = self.current, leadership, self._clock(), True
+        self._age.add_report(leadership.needed_index, leadership.last_contact_ms / 1000, self._applied().index, self._reported_at)
         if leadership.leader:
             self._leaderless_since = None
         elif self._leaderless_since is None:
@@ -115,9 +115,9 @@ class LeadershipWatch:
         if _leader_of(old) != _leader_of(leadership):
             self._notify_listeners()
 
-    def _lose(self) -> None:
+    def _on_disconnect(self) -> None:
         """Forgets the leader after the stream to consensus broke. ``last_contact_ms`` continues to grow."""
-        old, self._heard = self.current, False
+        old, self._is_connected = self.current, False
         self.current = lost = Leadership(term=old.term, last_contact_ms=old.last_contact_ms, needed_index=old.needed_index)
         self._age.stream_ended()
         if self._leaderless_since is None:

@@ -23,7 +23,7 @@ from rostra.common.text.durations import format_duration
 from rostra.errors import RostraError
 
 TICK_INTERVAL_S: Final = 1.0
-STEP_S: Final = 1.0
+MIN_CLOCK_JUMP_S: Final = 1.0
 TICKS_BEFORE_REPORT: Final = 5
 """The problem ``log_ahead`` is reported after this many consecutive ticks. A leader corrects the date sooner."""
 
@@ -61,8 +61,8 @@ class LogTimeKeeper:
                     seen_index, seen_at = state.applied_index, clock()
                 self._check_for_clock_jump()
                 self._compare_date()
-                is_over = 0 < state.store.keys.locks.next_end_ns <= state.time_ns + (clock() - seen_at) * 1e9
-                if self._writes is not None and current.is_leader and (is_over or self._ticks_ahead):
+                lock_delay_expired = 0 < state.store.keys.locks.next_end_ns <= state.time_ns + (clock() - seen_at) * 1e9
+                if self._writes is not None and current.is_leader and (lock_delay_expired or self._ticks_ahead):
                     with contextlib.suppress(RostraError):  # the next tick tries again
                         await self._writes.write(CommandGroup(()), only_in_term=current.term)
                 if self._writes is not None and self._driver.caught_up and self._driver.state.needs_alignment:
@@ -73,7 +73,7 @@ class LogTimeKeeper:
 
     def _check_for_clock_jump(self) -> None:
         lead_s = time.time() - time.monotonic()
-        if abs(lead_s - self._wall_lead_s) > STEP_S:
+        if abs(lead_s - self._wall_lead_s) > MIN_CLOCK_JUMP_S:
             self._wall_lead_s = lead_s
             self._on_step()
 

@@ -34,10 +34,10 @@ DISK_PROBLEMS: Final = {
 }
 """Error messages, by the key that consensus sets in its ``stats``."""
 
-_ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
+_MODES_WITH_ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
 
-def catching_up(applied_index: int, read_index: int) -> str:
+def catching_up_message(applied_index: int, read_index: int) -> str:
     """Returns a message that says how far the server has caught up. Before the state is loaded it has no figures, because a log need not
     start at 1."""
     progress = f"it has applied {applied_index} of {read_index} entries" if applied_index else "it has not loaded the state yet"
@@ -58,15 +58,15 @@ class _Batches:
 class ReadRounds:
     """The read rounds of this catalog.
 
-    ``hold_s`` is the longest that a read waits for a leader, and ``patience_s`` returns how much of that is left. ``read_hint`` returns a
-    read index that a consensus process on this host has published, if there is one.
+    ``hold_s`` is the longest that a read waits for a leader, and ``leader_wait_s`` returns how much of that is left. ``read_hint`` returns
+    a read index that a consensus process on this host has published, if there is one.
     """
 
     def __init__(
         self,
         consensus: ConsensusClient,
         applied: AppliedIndex,
-        patience_s: Callable[[float], float],
+        leader_wait_s: Callable[[float], float],
         *,
         hold_s: float,
         rng: random.Random,
@@ -74,14 +74,14 @@ class ReadRounds:
     ) -> None:
         self._consensus = consensus
         self._applied = applied
-        self._patience_s = patience_s
+        self._leader_wait_s = leader_wait_s
         self._hold_s = hold_s
         self._rng = rng
-        self._batches = {consistency: _Batches() for consistency in _ROUNDS}
+        self._batches = {consistency: _Batches() for consistency in _MODES_WITH_ROUNDS}
         self._has_work = asyncio.Event()
         self._last_number = 0
         self._read_index = 0
-        self._is_cut_off = False
+        self._is_disconnected = False
         self._disk_problem = ""
         self._needs_disk_check = asyncio.Event()
         self._read_hint = read_hint
@@ -98,7 +98,7 @@ class ReadRounds:
         if consistency is Consistency.STALE:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
-        limit_s = min(limit_s, self._patience_s(self._hold_s))
+        limit_s = min(limit_s, self._leader_wait_s(self._hold_s))
         self._needs_disk_check.set()
         if limit_s <= 0:
             raise self.failure()
@@ -113,22 +113,22 @@ class ReadRounds:
 
     def failure(self) -> NoLeader:
         """Returns the error, with its cause, for a read that this server cannot make fresh now."""
-        if hindrance := self.hindrance():
-            return NotServed(hindrance)
+        if local_problem := self.local_problem():
+            return NotServed(local_problem)
         return NotServed("the leader did not answer in time") if self._knows_leader() else NoLeader()
 
-    def hindrance(self) -> str:
+    def local_problem(self) -> str:
         """Returns why reads are waiting if the cause is in this server, otherwise an empty string."""
-        if self._is_cut_off:
+        if self._is_disconnected:
             return NO_CONSENSUS
         if self._disk_problem:
             return self._disk_problem
         if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_unconfirmed):
-            return catching_up(self._applied.index, self._read_index)
+            return catching_up_message(self._applied.index, self._read_index)
         return ""
 
     def _knows_leader(self) -> bool:
-        return self._patience_s(self._hold_s) >= self._hold_s
+        return self._leader_wait_s(self._hold_s) >= self._hold_s
 
     def fresh_index_now(self, consistency: Consistency) -> int:
         """Returns what ``wait_until_fresh`` would return, or 0 if that would have to wait."""
@@ -152,12 +152,12 @@ class ReadRounds:
             try:
                 async with self._consensus.read_index() as stream:
                     backoff.reset()
-                    self._is_cut_off = False
+                    self._is_disconnected = False
                     self.consensus_process = stream.process_id
                     await run_until_first_ends(receive=self._receive(stream), send=self._send(stream), disk=self._watch_disk())
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
-            self._is_cut_off = True
+            self._is_disconnected = True
             self._stream_lost()
             await asyncio.sleep(backoff.next_delay_s())
 
@@ -179,7 +179,7 @@ class ReadRounds:
 
     async def _receive(self, stream: ReadIndexStream) -> None:
         while True:
-            self._take(await stream.receive())
+            self._handle_result(await stream.receive())
 
     async def _send(self, stream: ReadIndexStream) -> None:
         while True:
@@ -194,7 +194,7 @@ class ReadRounds:
                     await stream.send(batches.number, consistency, self._hold_s)
             await self._has_work.wait()
 
-    def _take(self, result: RoundResult) -> None:
+    def _handle_result(self, result: RoundResult) -> None:
         for batches in self._batches.values():
             if batches.number != result.round:
                 continue

@@ -15,7 +15,7 @@ from rostra.common.role_clients.consensus import AttachEvent, ConsensusClient, E
 from rostra.errors import NotReady
 from rostra.version import COMMAND_LEVEL
 
-RESPONSE_S: Final = 0.5
+RESPONSE_TIMEOUT_S: Final = 0.5
 """Timeout for fetching the entry, and the leader's index. It must be well below the time after which a leader without a catalog transfers
 its leadership."""
 
@@ -45,7 +45,7 @@ async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: 
         cluster_id=cluster_id, applied_index=state.log_index - 1, applied_term=state.term_before, command_level=COMMAND_LEVEL
     )
     try:
-        async with stream, asyncio.timeout(RESPONSE_S):
+        async with stream, asyncio.timeout(RESPONSE_TIMEOUT_S):
             return await stream.receive()
     except (NotReady, TimeoutError):
         return None
@@ -53,8 +53,8 @@ async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: 
 
 async def _leader_index(consensus: ConsensusClient) -> int:
     try:
-        async with consensus.read_index() as stream, asyncio.timeout(2 * RESPONSE_S):
-            await stream.send(1, Consistency.CONSISTENT, RESPONSE_S)
+        async with consensus.read_index() as stream, asyncio.timeout(2 * RESPONSE_TIMEOUT_S):
+            await stream.send(1, Consistency.CONSISTENT, RESPONSE_TIMEOUT_S)
             result = await stream.receive()
     except TimeoutError:
         raise NotReady("consensus does not tell the index of the leader") from None

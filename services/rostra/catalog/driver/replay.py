@@ -31,7 +31,7 @@ async def replay(events: AsyncIterable[AttachEvent]) -> Replayed:
                 loader.feed(event.data)
                 while loader.step():
                     pass
-                if event.last and not loader.is_untouched:
+                if event.last and not loader.is_empty:
                     state, has_commands = loader.finish(), True
             case Entries():
                 for entry in event.entries:

@@ -40,9 +40,9 @@ class StateAge:
         self._sent_at = -math.inf
         """When the last report was sent, as far as that is known."""
 
-    def reported(self, needed_index: int, last_contact_s: float, applied_index: int, now: float) -> None:
+    def add_report(self, needed_index: int, last_contact_s: float, applied_index: int, now: float) -> None:
         """Records a report from consensus."""
-        self._settle(applied_index)
+        self._drop_applied(applied_index)
         self._sent_at = min(now, self._sent_at + REPORT_S) if self._may_have_queued(now) else now
         self._read_at = now
         pending_since = self._sent_at
@@ -57,7 +57,7 @@ class StateAge:
     def age_s(self, applied_index: int, now: float, *, leads: bool) -> float:
         """Returns the age, or infinity if it is unknown. On the leader it is 0, as long as each reported index is applied before the next
         report."""
-        self._settle(applied_index)
+        self._drop_applied(applied_index)
         is_late = bool(self._pending) and now - self._pending[0].pending_since > REPORT_S
         is_silent = self._is_remote and now - self._sent_at > 2 * REPORT_S
         if leads and not (is_late or is_silent):
@@ -69,6 +69,6 @@ class StateAge:
         not count as new."""
         return self._is_remote and self._read_at is not None and not REPORT_S / 2 <= now - self._read_at <= 2 * REPORT_S
 
-    def _settle(self, applied_index: int) -> None:
+    def _drop_applied(self, applied_index: int) -> None:
         while self._pending and self._pending[0].index <= applied_index:
             self._reached = self._pending.popleft()

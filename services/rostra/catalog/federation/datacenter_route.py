@@ -36,13 +36,13 @@ from rostra.views.limits import HubLimits
 LIMITS: Final = HubLimits(election_s=2.0)
 """The election timeout is shorter than a hub's: a barrier may be sent up to a second after the fault, and callers must retry after the
 switch."""
-BARRIER_S: Final = 1.0
+BARRIER_INTERVAL_S: Final = 1.0
 """Time between two barriers. Heartbeats alone would not reveal a server whose log hangs."""
 UNUSED_S: Final = 60.0
 """A route is unused after this time without a call. It then closes, unless ``is_kept`` is set."""
-UNUSED_BARRIER_S: Final = 5.0
+UNUSED_BARRIER_INTERVAL_S: Final = 5.0
 """Pause between two barriers of an unused route."""
-OPENING_S: Final = 3.0
+OPEN_TIMEOUT_S: Final = 3.0
 """Time that a new route may take for TCP, TLS, its Hello and its first barrier."""
 CALLS_PER_CHANNEL: Final = 900
 """A server accepts 1000 calls on one connection, and queues further ones."""
@@ -79,7 +79,7 @@ class DatacenterRoute:
         """The channels to each server, by address. The first also carries the route's own stream."""
         self._connections: dict[str, Connection] = {}
         """For each server address, the handle that aborts the forwarded calls when the route leaves that server."""
-        self._numbers = itertools.count(1)
+        self._barrier_numbers = itertools.count(1)
         self._used_at = -math.inf
         """When a call or a request on a stream was last seen."""
         self._used = asyncio.Event()
@@ -121,12 +121,12 @@ class DatacenterRoute:
             return DatacenterHealth(f"the server at {self.server} has no leader, or does not respond")
         return DatacenterHealth(round_trip_s=self.round_trip_s)
 
-    async def opened(self) -> None:
+    async def wait_until_open(self) -> None:
         """Waits while a new route makes its first connection."""
-        while not (self.server or self.is_closed) and self._clock() < self._created_at + OPENING_S:  # noqa: ASYNC110 (as in ``chosen``)
+        while not (self.server or self.is_closed) and self._clock() < self._created_at + OPEN_TIMEOUT_S:  # noqa: ASYNC110 (as in ``choose_server``)
             await asyncio.sleep(_POLL_INTERVAL_S)
 
-    def take(self, addresses: Sequence[str]) -> None:
+    def set_servers(self, addresses: Sequence[str]) -> None:
         """Sets the addresses of the living servers. Errors from ``connect`` propagate."""
         for address in addresses:
             if address not in self._channels:
@@ -134,7 +134,7 @@ class DatacenterRoute:
         self._upstreams = [Upstream(address, self._channels[address][0].channel) for address in addresses]
 
     @contextlib.asynccontextmanager
-    async def chosen(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
+    async def choose_server(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
         """Yields the server for one call, and a channel to it. Waits while a failover is in progress. Raises ``NoPath``.
 
         If no server accepts a Watch stream, a random one is used: it may still serve this call, or return an error that says why not.
@@ -198,12 +198,12 @@ class DatacenterRoute:
     async def close(self) -> None:
         """Closes the route and aborts all calls."""
         self.is_closed, self._upstreams = True, ()
-        await self._close_channels(but=set())
+        await self._close_channels(keep=set())
 
     async def _sweep(self) -> None:
         """Closes the channels to servers that are gone. Returns when the route is neither used nor kept."""
         while not self.is_closed:
-            await self._close_channels(but={self.server, *self._failover.attempts, *(each.address for each in self._upstreams)})
+            await self._close_channels(keep={self.server, *self._failover.attempts, *(each.address for each in self._upstreams)})
             if not self._upstreams and self._driver.connection is None:  # its callers retry, and learn that there is no path
                 self._leave(self.server, Reason.SILENT)
             await asyncio.sleep(self._pause_s())
@@ -214,10 +214,10 @@ class DatacenterRoute:
         return not has_calls and self._clock() >= self._used_at + UNUSED_S
 
     def _pause_s(self) -> float:
-        return UNUSED_BARRIER_S if self._is_unused() else BARRIER_S
+        return UNUSED_BARRIER_INTERVAL_S if self._is_unused() else BARRIER_INTERVAL_S
 
-    async def _close_channels(self, but: set[str]) -> None:
-        gone = self._channels.keys() - but
+    async def _close_channels(self, keep: set[str]) -> None:
+        gone = self._channels.keys() - keep
         for address in gone:
             self._leave(address, Reason.SILENT)
         for each in [each for address in gone for each in self._channels.pop(address)]:
@@ -294,7 +294,7 @@ class DatacenterRoute:
             self.due_at = self._clock() + self._pause_s()
 
     def _next_barrier(self) -> BarrierRequest:
-        return BarrierRequest(next(self._numbers), Consistency.DEFAULT, LIMITS.election_s)
+        return BarrierRequest(next(self._barrier_numbers), Consistency.DEFAULT, LIMITS.election_s)
 
     def _pace(self) -> list[Pace]:
         """Returns a message that changes the heartbeat interval if the route has become idle or active, otherwise nothing."""
@@ -311,11 +311,11 @@ class DatacenterRoute:
             await stream.send(*self._pace(), self._next_barrier())
             await barrier_done.wait()
             if not self._is_unused():
-                await asyncio.sleep(BARRIER_S)
+                await asyncio.sleep(BARRIER_INTERVAL_S)
                 continue
             self._used.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._used.wait(), UNUSED_BARRIER_S)
+                await asyncio.wait_for(self._used.wait(), UNUSED_BARRIER_INTERVAL_S)
 
     async def _receive(self, stream: WatchStream, event: object, barrier_done: asyncio.Event) -> None:
         while True:

@@ -41,10 +41,10 @@ from rostra.views.failover.core import Reason
 
 MAX_HEDGED_SERVERS: Final = 3
 """Maximum number of servers in a datacenter to which the same read is sent."""
-NO_POOL_S: Final = 5.0
+NO_POOL_RETRY_S: Final = 5.0
 """Delay before gossip is queried again if it has no WAN pool."""
 
-ConnectElsewhere = Callable[[str, str], aio.Channel]
+ConnectToServer = Callable[[str, str], aio.Channel]
 """Opens a channel to a server, given its HOST:PORT and its datacenter."""
 
 Stub = Callable[[aio.Channel], Any]
@@ -66,8 +66,8 @@ class CallKind(enum.Enum):
     """The call continues. A large backup can saturate the network or the server, and so be the cause of the switch."""
 
 
-def nowhere(address: str, datacenter: str) -> aio.Channel:
-    """The ``ConnectElsewhere`` of a catalog that cannot reach other servers. Raises ``NoPath``."""
+def cannot_connect(address: str, datacenter: str) -> aio.Channel:
+    """The ``ConnectToServer`` of a catalog that cannot reach other servers. Raises ``NoPath``."""
     raise NoPath
 
 
@@ -84,7 +84,7 @@ class Gossip(Protocol):
 class DatacenterRouter:
     """Finds the other datacenters, and keeps a route open to each one."""
 
-    def __init__(self, identity: Identity, gossip: Gossip, connect: ConnectElsewhere, rng: random.Random) -> None:
+    def __init__(self, identity: Identity, gossip: Gossip, connect: ConnectToServer, rng: random.Random) -> None:
         self._identity = identity
         self._gossip = gossip
         self._connect = connect
@@ -116,7 +116,7 @@ class DatacenterRouter:
         """Whether ``datacenter`` is a link that the other cluster, its provider, has revoked."""
         return self.is_link(datacenter) and self._links[datacenter.lower()].link.state is LinkState.REFUSED
 
-    def take_links(self, links: Sequence[OutgoingLink], connect: Callable[[OutgoingLink, str], aio.Channel]) -> None:
+    def set_links(self, links: Sequence[OutgoingLink], connect: Callable[[OutgoingLink, str], aio.Channel]) -> None:
         """Keeps a route for each of these links, and aborts the calls of all other links.
 
         ``connect`` opens a channel to an address that authorizes and filters the link's calls.
@@ -126,7 +126,7 @@ class DatacenterRouter:
             if not self.is_remote(link.name):  # this datacenter was restored from a backup that has a link with its name
                 continue
             old = former.get(link.name)
-            if old is not None and old.fits(link):
+            if old is not None and old.can_serve(link):
                 route = former.pop(link.name)
             else:
                 route = LinkRoute(self._identity, link, partial(connect, link), self._rng, self._announce)
@@ -180,7 +180,7 @@ class DatacenterRouter:
         self._on_change, self._announced = on_change, ()
         self._announce()
 
-        def take(members: Sequence[Member]) -> None:
+        def update(members: Sequence[Member]) -> None:
             if (found := by_distance(self.own, "", members, {})) != self._wan:
                 self._wan = found
                 self._keep_routes(found)
@@ -197,10 +197,10 @@ class DatacenterRouter:
                         known[event.member.name] = event.member
                         if event.kind is MemberChangeKind.REAPED:
                             del known[event.member.name]
-                    take(tuple(known.values()))
+                    update(tuple(known.values()))
             except BadRequest:  # there is no WAN pool, but gossip may be restarted with one
-                take(())
-                await asyncio.sleep(NO_POOL_S)
+                update(())
+                await asyncio.sleep(NO_POOL_RETRY_S)
             except RostraError:
                 pass
             await asyncio.sleep(back_off.next_delay_s())
@@ -212,8 +212,8 @@ class DatacenterRouter:
     async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None, kind: CallKind) -> Any:
         """Forwards a unary call to the chosen server of ``datacenter``, and returns its response. Raises ``NoPath``."""
         route = await self._route(datacenter)
-        async with route.chosen() as (connection, channel):
-            return await _follow(connection, kind, _call(route, method(channel), request, timeout_s))
+        async with route.choose_server() as (connection, channel):
+            return await _await_on_route(connection, kind, _call(route, method(channel), request, timeout_s))
 
     async def forward_hedged(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
         """Like ``forward``, for a read that cannot wait for the route to switch servers.
@@ -230,12 +230,12 @@ class DatacenterRouter:
         return await self._send_hedged(await self._route(datacenter), method, request, within_s)  # a new certificate has replaced the route
 
     async def _send_hedged(self, route: DatacenterRoute, method: RemoteMethod, request: Any, within_s: float) -> Any:
-        await route.opened()
+        await route.wait_until_open()
         within_s += 2 * route.round_trip_s
 
         async def call_chosen() -> Any:
-            async with route.chosen() as (connection, channel):
-                return await _follow(connection, CallKind.REPEATABLE, _call(route, method(channel), request, within_s))
+            async with route.choose_server() as (connection, channel):
+                return await _await_on_route(connection, CallKind.REPEATABLE, _call(route, method(channel), request, within_s))
 
         async def call_other(address: str) -> Any:
             with route.channel_to(address) as channel:
@@ -255,14 +255,14 @@ class DatacenterRouter:
         Raises ``NoPath``."""
         route = await self._route(datacenter)
         first = route.translate_request(first)
-        async with route.chosen() as (connection, channel):
+        async with route.choose_server() as (connection, channel):
             call = method(channel)(first) if more is None else method(channel)()
             try:
                 async with StreamTasks() as stream_tasks:
                     if more is not None:
-                        await _follow(connection, kind, call.write(first))
+                        await _await_on_route(connection, kind, call.write(first))
                         stream_tasks.start(write_all(route.noting_use(more), call), f"catalog: requests to {datacenter}")
-                    while (response := await _follow(connection, kind, call.read())) is not aio.EOF:
+                    while (response := await _await_on_route(connection, kind, call.read())) is not aio.EOF:
                         yield route.translate_response(readable(response))
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
@@ -299,22 +299,22 @@ class DatacenterRouter:
         """Returns the route to a datacenter. Raises ``NoPath`` if it has no living server."""
         name = datacenter.lower()
         while (link_route := self._links.get(name)) is not None:
-            await link_route.opened()
+            await link_route.wait_until_open()
             if link_route is self._links.get(name):  # a new certificate replaces the route
-                link_route.check()
+                link_route.require_up()
                 return link_route
-        there = next((each for each in await self.list() if each.name.lower() == name), None)
-        if there is None or not there.servers:
+        remote = next((each for each in await self.list() if each.name.lower() == name), None)
+        if remote is None or not remote.servers:
             raise NoPath
-        route = self._open(there)
-        route.take(there.servers)
+        route = self._open(remote)
+        route.set_servers(remote.servers)
         return route
 
-    def _open(self, there: Datacenter) -> DatacenterRoute:
-        route = self._routes.get(there.name.lower())
+    def _open(self, remote: Datacenter) -> DatacenterRoute:
+        route = self._routes.get(remote.name.lower())
         if route is None or route.is_closed:
-            route = DatacenterRoute(self._identity, there.name, lambda address: self._connect(address, there.name), self._rng)
-            self._routes[there.name.lower()] = route
+            route = DatacenterRoute(self._identity, remote.name, lambda address: self._connect(address, remote.name), self._rng)
+            self._routes[remote.name.lower()] = route
             self._new_routes.put_nowait(route)
         return route
 
@@ -322,15 +322,15 @@ class DatacenterRouter:
         """Keeps a route to each of these. The other routes close when their calls have finished."""
         others = {each.name.lower(): each for each in datacenters if self.is_remote(each.name)}
         self._routes = {name: route for name, route in self._routes.items() if not route.is_closed}
-        for there in others.values():
-            self._open(there)
+        for remote in others.values():
+            self._open(remote)
         for name, route in self._routes.items():
             route.is_kept = name in others
             with contextlib.suppress(RostraError):  # the route shows as down, and the next call gets the error
-                route.take(others[name].servers if route.is_kept else ())
+                route.set_servers(others[name].servers if route.is_kept else ())
 
 
-async def _follow(connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
+async def _await_on_route(connection: Connection, kind: CallKind, response: Awaitable[T]) -> T:
     """Awaits the response. Raises an error, depending on ``kind``, if the route leaves the server first."""
     match kind:
         case CallKind.REPEATABLE:

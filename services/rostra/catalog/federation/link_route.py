@@ -17,7 +17,7 @@ from typing import Any, Final, Protocol
 import msgspec
 from grpc import aio
 
-from rostra.catalog.federation.datacenter_route import LIMITS, OPENING_S, UNUSED_S, DatacenterRoute
+from rostra.catalog.federation.datacenter_route import LIMITS, OPEN_TIMEOUT_S, UNUSED_S, DatacenterRoute
 from rostra.common.access.modes import AccessMode
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.identity import Identity
@@ -81,14 +81,14 @@ class LinkRoute(DatacenterRoute):
         self._retired = asyncio.Event()
         self._driver.stream_errors = Exception  # another cluster must not be able to stop this server
 
-    def fits(self, link: OutgoingLink) -> bool:
+    def can_serve(self, link: OutgoingLink) -> bool:
         """Whether the open connections may still be used for this link."""
         return (link, link.generation, link.state is LinkState.REFUSED) == (self.link, self._generation, self._is_refused)
 
     def update_servers(self) -> None:
         if self.link.has_certificate and not self._is_refused:
             with contextlib.suppress(RostraError):  # the route shows as down
-                self.take(self.link.servers)
+                self.set_servers(self.link.servers)
 
     def retire(self) -> None:
         """Refuses new calls, and makes ``run`` abort the open ones."""
@@ -108,21 +108,21 @@ class LinkRoute(DatacenterRoute):
         health = super().health()
         return health if health.is_up else DatacenterHealth(printable(health.error))
 
-    def check(self) -> None:
+    def require_up(self) -> None:
         """Raises ``NoPath`` if a call could only time out."""
         if self._is_refused:
             raise NoPath.of_link(self.link.name, "was refused by its provider")
-        if not self._upstreams or self._is_cut():
+        if not self._upstreams or self._is_unreachable():
             raise NoPath.of_link(self.link.name, "is down")
 
-    async def opened(self) -> None:
+    async def wait_until_open(self) -> None:
         if not self._is_refused:
-            await super().opened()
+            await super().wait_until_open()
 
     @contextlib.asynccontextmanager
-    async def chosen(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
-        async with super().chosen() as found:
-            self.check()
+    async def choose_server(self) -> AsyncIterator[tuple[Connection, aio.Channel]]:
+        async with super().choose_server() as found:
+            self.require_up()
             yield found
 
     async def run(self) -> None:
@@ -140,7 +140,7 @@ class LinkRoute(DatacenterRoute):
             return request
         translated = ExecuteQueryRequest()
         translated.CopyFrom(request)
-        translated.after = _renamed(request.after, self.link.name, self.link.datacenter)
+        translated.after = _rename_in_page_key(request.after, self.link.name, self.link.datacenter)
         if not translated.after:
             raise BadRequest('after must be "next" of a page of the same list', field="after")
         return translated
@@ -149,7 +149,7 @@ class LinkRoute(DatacenterRoute):
         if isinstance(response, ExecuteQueryResponse):
             response.datacenter = self.link.name
             if response.next:
-                response.next = _renamed(response.next, self.link.datacenter, self.link.name)
+                response.next = _rename_in_page_key(response.next, self.link.datacenter, self.link.name)
                 if not response.next:
                     raise Unavailable(f"the provider of link {self.link.name} sent a malformed page key")
         elif isinstance(response, WatchResponse) and response.HasField("hello") and response.hello.access != AccessMode.ON.value:
@@ -162,11 +162,11 @@ class LinkRoute(DatacenterRoute):
 
         ``Failover`` calls this at each of its steps, so the route needs no timer of its own.
         """
-        if self._is_cut():
+        if self._is_unreachable():
             for address in tuple(self._connections):
                 self._leave(address, Reason.SILENT)
         is_up = self.health().is_up
-        if not is_up and (self._was_up or self._is_cut()):
+        if not is_up and (self._was_up or self._is_unreachable()):
             self.link.report_soon()
         if is_up != self._was_up:
             self._was_up = is_up
@@ -180,15 +180,15 @@ class LinkRoute(DatacenterRoute):
         """
         return self._clock() >= self._used_at + UNUSED_S
 
-    def _is_cut(self) -> bool:
+    def _is_unreachable(self) -> bool:
         """Whether no server has responded for longer than a failover takes."""
         if self._driver.connection is not None:
             return False
         lost_at = self._driver.lost_at
-        return self._clock() >= (self._created_at + OPENING_S if lost_at is None else lost_at + LIMITS.election_s)
+        return self._clock() >= (self._created_at + OPEN_TIMEOUT_S if lost_at is None else lost_at + LIMITS.election_s)
 
 
-def _renamed(page_key: str, old: str, new: str) -> str:
+def _rename_in_page_key(page_key: str, old: str, new: str) -> str:
     """Replaces the datacenter in a page key of a prepared query. Returns an empty string if it is not a key of ``old``."""
     try:
         name, (datacenter, *rest) = _QUERY_PAGE_KEY.decode(page_key)

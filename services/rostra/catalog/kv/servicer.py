@@ -23,7 +23,7 @@ from rostra.catalog.serving.key_reads import get_key, is_read_only, read_transac
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
-from rostra.catalog.serving.transaction_reads import visible_result, without_clues
+from rostra.catalog.serving.transaction_reads import visible_result, without_hidden_reads
 from rostra.catalog.store.key_history import MAX_BYTES
 from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
@@ -161,9 +161,9 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         consistency = consistency_from_proto(request.consistency)
         with self._audit.record_denial(transaction, header.request_id):
             caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
-        if (refusal := self._refusal("Transact", transaction, caller, header)) is not None:
+        if (refusal := self._denied_result("Transact", transaction, caller, header)) is not None:
             return keys_pb2.TransactResponse(result=refusal)
-        may_hide, transaction = may_hide_results(caller, transaction), without_clues(transaction, caller)
+        may_hide, transaction = may_hide_results(caller, transaction), without_hidden_reads(transaction, caller)
         if only_reads:
             await self._reads.wait(consistency, timeout_s(header))
             state = self._state
@@ -187,11 +187,11 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
         time_slice = await start_request()
         caller = await self._access.caller()
-        if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
+        if (refusal := self._denied_result("StreamTransaction", transaction, caller, request.header)) is not None:
             yield keys_pb2.StreamTransactionResponse(result=refusal)
             return
         index, is_empty, may_hide = self._state.applied_index, True, may_hide_results(caller, transaction)
-        for number, part in enumerate(read_transaction_in_parts(self._state, without_clues(transaction, caller))):
+        for number, part in enumerate(read_transaction_in_parts(self._state, without_hidden_reads(transaction, caller))):
             if number and time_slice.is_over():
                 await time_slice.next()
             visible = visible_result(part, caller, self._state.store)
@@ -234,12 +234,12 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         change = HistoryChange(request.change.verb, request.change.key, request.change.keep or DEFAULT_KEEP)
         return keys_pb2.ChangeHistoryResponse(index=await self._writes.write(change, request.header))
 
-    def _refusal(
+    def _denied_result(
         self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
     ) -> keys_pb2.TransactionResult | None:
         """Returns an error result if the caller lacks a permission for the transaction, otherwise None. Counts and audits the denial."""
         state = self._state
-        refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.repeats(header.request_id, transaction))
+        refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.is_repeat(header.request_id, transaction))
         if not refusals:
             return None
         count_refusal("rostra.v1.KeyValueService", method)
@@ -252,19 +252,19 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         progress = ProgressTimer(request.progress_interval_ms)
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
-        await self._watcher(request)
+        await self._authorize_watch(request)
         publisher = self._driver.publications.open(topic)
-        more = asyncio.Event()
-        forget = publisher.listen(more.set)
+        changed = asyncio.Event()
+        stop_listening = publisher.listen(changed.set)
         position = request.after
         try:
-            async with self._reads.waking(more):
+            async with self._reads.notify_on_change(changed):
                 while True:
-                    more.clear()
+                    changed.clear()
                     if is_confirmed := progress.is_due:
                         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
                     await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
-                    caller, scope = await self._watcher(request)
+                    caller, scope = await self._authorize_watch(request)
                     may_hide = request.with_prefix and may_hide_keys(caller, request.key)
                     can_resume = position.cluster_id == scope and self._is_in_log(position, publisher.index)
                     deltas = self._driver.publications.after(topic, caller, position.index) if can_resume else None
@@ -273,9 +273,9 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                         position, unsent = self._position(scope, snapshot.index), True
                         time_slice = TimeSlice()
                         while unsent:
-                            await self._watcher(request)  # a slow client may take minutes
+                            await self._authorize_watch(request)  # a slow client may take minutes
                             part = snapshot.next_part()
-                            yield _changes(part.entries, caller, position, may_hide=may_hide, present=True, more=part.more)
+                            yield _watch_response(part.entries, caller, position, may_hide=may_hide, present=True, more=part.more)
                             unsent = part.more
                             if unsent and time_slice.is_over():
                                 await time_slice.next()
@@ -283,16 +283,16 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                         continue
                     positions = [self._position(scope, delta.index) for delta in deltas]  # the log may be replaced during a yield
                     for delta, position in zip(deltas, positions, strict=True):
-                        message = _changes(delta.entries, caller, position, may_hide=may_hide)
+                        message = _watch_response(delta.entries, caller, position, may_hide=may_hide)
                         if message.changed or message.removed:
                             yield message
                             progress.restart()
                     if is_confirmed and progress.is_due:
                         yield keys_pb2.WatchKeysResponse(progress=True, position=position, may_hide=may_hide)
                         progress.restart()
-                    await progress.wait_for(more)
+                    await progress.wait_for(changed)
         finally:
-            forget()
+            stop_listening()
 
     def _transaction(self, message: keys_pb2.Transaction) -> Transaction:
         if (count := len(message.operations)) > MAX_OPERATIONS:
@@ -310,7 +310,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         relation = self._state.relation(LogPosition(position.index, position.stamp))
         return relation is Relation.SAME or (relation is not Relation.OTHER and position.index <= topic_index)
 
-    async def _watcher(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:
+    async def _authorize_watch(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:
         """Returns the caller and the watch's scope. Raises ``PermissionDenied``.
 
         The scope identifies the cluster and, if the caller may not read all keys, its visible keys. A watch can resume only within the same
@@ -339,11 +339,11 @@ def _fill_result(result: keys_pb2.KeyResult, found: FoundKey) -> None:
         fill_key_value(result.listed.add(), record)
 
 
-def _changes(
+def _watch_response(
     entries: bytes, caller: Caller, position: keys_pb2.WatchPosition, *, may_hide: bool, present: bool = False, more: bool = False
 ) -> keys_pb2.WatchKeysResponse:
-    """Returns a message with the changes that the caller may see. ``present`` marks a snapshot of the current keys, and ``more`` a part of
-    it that is not the last."""
+    """Returns a message with the changes that the caller may see. ``present`` marks a snapshot of the current keys, and ``changed`` a part
+    of it that is not the last."""
     message = keys_pb2.WatchKeysResponse(present=present, more=more, may_hide=may_hide)
     if not more:
         message.position.CopyFrom(position)

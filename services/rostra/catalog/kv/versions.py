@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import asdict
 
-from rostra.catalog.core.key_commands import shown
+from rostra.catalog.core.key_commands import printable_key
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.selection.small import MAX_RESPONSE_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
@@ -54,23 +54,23 @@ def fill_page(
         raise BadRequest(f"at is after the last index, {state.applied_index}", field="at")
     if prefix is None:
         if is_past:
-            raise Conflict(f'history is not enabled for "{shown(request.key)}"')
+            raise Conflict(f'history is not enabled for "{printable_key(request.key)}"')
         return
     response.prefix.CopyFrom(prefix_message(prefix))
-    _limit(response, request, request.key, prefix.complete_from, prefix.complete_from_ns)
+    _note_incomplete(response, request, request.key, prefix.complete_from, prefix.complete_from_ns)
     try:
-        sent = bytes.fromhex(request.page)
+        cursor = bytes.fromhex(request.page)
     except ValueError:
         raise BadRequest("page is not from an earlier answer", field="page") from None
-    first, size = key_at(sent), 0
-    for key, changes, present in _keys(state, request, first):
+    first, size = key_at(cursor), 0
+    for key, changes, current in _keys(state, request, first):
         yield
         if not sees(key):
             continue
         if changes and changes[0].is_first and (index := number_at(changes[0].key) - prefix.base) > prefix.complete_from:
-            _limit(response, request, key, index, changes[0].made.time_ns)
-        for number, made, record in _chosen(_versions(changes, present), request, prefix):
-            if sent and key == first and number >= number_at(sent):
+            _note_incomplete(response, request, key, index, changes[0].made.time_ns)
+        for number, made, record in _select_versions(_versions(changes, current), request, prefix):
+            if cursor and key == first and number >= number_at(cursor):
                 continue
             value = b"" if record is None or request.without_values else record.value
             size += len(key) + len(value) + len(made.author_account)
@@ -86,10 +86,12 @@ def fill_page(
     response.next = ""
 
 
-def _limit(response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, key: bytes, index: int, ns: int) -> None:
+def _note_incomplete(
+    response: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, key: bytes, index: int, ns: int
+) -> None:
     """Notes that versions of the key before this index and time may be missing. Raises ``Conflict`` if the request needs them."""
     if (request.HasField("at_index") and request.at_index < index) or (request.HasField("at_ns") and request.at_ns < ns):
-        raise Conflict(f'the history of "{shown(key)}" is complete only from index {index} on')
+        raise Conflict(f'the history of "{printable_key(key)}" is complete only from index {index} on')
     response.complete_from, response.complete_from_ns = max(response.complete_from, index), max(response.complete_from_ns, ns)
 
 
@@ -99,23 +101,23 @@ def _keys(
     """Yields the request's keys from ``first`` on, each with its changes and its current record."""
     first, end = max(first, request.key), end_of_prefix(request.key) if request.with_prefix else request.key + b"\0"
     past = state.store.history.between(first, end)
-    present = chain.from_iterable(state.store.keys.below(request.key).parts(first, end))
-    both: Iterator[tuple[bytes, Any]] = merge(((key_at(c.key), c) for c in past), ((r.key, r) for r in present), key=itemgetter(0))
+    current = chain.from_iterable(state.store.keys.below(request.key).parts(first, end))
+    both: Iterator[tuple[bytes, Any]] = merge(((key_at(c.key), c) for c in past), ((r.key, r) for r in current), key=itemgetter(0))
     for key, group in groupby(both, itemgetter(0)):
         found = [each for _, each in group]
         record = found.pop() if isinstance(found[-1], KeyValue) else None
         yield key, found, record
 
 
-def _versions(changes: Sequence[PastChange], present: KeyValue | None) -> list[_Version]:
+def _versions(changes: Sequence[PastChange], current: KeyValue | None) -> list[_Version]:
     """Returns a key's versions, newest first. Each change stores the record that it replaced, which the previous change created."""
-    oldest, *later = *(change.before for change in changes), present
+    oldest, *later = *(change.before for change in changes), current
     versions = [] if oldest is None else [_Version(0, Stamp(oldest.modify_index), oldest)]
     versions += [_Version(number_at(change.key), change.made, record) for change, record in zip(changes, later, strict=True)]
     return versions[::-1]
 
 
-def _chosen(versions: list[_Version], request: keys_pb2.ListKeyVersionsRequest, prefix: HistoryPrefix) -> list[_Version]:
+def _select_versions(versions: list[_Version], request: keys_pb2.ListKeyVersionsRequest, prefix: HistoryPrefix) -> list[_Version]:
     match request.WhichOneof("only"):
         case "index":
             return [each for each in versions if each.made.index == request.index]

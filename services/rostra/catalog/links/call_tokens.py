@@ -16,7 +16,7 @@ from rostra.errors import RostraError, UnknownToken
 from rostra.v1.catalog_stream_pb2 import WatchedToken, WatchTokens
 
 
-class _Followed(NamedTuple):
+class _Decision(NamedTuple):
     secret: str
     is_permitted: bool
 
@@ -29,7 +29,7 @@ class CallTokens:
         self._changed = asyncio.Event()
         self._stream = StreamTokens(watches, self._changed.set)
         self._numbers = itertools.count(1)
-        self._followed: dict[int, _Followed] = {}
+        self._followed: dict[int, _Decision] = {}
 
     def is_known(self, secret: str) -> bool:
         """Whether this server has the token, without catching up with the leader."""
@@ -51,12 +51,12 @@ class CallTokens:
         Returns a handle to pass to ``forget``. Raises ``Busy`` if there are too many tokens.
         """
         number = next(self._numbers)
-        self._stream.take(WatchTokens(add=[WatchedToken(number=number, secret=secret)]))
-        self._followed[number] = _Followed(secret, is_permitted)
+        self._stream.handle(WatchTokens(add=[WatchedToken(number=number, secret=secret)]))
+        self._followed[number] = _Decision(secret, is_permitted)
         return number
 
     def forget(self, number: int) -> None:
-        self._stream.take(WatchTokens(remove=[number]))
+        self._stream.handle(WatchTokens(remove=[number]))
         del self._followed[number]
 
     async def first_change(self) -> RostraError | None:

@@ -86,11 +86,11 @@ class LinkChannel(Channel):
 
         ``is_shared`` says that the call serves many tokens. It then fails with a retryable error, so that its client resumes.
         """
-        ended: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
+        abort_reason: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
 
         async def follow(tokens: CallTokens) -> None:
             refusal = await tokens.first_change()
-            ended.set_result(NotReady(TOKEN_CHANGED) if is_shared or refusal is None else refusal)
+            abort_reason.set_result(NotReady(TOKEN_CHANGED) if is_shared or refusal is None else refusal)
 
         try:
             check_link_method(path)
@@ -98,7 +98,7 @@ class LinkChannel(Channel):
                 raise PermissionDenied(f"{OPEN_CLUSTER} in this cluster")
             with closing(CallTokens(self._access, self._token_watches)) as tokens:
                 responses = _isolated(exchange(partial(method, timeout=context.time_remaining()), request, tokens, TOKEN.get()))
-                async with StreamTasks() as tasks, aclosing(until_refused(path, responses, ended, context)) as permitted:
+                async with StreamTasks() as tasks, aclosing(until_refused(path, responses, abort_reason, context)) as permitted:
                     tasks.start(follow(tokens), "catalog: tokens on a link")
                     async for response in permitted:
                         yield response

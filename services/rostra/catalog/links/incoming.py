@@ -47,23 +47,23 @@ class IncomingCalls:
 
         async def admit(request: Any, context: Any, stack: ExitStack) -> Any:
             """Returns the arguments for the method, or aborts the call."""
-            mark = _mark()
+            link = _current_link()
             try:
-                secret = self._secret_of(mark)
-                stack.enter_context(self._counted(mark.member))
+                secret = self._secret_of(link)
+                stack.enter_context(self._counted(link.member))
                 if handler.request_streaming:
-                    return _watch_requests(request, mark.member, secret), _WithToken(context, secret)
-                return changed_request(request, lambda message: filtered(message, mark.member)), _WithToken(context, secret)
+                    return _watch_requests(request, link.member, secret), _WithToken(context, secret)
+                return changed_request(request, lambda message: filtered(message, link.member)), _WithToken(context, secret)
             except RostraError as error:
                 return await refuse(path, error, context)
 
-        async def end_if_revoked(context: Any) -> None:
+        async def abort_if_revoked(context: Any) -> None:
             """Aborts the stream if the link has been revoked.
 
             Otherwise it would report the tokens of the other cluster's clients as unknown until the listener closes it.
             """
             try:
-                self._secret_of(_mark())
+                self._secret_of(_current_link())
             except RostraError as error:
                 await refuse(path, error, context)
 
@@ -75,16 +75,16 @@ class IncomingCalls:
             with ExitStack() as stack:
                 async with aclosing(behaviour(*await admit(request, context, stack))) as responses:
                     async for response in responses:
-                        await end_if_revoked(context)
+                        await abort_if_revoked(context)
                         yield response
 
         return with_behaviour(handler, unary, stream)
 
-    def _secret_of(self, mark: LinkMark) -> str:
+    def _secret_of(self, link: LinkMark) -> str:
         if self._parts.access.is_open:
             raise PermissionDenied(f"{OPEN_CLUSTER} in the linked cluster")
-        record = self._parts.driver.state.store.access.member(mark.member)
-        if record is not None and record.membership is not None and record.membership.is_link and record.membership.key.hex() == mark.key:
+        record = self._parts.driver.state.store.access.member(link.member)
+        if record is not None and record.membership is not None and record.membership.is_link and record.membership.key.hex() == link.key:
             return record.secret_id
         if not self._parts.driver.is_caught_up(self._parts.leadership.commit_index):
             raise NotReady("the catalog has not caught up with the log yet")
@@ -109,10 +109,10 @@ class IncomingCalls:
                 metrics.LINK_CALLS.remove(name)
 
 
-def _mark() -> LinkMark:
-    mark = LINK.get()
-    assert mark is not None, "only marked calls reach these methods"
-    return mark
+def _current_link() -> LinkMark:
+    link = LINK.get()
+    assert link is not None, "only marked calls reach these methods"
+    return link
 
 
 async def _watch_requests(requests: AsyncIterator[WatchRequest], member: str, secret: str) -> AsyncIterator[WatchRequest]:

@@ -44,7 +44,7 @@ class OutgoingLink:
         """The record with the newest known CAs and addresses. The log may not have them yet."""
         self._stored = record
         self._on_change = on_change
-        self._is_wanted = asyncio.Event()
+        self._report_requested = asyncio.Event()
         self._session = dialler.session(self.report_soon)
 
     @property
@@ -67,9 +67,9 @@ class OutgoingLink:
 
     def report_soon(self) -> None:
         """Requests an early report after a failed call, to detect a revocation, a new CA or new addresses."""
-        self._is_wanted.set()
+        self._report_requested.set()
 
-    def follow(self, record: ClusterLink) -> None:
+    def update_record(self, record: ClusterLink) -> None:
         """Adopts the link's record from the log, if it has changed."""
         if record != self._stored:
             self._stored = self.current = record
@@ -81,7 +81,7 @@ class OutgoingLink:
         clock = asyncio.get_running_loop().time
         pause_s = MIN_PAUSE_S
         while True:
-            self._is_wanted.clear()
+            self._report_requested.clear()
             await self._report(is_quiet=not is_leader())
             if self.state is not LinkState.UP:
                 self.report_soon()
@@ -91,7 +91,7 @@ class OutgoingLink:
             await asyncio.sleep(pause_s)
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(reported_at + EDGE_REPORT_S):
-                    await self._is_wanted.wait()
+                    await self._report_requested.wait()
             pause_s = MIN_PAUSE_S if clock() > reported_at + pause_s + MAX_PAUSE_S else min(2 * pause_s, MAX_PAUSE_S)
 
     async def _report(self, *, is_quiet: bool) -> None:
@@ -106,7 +106,7 @@ class OutgoingLink:
             if self.state is not LinkState.REFUSED:  # a partition must not make a revoked link usable for stale reads
                 self._fail(LinkState.DOWN, cause)
         else:
-            if self.current is sent:  # otherwise ``follow`` has requested another report
+            if self.current is sent:  # otherwise ``update_record`` has requested another report
                 self.current = updated
             if self.state is not LinkState.UP:
                 log.info("link reached its provider", extra={"link": self.name})
@@ -159,7 +159,7 @@ class OutgoingLinks:
             link = self._links.get(record.name)
             if link is None or link.id != record.id:
                 link = OutgoingLink(record, self.load_dialler(), self._notify)
-            link.follow(record)
+            link.update_record(record)
             links[record.name] = link
         if links != self._links:
             self._links = links

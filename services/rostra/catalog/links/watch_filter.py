@@ -23,7 +23,7 @@ from rostra.common.rpc.status import detail_from_error, readable
 from rostra.errors import NoLeader, PermissionDenied, RostraError, Unavailable, UnknownToken
 from rostra.v1 import catalog_stream_pb2 as pb
 
-CATCH_UP_S: Final = 0.5
+CATCH_UP_TIMEOUT_S: Final = 0.5
 """How long an unknown token may delay the requests behind it while this cluster has no leader."""
 MAX_JOINED_BYTES: Final = 64 << 20
 MAX_FRAGMENTS: Final = 4096
@@ -39,13 +39,13 @@ class WatchFilter:
         self._tokens = tokens
         self._secret = secret
         self._responses: Pipe[pb.WatchResponse] = Pipe(1)
-        self._turn = asyncio.Lock()
+        self._send_lock = asyncio.Lock()
         """Held while a response is sent. No response may precede the Hello, or come between two fragments."""
         self._permitted: set[str] = set()
         """The permitted tokens that the stream has used. They are watched for changes until it closes."""
         self._refused: dict[int, int] = {}
         """Maps the client's number for each refused token to its handle in ``CallTokens``."""
-        self._unknown: RostraError | None = None
+        self._unknown_token_error: RostraError | None = None
         """The error for further unknown tokens in the current message. This server catches up with the leader only once per message."""
         self._index = 0
         """The highest log index of the provider that the client is known to have seen."""
@@ -63,13 +63,13 @@ class WatchFilter:
                 raise Unavailable("the link was closed during the call: connection reset")
 
     async def _receive(self) -> None:
-        async with self._turn:
-            await self._pass_on(await self._call.read())
+        async with self._send_lock:
+            await self._forward_response(await self._call.read())
         while (response := await self._call.read()) is not aio.EOF:
-            async with self._turn:
-                await self._pass_on(response)
+            async with self._send_lock:
+                await self._forward_response(response)
 
-    async def _pass_on(self, response: Any) -> None:
+    async def _forward_response(self, response: Any) -> None:
         """Sends a response of the provider to the client, with all its remaining fragments."""
         fragments = size = 0
         while response is not aio.EOF:
@@ -84,29 +84,29 @@ class WatchFilter:
             response = await self._call.read()
 
     async def _respond(self, response: pb.WatchResponse) -> None:
-        async with self._turn:
+        async with self._send_lock:
             await self._responses.send(response)
 
     async def _send(self, requests: AsyncIterator[pb.WatchRequest]) -> None:
         """Forwards the client's requests. Exits only on an invalid request; the receiver handles the call's errors and its end."""
         with suppress(aio.AioRpcError, asyncio.InvalidStateError):
             async for message in requests:
-                self._unknown = None
+                self._unknown_token_error = None
                 self._index = max(self._index, message.place.index)
-                passed = await (self._batch(message.batch) if message.HasField("batch") else self._request(message))
-                if passed is not None:
-                    await self._call.write(passed)
+                forwarded = await (self._filter_batch(message.batch) if message.HasField("batch") else self._filter_request(message))
+                if forwarded is not None:
+                    await self._call.write(forwarded)
             await self._call.done_writing()
         await asyncio.Event().wait()
 
-    async def _batch(self, batch: pb.WatchRequests) -> pb.WatchRequest | None:
+    async def _filter_batch(self, batch: pb.WatchRequests) -> pb.WatchRequest | None:
         message = pb.WatchRequest()
         async for request in in_slices(iter(batch.requests)):
-            if (passed := await self._request(request)) is not None:
-                message.batch.requests.append(passed)
+            if (forwarded := await self._filter_request(request)) is not None:
+                message.batch.requests.append(forwarded)
         return message if message.batch.requests else None
 
-    async def _request(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
+    async def _filter_request(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
         """Returns the request as it is sent to the provider, or None if it has been handled here."""
         match request.WhichOneof("content"):
             case "subscribe":
@@ -120,12 +120,12 @@ class WatchFilter:
 
     async def _subscribe(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
         try:
-            passed = filtered(request, self._member)
+            forwarded = filtered(request, self._member)
             refusal = await self._refusal(bounded_secret(request.subscribe.token or self._secret))
         except PermissionDenied as error:
             refusal = error
         if refusal is None:
-            return passed
+            return forwarded
         ended = pb.SubscriptionEnded(subscription=request.subscribe.subscription, error=detail_from_error(refusal))
         await self._respond(pb.WatchResponse(ended=ended))
         return None
@@ -145,8 +145,8 @@ class WatchFilter:
         A permitted token is forwarded without its secret, and the provider describes it as the link's own token. A refused one is reported
         as unknown.
         """
-        passed = filtered(request, self._member)
-        del passed.tokens.add[:]
+        forwarded = filtered(request, self._member)
+        del forwarded.tokens.add[:]
         async for number in in_slices(iter(request.tokens.remove)):
             self._forget(number)
         refused = pb.TokenStates(index=self._index)
@@ -154,13 +154,13 @@ class WatchFilter:
             self._forget(token.number)
             secret = bounded_secret(token.secret)
             if await self._refusal(secret) is None:
-                passed.tokens.add.add(number=token.number)
+                forwarded.tokens.add.add(number=token.number)
             else:
                 self._refused[token.number] = self._tokens.follow(secret, is_permitted=False)
                 refused.states.add(number=token.number)
         if refused.states:
             await self._respond(pb.WatchResponse(tokens=refused))
-        return passed
+        return forwarded
 
     def _forget(self, number: int) -> None:
         if number in self._refused:
@@ -168,11 +168,11 @@ class WatchFilter:
 
     async def _refusal(self, secret: str) -> RostraError | None:
         """Returns why the token may not use the link, or None."""
-        if self._unknown is None and not self._tokens.is_known(secret):
-            self._unknown = await self._catch_up(secret)
+        if self._unknown_token_error is None and not self._tokens.is_known(secret):
+            self._unknown_token_error = await self._catch_up(secret)
         refusal = await self._tokens.refusal(secret)
         if isinstance(refusal, UnknownToken):
-            return self._unknown or refusal
+            return self._unknown_token_error or refusal
         if refusal is None and secret not in self._permitted:
             self._tokens.follow(secret, is_permitted=True)
             self._permitted.add(secret)
@@ -181,7 +181,7 @@ class WatchFilter:
     async def _catch_up(self, secret: str) -> RostraError:
         """Waits for a token that may be new. Returns the error for tokens that are still unknown."""
         try:
-            async with asyncio.timeout(CATCH_UP_S):
+            async with asyncio.timeout(CATCH_UP_TIMEOUT_S):
                 refusal = await self._tokens.refusal(secret, catches_up=True)
         except TimeoutError:
             return NoLeader()

@@ -38,7 +38,7 @@ from rostra.errors import BadRequest, RostraError, Timeout, Unavailable
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
-DATACENTER_S: Final = 1.0
+REMOTE_TIMEOUT_S: Final = 1.0
 """How long another datacenter may take to respond."""
 
 
@@ -93,7 +93,7 @@ class QueryExecution:
         caller, (_, node, service_id) = await self._access.caller(), page.after
         response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
         found = Entries(lambda: self._driver.state.store, page).live_instances(fold(query.service.service), (node, service_id))
-        entries = (((self._datacenters.own, *key), each if _is_found(query, caller, each) else None) for key, each in found)
+        entries = (((self._datacenters.own, *key), each if _is_selected(query, caller, each) else None) for key, each in found)
         await page.fill(response.instances, entries, partial(instance_message, without_outputs=request.without_check_outputs))
         response.next = page.next
 
@@ -104,21 +104,21 @@ class QueryExecution:
 
         The caller's page key names that datacenter, so it must be checked to be one to which the query's token may be sent.
         """
-        if datacenter not in await self._others(query.service.failover):
+        if datacenter not in await self._failover_datacenters(query.service.failover):
             raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
         await self._query_remote(datacenter, query, request, response)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
         """Returns the selected instances in random order: at most ``limit``, or all if ``limit`` is 0."""
         found: list[ServiceInstance] = []
-        async for key in in_slices(self._drawn(store.instance_keys(fold(query.service.service)))):
-            if (instance := store.instance(key)) is not None and _is_found(query, caller, instance):
+        async for key in in_slices(self._in_random_order(store.instance_keys(fold(query.service.service)))):
+            if (instance := store.instance(key)) is not None and _is_selected(query, caller, instance):
                 found.append(instance)
                 if len(found) == limit:
                     break
         return found
 
-    def _drawn(self, keys: list[Key]) -> Iterator[Key]:
+    def _in_random_order(self, keys: list[Key]) -> Iterator[Key]:
         """Removes and yields the keys in random order. Shuffling them first would be one long step, even for a small limit."""
         while keys:
             at = self._rng.randrange(len(keys))
@@ -145,8 +145,8 @@ class QueryExecution:
         """
         refusal: RostraError | None = None
         clock = asyncio.get_running_loop().time
-        end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
-        for datacenter in await self._others(query.service.failover):
+        end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - REMOTE_TIMEOUT_S
+        for datacenter in await self._failover_datacenters(query.service.failover):
             if response.instances or clock() > end:
                 break
             try:
@@ -162,8 +162,8 @@ class QueryExecution:
     ) -> None:
         """Adds the instances of another datacenter."""
         response.failovers += 1
-        there = queries_pb2.ExecuteQueryRequest(
-            header=request_header(datacenter, DATACENTER_S),
+        remote_request = queries_pb2.ExecuteQueryRequest(
+            header=request_header(datacenter, REMOTE_TIMEOUT_S),
             options=request.options,
             limit=request.limit,
             near=request.near,
@@ -173,12 +173,12 @@ class QueryExecution:
             paged=request.paged,
             after=request.after,
         )
-        found = await self._datacenters.forward_hedged(_execute, there, datacenter, DATACENTER_S)
+        found = await self._datacenters.forward_hedged(_execute, remote_request, datacenter, REMOTE_TIMEOUT_S)
         response.datacenter, response.sorted, response.next = found.datacenter, found.sorted, found.next
         response.meta.may_hide |= found.meta.may_hide
         response.instances.extend(found.instances)
 
-    async def _others(self, failover: QueryFailover) -> Sequence[str]:
+    async def _failover_datacenters(self, failover: QueryFailover) -> Sequence[str]:
         """Returns the datacenters to fail over to, in order: the nearest ones, then those that the query lists. Unknown ones are omitted.
 
         A link to another cluster is used only if the query names it, so that adding one does not redirect existing queries.
@@ -192,7 +192,7 @@ class QueryExecution:
         return [known[name] for name in dict.fromkeys(wanted) if name in known]
 
 
-def _is_found(query: PreparedQuery, caller: Caller, instance: ServiceInstance) -> bool:
+def _is_selected(query: PreparedQuery, caller: Caller, instance: ServiceInstance) -> bool:
     return sees_service(caller, instance.node.name, instance.service.name) and selects(query.service, instance)
 
 

@@ -49,14 +49,14 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
             raise BadRequest("ID must be empty when creating a new prepared query", field="ID")
         request_id = request.header.request_id  # a repeated request gets the same ID
         new_id = uuid.uuid5(uuid.NAMESPACE_OID, f"query {request_id.hex()}") if request_id else uuid.uuid4()
-        query = replace(_written(request.query), id=str(new_id))
+        query = replace(_query_from_client(request.query), id=str(new_id))
         index = await self._writes.write(SetQuery(query, create=True), request.header)
         return queries_pb2.CreateQueryResponse(id=query.id, index=index)
 
     @in_any_datacenter(QueryServiceStub)
     async def UpdateQuery(self, request: queries_pb2.UpdateQueryRequest, context: Any) -> queries_pb2.UpdateQueryResponse:
         check_query_id(request.query.id, "Prepared Query lookup failed: failed prepared query lookup")
-        return queries_pb2.UpdateQueryResponse(index=await self._writes.write(SetQuery(_written(request.query)), request.header))
+        return queries_pb2.UpdateQueryResponse(index=await self._writes.write(SetQuery(_query_from_client(request.query)), request.header))
 
     @in_any_datacenter(QueryServiceStub)
     async def DeleteQuery(self, request: queries_pb2.DeleteQueryRequest, context: Any) -> queries_pb2.DeleteQueryResponse:
@@ -75,13 +75,13 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         if request.id:
             if (query := self._state.store.queries.get(fold(request.id))) is not None:
                 _require_read(query, caller)
-                response.queries.append(query_to_proto(_shown(query, caller)))
+                response.queries.append(query_to_proto(_with_hidden_token(query, caller)))
             return response
 
         def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
-            return query_to_proto(_shown(query, caller)) if _is_listed(query, caller) else None
+            return query_to_proto(_with_hidden_token(query, caller)) if _is_listed(query, caller) else None
 
-        response.meta.may_hide = caller.hides_any(Resource.QUERY) and not _manages(caller)
+        response.meta.may_hide = caller.hides_any(Resource.QUERY) and not _can_manage_tokens(caller)
         page = NamedPage(request, "queries", max_bytes=RAISED_BYTES)
         found = Entries(lambda: self._state.store, page).of_table(lambda store: store.queries)
         await page.fill(response.queries, found, listed, await start_request())
@@ -109,7 +109,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         caller, query = await self._access.caller(), self._select(request.query)
         _require_read(query, caller)
         return queries_pb2.ExplainQueryResponse(
-            query=query_to_proto(_shown(query, caller)), meta=self._reads.meta(RESPONSE_INDEX, consistency)
+            query=query_to_proto(_with_hidden_token(query, caller)), meta=self._reads.meta(RESPONSE_INDEX, consistency)
         )
 
     def _select(self, name_or_id: str) -> PreparedQuery:
@@ -126,7 +126,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
         return fill_template(query, name_or_id) if query.is_template else query
 
 
-def _written(message: queries_pb2.PreparedQuery) -> PreparedQuery:
+def _query_from_client(message: queries_pb2.PreparedQuery) -> PreparedQuery:
     """Converts a query that a client wants to store."""
     if message.token == HIDDEN:  # Consul stores it, and the query then finds nothing
         raise BadRequest(f'Token is "{HIDDEN}", as responses show it: supply the token itself, or none', field="Token")
@@ -139,7 +139,7 @@ def _require_read(query: PreparedQuery, caller: Caller) -> None:
     An unnamed query needs no permission, because only callers that know its ID can request it. A caller with ``acl:write`` may read all
     queries.
     """
-    if _manages(caller):
+    if _can_manage_tokens(caller):
         return
     if query.name:
         caller.require(Resource.QUERY, Level.READ, query.name)
@@ -149,16 +149,16 @@ def _require_read(query: PreparedQuery, caller: Caller) -> None:
 
 def _is_listed(query: PreparedQuery, caller: Caller) -> bool:
     """Whether the list of all queries includes this one for the caller. Unnamed queries are listed only with ``acl:write``."""
-    if _manages(caller):
+    if _can_manage_tokens(caller):
         return True
     if query.name:
         return caller.allows(Resource.QUERY, Level.READ, query.name)
     return query.is_template and caller.allows_all(Resource.QUERY, Level.READ, "")
 
 
-def _shown(query: PreparedQuery, caller: Caller) -> PreparedQuery:
-    return query if not query.token or _manages(caller) else replace(query, token=HIDDEN)
+def _with_hidden_token(query: PreparedQuery, caller: Caller) -> PreparedQuery:
+    return query if not query.token or _can_manage_tokens(caller) else replace(query, token=HIDDEN)
 
 
-def _manages(caller: Caller) -> bool:
+def _can_manage_tokens(caller: Caller) -> bool:
     return caller.allows(Resource.ACL, Level.WRITE)

@@ -31,12 +31,12 @@ from rostra.common.rpc.long_calls import DEFAULT_WAIT_S
 from rostra.errors import Busy
 from rostra.v1 import common_pb2
 
-FEW: Final = 64
+LARGE_THRESHOLD: Final = 64
 """A topic with more records than this is read in pages. Below it, a view costs little more.
 
 No view is needed to survive an outage, because this catalog is in the same process.
 """
-PAUSE_S: Final = 50e-6
+MIN_WAIT_PER_RECORD_S: Final = 50e-6
 """The minimum time that a blocking query waits, per record. Otherwise one watcher of a busy catalog would use a whole CPU."""
 MAX_UNSENT: Final = 2_000_000
 """Maximum number of records in all lists that are being sent, up to 250 MB. Beyond it, further lists are refused."""
@@ -55,7 +55,7 @@ class LargeReads:
         self._unsent = 0
 
     def is_large(self, topic: Topic) -> bool:
-        return count_entries(self._driver.state.store, normalized(topic)) > FEW
+        return count_entries(self._driver.state.store, normalized(topic)) > LARGE_THRESHOLD
 
     def count_records(self, selection: Selection) -> int:
         """Returns how many records the conditions would be applied to. Raises ``BadRequest``."""
@@ -75,13 +75,13 @@ class LargeReads:
             state, contact, sieve = self._driver.state, self._contact(consistency), selector.sieve(caller)
             is_empty = not selector.count_records(state.store)
             indexes, steps = selector.indexes(state, caller), selector.pages(state.store, sieve)
-            index, selected = await _highest(indexes, time_slice), deque[Page]()
+            index, selected = await _highest_index(indexes, time_slice), deque[Page]()
             for page in steps:
                 if page:
                     selected.append(page)
                 if time_slice.is_over():
                     await time_slice.next()
-        pages = self._hand_over(selected, time_slice)
+        pages = self._yield_pages(selected, time_slice)
         await anext(pages)  # a generator runs its cleanup when dropped only if it has been started
         return ListedTopic(index, contact, sieve.hides, is_empty, pages)
 
@@ -109,7 +109,7 @@ class LargeReads:
         meta = self._reads.meta(0, consistency)
         return Contact(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
 
-    async def _hand_over(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page, None]:
+    async def _yield_pages(self, pages: deque[Page], time_slice: TimeSlice) -> AsyncGenerator[Page, None]:
         """Yields an empty page, then ``pages``. The time that the consumer spends on a page counts toward the time slice."""
         count = sum(map(len, pages))
         self._unsent += count
@@ -129,11 +129,11 @@ class LargeReads:
             return max(1, *map(self._driver.state.topics.of, selector.topics))
 
         clock = asyncio.get_running_loop().time
-        not_before = clock() + min(wait_s or DEFAULT_WAIT_S, PAUSE_S * selector.count_records(self._driver.state.store))
+        not_before = clock() + min(wait_s or DEFAULT_WAIT_S, MIN_WAIT_PER_RECORD_S * selector.count_records(self._driver.state.store))
         async with self._capture:
             time_slice, caller = await start_request(), await self._access.caller()
             seen = last_change()
-            if await _highest(selector.indexes(self._driver.state, caller), time_slice) > index:
+            if await _highest_index(selector.indexes(self._driver.state, caller), time_slice) > index:
                 seen = index
         level = common_pb2.Consistency.ValueType(consistency.value)
         options = common_pb2.ReadOptions(consistency=level, wait_index=seen, wait_ms=round(wait_s * 1000))
@@ -141,7 +141,7 @@ class LargeReads:
         await asyncio.sleep(not_before - clock())
 
 
-async def _highest(indexes: Iterator[int], time_slice: TimeSlice) -> int:
+async def _highest_index(indexes: Iterator[int], time_slice: TimeSlice) -> int:
     """Returns the highest of the indexes, but at least 1, because an index of 0 means "do not wait"."""
     return max([index async for index in in_slices(indexes, time_slice)]) or 1
 

@@ -22,7 +22,7 @@ PAIR_BYTES: Final = 640
 R = TypeVar("R")
 
 
-def cut(records: Iterable[R]) -> Iterator[list[R]]:
+def paginate(records: Iterable[R]) -> Iterator[list[R]]:
     """Yields the records in pages, consuming ``records`` lazily."""
     rest = iter(records)
     while page := list(islice(rest, PAGE_RECORDS)):
@@ -42,14 +42,14 @@ def in_order(pages: Iterable[list[R]], key: Callable[[R], Any]) -> Iterator[list
                 runs.append([])
             runs[-1].append(page)
         yield []
-    yield from runs[0] if len(runs) == 1 else cut(heapq.merge(*map(chain.from_iterable, runs), key=key))
+    yield from runs[0] if len(runs) == 1 else paginate(heapq.merge(*map(chain.from_iterable, runs), key=key))
 
 
-def bounded(page: list[R]) -> Iterator[list[R]]:
+def split_if_large(page: list[R]) -> Iterator[list[R]]:
     """Yields the page, split into parts if it may exceed ``PAGE_BYTES``. A single record can still be larger."""
     if len(page) > 1 and _SIZES[type(page[0])](page) > PAGE_BYTES:
-        yield from bounded(page[: len(page) // 2])
-        yield from bounded(page[len(page) // 2 :])
+        yield from split_if_large(page[: len(page) // 2])
+        yield from split_if_large(page[len(page) // 2 :])
     else:
         yield page
 

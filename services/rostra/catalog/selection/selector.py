@@ -14,7 +14,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.selection.pages import bounded, cut, in_order
+from rostra.catalog.selection.pages import in_order, paginate, split_if_large
 from rostra.catalog.selection.sieve import Sieve
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_types import ANY, normalized
@@ -87,7 +87,9 @@ class Selector:
         pages: Iterable[list[Any]]
         match self._topic.kind:
             case TopicKind.NODES:
-                pages = map(sieve.nodes, cut(replace(node, coordinate=None) if node.coordinate else node for node in store.nodes.frozen()))
+                pages = map(
+                    sieve.nodes, paginate(replace(node, coordinate=None) if node.coordinate else node for node in store.nodes.frozen())
+                )
             case TopicKind.CHECKS:
                 pages = in_order(self._checks(store, sieve), _ORDER_OF_CHECKS)
             case TopicKind.SERVICE:
@@ -95,35 +97,35 @@ class Selector:
             case _ if self._is_by_instances:
                 nodes = store.nodes.frozen()
                 instances = (ServiceInstance(nodes[key[0]], service, ()) for key, service in store.services.capture())
-                pages = in_order(_summed_up(map(sieve.instances, cut(instances))), attrgetter("name"))
+                pages = in_order(_summarize(map(sieve.instances, paginate(instances))), attrgetter("name"))
             case _:
-                pages = map(sieve.summaries, cut(store.capture_summaries()))
-        return chain.from_iterable(map(bounded, pages))
+                pages = map(sieve.summaries, paginate(store.capture_summaries()))
+        return chain.from_iterable(map(split_if_large, pages))
 
     def _checks(self, store: Store, sieve: Sieve) -> Iterator[list[Check]]:
         name = self._topic.name
         checks = store.capture_checks(STATES.get(name)) if name == ANY or name in STATES else iter(())
         if not self._joins_nodes:
-            return map(sieve.checks, cut(checks), repeat(store.node), repeat(store))
+            return map(sieve.checks, paginate(checks), repeat(store.node), repeat(store))
         nodes = store.nodes.frozen()
 
         def scan_nodes() -> Iterator[list[Check]]:
             """Passes all nodes through the sieve, so that it reports hidden nodes just as a read from views would."""
-            for page in cut(nodes):
+            for page in paginate(nodes):
                 sieve.visible_nodes(page)
                 yield []
 
-        return chain(scan_nodes(), map(sieve.checks, cut(checks), repeat(nodes.__getitem__), repeat(store)))
+        return chain(scan_nodes(), map(sieve.checks, paginate(checks), repeat(nodes.__getitem__), repeat(store)))
 
     def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
         selection = self._selection
         needs_all = selection.conditions.worst is not HealthStatus.CRITICAL
         with_checks, with_node_checks = needs_all or selection.with_checks, needs_all or selection.fields is not Fields.CHECK
         _, instances = capture_instances(store, self._topic.name, with_checks=with_checks, with_node_checks=with_node_checks)
-        return map(sieve.own_checks if selection.fields is Fields.CHECK else sieve.instances, cut(instances))
+        return map(sieve.own_checks if selection.fields is Fields.CHECK else sieve.instances, paginate(instances))
 
 
-def _summed_up(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:
+def _summarize(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:
     """Yields the summaries of these instances, in any order."""
     tags, counts = dict[str, dict[str, None]](), dict[str, int]()  # unlike sets, dicts of strings are no work for the garbage collector
     for page in pages:
@@ -132,4 +134,4 @@ def _summed_up(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceS
             tags.setdefault(name, {}).update(dict.fromkeys(instance.service.tags))
             counts[name] = counts.get(name, 0) + 1
         yield []
-    yield from cut(ServiceSummary(name, tuple(sorted(tags.pop(name))), count) for name, count in counts.items())
+    yield from paginate(ServiceSummary(name, tuple(sorted(tags.pop(name))), count) for name, count in counts.items())

@@ -48,12 +48,12 @@ class Sieve:
         return self._matching(self._visible(page, lambda caller, each: caller.allows(Resource.SERVICE, Level.READ, each.name)))
 
     def instances(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
-        return self._matching(self._admitted(page))
+        return self._matching(self._visible_and_admitted(page))
 
     def own_checks(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
         """Returns the instances with only their service checks that match the filter. Instances without such a check are omitted."""
         match, found = self._match, []
-        for each in self._admitted(page):
+        for each in self._visible_and_admitted(page):
             if match is None and each.checks and each.checks[0].service_id:  # node checks would come first, so there are none
                 found.append(each)
             elif checks := [check for check in each.checks if check.service_id and (match is None or match(check))]:
@@ -68,7 +68,7 @@ class Sieve:
             page = [check for check in page if (node := node_of(fold(check.node))) is not None and admits(node)]
         return self._matching(page)
 
-    def _admitted(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
+    def _visible_and_admitted(self, page: list[ServiceInstance]) -> list[ServiceInstance]:
         page = self._visible(page, lambda caller, each: sees_service(caller, each.node.name, each.service.name))
         if self._conditions:
             page = [*filter(self._conditions.admits, page)]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.catalog.serving.key_reads import few_keys, get_key
+from rostra.catalog.serving.key_reads import get_key, list_few_keys
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.topic_types import topic_entries
@@ -32,7 +32,7 @@ MAX_LISTED: Final = 64
 """Maximum number of keys in a short list, and of entries in a small service or node."""
 MAX_SCANNED_KEYS: Final = 512
 """A response is complete when its lists have scanned this many keys, which takes about a millisecond."""
-LIST_AS_KEYS: Final = 8
+LIST_COST_IN_KEYS: Final = 8
 """Locating a list takes as long as scanning this many keys."""
 
 
@@ -66,7 +66,7 @@ class SmallReads:
                 break
             results.append(found)
             if isinstance(each, KeyPrefix):
-                scanned += LIST_AS_KEYS + (MAX_LISTED if found is None else len(found.listed))
+                scanned += LIST_COST_IN_KEYS + (MAX_LISTED if found is None else len(found.listed))
                 if scanned >= MAX_SCANNED_KEYS:
                     break
         return FoundKeys(results, self._reads.contact_after_wait(consistency))
@@ -88,10 +88,10 @@ class SmallReads:
         if isinstance(wanted, bytes):
             found = get_key(state, wanted) if is_open or sees_key(caller, wanted) else None
         else:
-            found = few_keys(state, wanted, MAX_LISTED) if is_open or self._lists_all(caller, wanted.prefix) else None
+            found = list_few_keys(state, wanted, MAX_LISTED) if is_open or self._may_list_all(caller, wanted.prefix) else None
         return found if found is not None and _size(found) <= MAX_SHARED_BYTES else None
 
-    def _lists_all(self, caller: Caller, prefix: bytes) -> bool:
+    def _may_list_all(self, caller: Caller, prefix: bytes) -> bool:
         """Whether the caller's rules permit listing every key with this prefix.
 
         Existing keys play no part in this. Otherwise, a response that the list is too long would reveal hidden keys.

@@ -82,20 +82,20 @@ def list_keys(
         if names_only:
             records = map(KeyValue, map(attrgetter("key"), records))
         if sees is None:
-            return KeyList(prefix_index(state, prefix), _whole_parts(islice(records, limit or None)))
+            return KeyList(prefix_index(state, prefix), _unfiltered_parts(islice(records, limit or None)))
         found = (record if sees(record.key) else None for record in records)
     return KeyList(prefix_index(state, prefix), _parts(found, limit))
 
 
-def few_keys(state: CatalogState, wanted: KeyPrefix, most: int) -> FoundKey | None:
+def list_few_keys(state: CatalogState, wanted: KeyPrefix, limit: int) -> FoundKey | None:
     """Like ``list_keys``, but in one piece, for a caller that may see all keys with the prefix. Returns None if there are more than
-    ``most``."""
+    ``limit``."""
     prefix, keys = wanted.prefix, state.store.keys
     if wanted.names_only and wanted.separator:
-        names = list(islice(filter(None, cut_names(keys.below(prefix), prefix, wanted.separator, b"", None)), most + 1))
-        return FoundKey(None, prefix_index(state, prefix), names) if len(names) <= most else None
-    records = keys.first_below(prefix, most + 1)
-    if len(records) > most:
+        names = list(islice(filter(None, cut_names(keys.below(prefix), prefix, wanted.separator, b"", None)), limit + 1))
+        return FoundKey(None, prefix_index(state, prefix), names) if len(names) <= limit else None
+    records = keys.first_below(prefix, limit + 1)
+    if len(records) > limit:
         return None
     index = max(1, keys.deletions.below(prefix), *map(attrgetter("modify_index"), records))
     return FoundKey(None, index, [KeyValue(record.key) for record in records] if wanted.names_only else records)
@@ -138,7 +138,7 @@ def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
             yield from (TransactionResult((record,)) for record in group)
 
 
-def _whole_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
+def _unfiltered_parts(records: Iterator[KeyValue]) -> Iterator[Sequence[KeyValue]]:
     """A faster ``_parts`` for when no key is hidden. It avoids a step per key, unless the keys are large."""
     while part := list(islice(records, PART_KEYS)):
         if sum([len(each.key) + len(each.value) for each in part]) < PART_BYTES:

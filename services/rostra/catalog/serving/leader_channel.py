@@ -9,11 +9,11 @@ from typing import Final, TypeVar
 from grpc import aio
 
 from rostra.catalog.driver.leadership import LeadershipWatch
-from rostra.catalog.federation.datacenters import ConnectElsewhere
+from rostra.catalog.federation.datacenters import ConnectToServer
 from rostra.common.model.identity import Identity
 from rostra.errors import NoLeader, NotConnected, NotLeader, NotReady, NotServed, RostraError, Timeout, Unavailable
 
-TRY_AGAIN_S: Final = 0.05
+RETRY_INTERVAL_S: Final = 0.05
 
 T = TypeVar("T")
 
@@ -21,7 +21,7 @@ T = TypeVar("T")
 class LeaderChannel:
     """Opens a channel to the current leader, and keeps it until the leader changes."""
 
-    def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectElsewhere, hold_s: float) -> None:
+    def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectToServer, hold_s: float) -> None:
         self._hold_s = hold_s
         self._datacenter = identity.datacenter
         self._leadership = leadership
@@ -44,9 +44,9 @@ class LeaderChannel:
         return self._leader[1]
 
     async def run_on_leader(
-        self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
+        self, run_locally: Callable[[], Awaitable[T]], forward: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
     ) -> T:
-        """Calls ``here`` if this server is the leader, otherwise ``there`` with a channel to the leader.
+        """Calls ``run_locally`` if this server is the leader, otherwise ``forward`` with a channel to the leader.
 
         During an election, or if the leader does not respond in time, retries for ``timeout_s``, whose default and maximum is ``hold_s``.
         The request must be idempotent.
@@ -54,11 +54,11 @@ class LeaderChannel:
         until = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else min(timeout_s, self._hold_s))
         while True:
             try:
-                return await here() if self.is_here else await there(await self.get())
+                return await run_locally() if self.is_here else await forward(await self.get())
             except (Unavailable, Timeout) as error:
                 if asyncio.get_running_loop().time() >= until:
                     raise self._as_seen_by_clients(error) from None
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def close(self) -> None:
         if self._leader is not None:

@@ -104,7 +104,7 @@ class FreshReads:
                 await self._driver.publications.changed((*topics, ACCESS_TOPIC))
 
     @asynccontextmanager
-    async def waking(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
+    async def notify_on_change(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
         """Sets ``event`` whenever one of the topics, a permission or the leader changes during the block. For use by watches."""
 
         async def wake() -> None:
@@ -112,13 +112,13 @@ class FreshReads:
                 event.set()
                 await self.changed(*topics)
 
-        forget = self._leadership.listen(event.set)
+        stop_listening = self._leadership.listen(event.set)
         try:
             async with StreamTasks() as tasks:
                 tasks.start(wake(), "catalog: changes for a watch")
                 yield
         finally:
-            forget()
+            stop_listening()
 
     async def wait_for_leader(self, consistency: Consistency, timeout_s: float | None) -> None:
         """Calls ``wait`` if no leader is known. A watch must then fail, because its silence would imply that nothing has changed."""

@@ -29,14 +29,14 @@ _FIND_NOTHING: Final = KeyOperation(KeyVerb.GET_TREE, b"\xff\x00rostra: no key b
 """A read that never finds anything. It replaces an operation, so that the others keep their numbers."""
 
 
-def without_clues(transaction: Transaction, caller: Caller) -> Transaction:
+def without_hidden_reads(transaction: Transaction, caller: Caller) -> Transaction:
     """Returns the transaction without the reads that cannot find anything visible to the caller.
 
     Their errors would reveal that a record does not exist, or how large it is.
     """
     if caller.may_write_all:
         return transaction
-    return Transaction(tuple(_FIND_NOTHING if _is_blind(operation, caller) else operation for operation in transaction.operations))
+    return Transaction(tuple(_FIND_NOTHING if _reads_only_hidden(operation, caller) else operation for operation in transaction.operations))
 
 
 def visible_result(result: TransactionResult, caller: Caller, store: Store) -> TransactionResult:
@@ -46,7 +46,7 @@ def visible_result(result: TransactionResult, caller: Caller, store: Store) -> T
     return TransactionResult(tuple(record for record in result.results if _sees(caller, record, store)), result.errors)
 
 
-def _is_blind(operation: Operation, caller: Caller) -> bool:
+def _reads_only_hidden(operation: Operation, caller: Caller) -> bool:
     """Whether the operation is a read that cannot return anything visible to the caller, judging only by its permissions.
 
     Rules apply to names, which an ID does not reveal. A caller that may read some names therefore keeps its reads by ID: the transaction

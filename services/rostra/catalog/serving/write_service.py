@@ -13,7 +13,7 @@ from rostra.catalog.driver.node_operations import with_nodes_by_name
 from rostra.catalog.serving.idle_commands import is_idle
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads, timeout_s
-from rostra.catalog.serving.transaction_reads import without_clues
+from rostra.catalog.serving.transaction_reads import without_hidden_reads
 from rostra.common.access.caller import Caller
 from rostra.common.loop.time_slices import start_request
 from rostra.common.model.authors import Author, client_author
@@ -55,8 +55,8 @@ class ClientWrites:
         state = self._driver.state
         if isinstance(command, Transaction):
             command = with_nodes_by_name(command, state.store)
-        is_covered = check_command(command, caller, state.store, is_repeated=state.results.repeats(request_id, command))
-        return _discreet(command, caller) if is_covered else None
+        is_covered = check_command(command, caller, state.store, is_repeated=state.results.is_repeat(request_id, command))
+        return _hide_reads(command, caller) if is_covered else None
 
     async def write_when_fresh(
         self,
@@ -101,17 +101,17 @@ class ClientWrites:
         permission."""
         admitted, state = self.admit(command, caller, request_id), self._driver.state
         if admitted is None:
-            admitted = _discreet(command, caller)
+            admitted = _hide_reads(command, caller)
             if request_id not in state.results and is_idle(admitted, state):
                 return state.applied_index
         return await self._writes.write(admitted, request_id=request_id, timeout_s=timeout_s, author=author)
 
 
-def _discreet(command: Command, caller: Caller) -> Command:
-    return without_clues(command, caller) if isinstance(command, Transaction) else command
+def _hide_reads(command: Command, caller: Caller) -> Command:
+    return without_hidden_reads(command, caller) if isinstance(command, Transaction) else command
 
 
-class OpenWriter:
+class UncheckedWriter:
     """Proposes the writes of the roles in this process without any checks. Used only while access control and the audit log are both
     off."""
 

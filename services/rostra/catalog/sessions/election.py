@@ -23,12 +23,12 @@ from rostra.common.model.topics import key_topic
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Conflict, NotFound, RostraError
 
-TRY_AGAIN_S: Final = 0.25
+RETRY_DELAY_S: Final = 0.25
 """Pause after a lock was refused although nobody holds it, or after a request failed."""
-RENEWALS: Final = 3
+RENEWALS_PER_TTL: Final = 3
 
 
-class Standing(Struct, frozen=True):
+class CandidateStatus(Struct, frozen=True):
     """The status that is sent to a candidate's client. ``lock_index`` is its fencing token, or 0 while it does not lead."""
 
     leads: bool
@@ -65,7 +65,7 @@ class Candidate:
         self._locking: asyncio.Task[None] | None = None
         """The lock write that is in flight. It outlives the stream, because the writes of ``end`` must come after it."""
         self._wake = asyncio.Event()
-        self._ends_with: RostraError | None = None
+        self._exit_error: RostraError | None = None
         self._leaving = False
         self._may_act_as_leader = False
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -78,33 +78,33 @@ class Candidate:
 
     def leave(self, error: RostraError | None = None) -> None:
         """Makes ``run`` yield a status without leadership and then exit. It raises ``error`` if one is given."""
-        self._leaving, self._ends_with = True, error
+        self._leaving, self._exit_error = True, error
         self._wake.set()
 
-    async def run(self) -> AsyncGenerator[Standing, None]:
+    async def run(self) -> AsyncGenerator[CandidateStatus, None]:
         """Yields the status whenever it changes. Raises ``Conflict`` if the session no longer exists."""
-        last_sent: Standing | None = None
+        last_sent: CandidateStatus | None = None
         async with StreamTasks() as tasks:
-            tasks.start(self._keep_session(), "catalog: election, session")
-            tasks.start(self._follow_key(), "catalog: election, key")
+            tasks.start(self._renew_periodically(), "catalog: election, session")
+            tasks.start(self._watch_key(), "catalog: election, key")
             while True:
                 self._wake.clear()
-                standing = self._standing()
-                if standing != last_sent:
-                    last_sent = standing
-                    self._may_act_as_leader |= standing.leads
-                    yield standing
+                status = self._current_status()
+                if status != last_sent:
+                    last_sent = status
+                    self._may_act_as_leader |= status.leads
+                    yield status
                 if self._leaving:
                     self._may_act_as_leader = False
-                    if self._ends_with is not None:
-                        raise self._ends_with
+                    if self._exit_error is not None:
+                        raise self._exit_error
                     return
                 if self._session.id not in self._driver.state.store.sessions:
                     raise self._session_ended()
                 if self._locking is None and self._wants_to_lock():
                     self._locking = asyncio.create_task(self._lock(), name="catalog: election, lock")
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(self._safe_until if standing.leads else None):
+                    async with asyncio.timeout_at(self._safe_until if status.leads else None):
                         await self._wake.wait()
 
     async def end(self) -> None:
@@ -127,30 +127,30 @@ class Candidate:
                 self.ended.set_result(None)
 
     @property
-    def _record(self) -> KeyValue | None:
+    def _key_record(self) -> KeyValue | None:
         return next(iter(get_keys(self._driver.state, [self._key]))).record
 
     @property
-    def _is_safe(self) -> bool:
+    def _is_lease_valid(self) -> bool:
         return asyncio.get_running_loop().time() < self._safe_until
 
     def _session_ended(self) -> Conflict:
         return Conflict(f"the session {self._session.id} ended")
 
-    def _standing(self) -> Standing:
-        record = self._record
+    def _current_status(self) -> CandidateStatus:
+        record = self._key_record
         if record is None or not record.session:
-            return Standing(leads=False)
+            return CandidateStatus(leads=False)
         if record.session != self._session.id:
-            return Standing(leads=False, leader_value=record.value)
-        leads = not self._leaving and self._is_safe
-        return Standing(leads, record.lock_index if leads else 0, record.value)
+            return CandidateStatus(leads=False, leader_value=record.value)
+        leads = not self._leaving and self._is_lease_valid
+        return CandidateStatus(leads, record.lock_index if leads else 0, record.value)
 
     def _wants_to_lock(self) -> bool:
         """Whether a lock write is needed: the key is free, or this candidate holds it with an outdated value."""
-        record = self._record
+        record = self._key_record
         if record is None or not record.session:
-            return self._is_safe
+            return self._is_lease_valid
         return record.session == self._session.id and record.value != self._value
 
     async def _lock(self) -> None:
@@ -161,11 +161,11 @@ class Candidate:
         except BadRequest as error:  # a retry cannot succeed
             self.leave(error if self._session.id in self._driver.state.store.sessions else self._session_ended())
         except RostraError:  # a lock delay, another candidate was faster, or there is no leader
-            await asyncio.sleep(TRY_AGAIN_S)
+            await asyncio.sleep(RETRY_DELAY_S)
         self._locking = None
         self._wake.set()
 
-    async def _keep_session(self) -> None:
+    async def _renew_periodically(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
             sent_at = loop.time()
@@ -175,13 +175,13 @@ class Candidate:
                 self.leave(self._session_ended())
                 return
             except RostraError:
-                await asyncio.sleep(TRY_AGAIN_S)
+                await asyncio.sleep(RETRY_DELAY_S)
             else:
                 self._safe_until = sent_at + self._ttl_s
                 self._wake.set()
-                await asyncio.sleep(sent_at + self._ttl_s / RENEWALS - loop.time())
+                await asyncio.sleep(sent_at + self._ttl_s / RENEWALS_PER_TTL - loop.time())
 
-    async def _follow_key(self) -> None:
+    async def _watch_key(self) -> None:
         while True:
             self._wake.set()
             await self._driver.publications.changed((key_topic(self._key),))

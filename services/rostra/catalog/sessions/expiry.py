@@ -1,8 +1,8 @@
 """Expires sessions that were not renewed within their TTL. Runs only while this server is the leader.
 
 Only time in which this leader could have served a renewal counts against a TTL. To measure that time, the leader probes itself: it runs the
-steps of a renewal every ``PROBE_S`` while any timer runs, and immediately before it expires a session. If a probe is late, because the
-process stalled or the state was not fresh, the timers are paused for the same time.
+steps of a renewal every ``PROBE_INTERVAL_S`` while any timer runs, and immediately before it expires a session. If a probe is late, because
+the process stalled or the state was not fresh, the timers are paused for the same time.
 
 A virtual node holds the instances that were registered without an agent. Their renewals may pass through a replica (a gateway process that
 belongs to no node), so their timers also slow down while a replica lags.
@@ -29,9 +29,9 @@ log = logging.getLogger("rostra.catalog")
 
 MIN_SCAN_INTERVAL_S: Final = 0.05
 """Shortest time between two scans of the sessions, so that many new sessions cost one scan."""
-TRY_AGAIN_S: Final = 0.5
+RETRY_DELAY_S: Final = 0.5
 """Pause after a session could not be destroyed."""
-PROBE_S: Final = 0.5
+PROBE_INTERVAL_S: Final = 0.5
 LATE_S: Final = 0.25
 """A probe that is late by more than this indicates an outage, in which renewals could not be served."""
 OUTAGE_S: Final = 5.0
@@ -58,8 +58,8 @@ class LeaderTimers(Protocol):
 class SessionExpiry:
     """Runs the session timers on the leader. A session expires after ``multiplier`` times its TTL."""
 
-    def __init__(self, parts: CatalogParts, others: LeaderTimers, multiplier: float = CONSUL_MULTIPLIER) -> None:
-        self._others = others
+    def __init__(self, parts: CatalogParts, virtual_timers: LeaderTimers, multiplier: float = CONSUL_MULTIPLIER) -> None:
+        self._virtual_timers = virtual_timers
         self._driver = parts.driver
         self._reads = parts.reads
         self._writes = parts.writes
@@ -67,9 +67,9 @@ class SessionExpiry:
         self._timers = SessionTimers(multiplier, lambda session: session.node.lower() in self._driver.state.store.virtual.nodes)
         self._term = 0
         """The term in which the timers run, or 0 if this server does not lead."""
-        self._lost_s = 0.0
+        self._outage_total_s = 0.0
         """The total length of all outages. The clock of the timers lags behind the clock of the event loop by this amount."""
-        self._ending: set[tuple[str, int]] = set()
+        self._expiring: set[tuple[str, int]] = set()
         """The ID and create index of each session whose expiry is being written. A renewal cannot cancel that write."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
@@ -77,17 +77,17 @@ class SessionExpiry:
 
         Raises ``NotFound`` or ``NotLeader``. The leader's lease guarantees that no other server expires the session in the meantime.
         """
-        await self._be_fresh()
+        await self._ensure_fresh()
         return self._renew_now(session_id)
 
     def _renew_now(self, session_id: str) -> tuple[Session, float | None]:
         self.serving_term()
         session = self._driver.state.store.sessions.get(session_id.lower())
-        if session is None or (session.id, session.create_index) in self._ending:
+        if session is None or (session.id, session.create_index) in self._expiring:
             raise NotFound(f"Session id '{session_id}' not found")
         return session, self._timers.renew(session, self.now())
 
-    async def _be_fresh(self) -> None:
+    async def _ensure_fresh(self) -> None:
         if not self._reads.fresh_index_now(Consistency.DEFAULT):
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
 
@@ -99,7 +99,7 @@ class SessionExpiry:
 
     def now(self) -> float:
         """Returns the time of the timers, which excludes outages."""
-        return asyncio.get_running_loop().time() - self._lost_s
+        return asyncio.get_running_loop().time() - self._outage_total_s
 
     def virtual_now(self) -> float:
         """Returns the time of the timers of virtual nodes, which also excludes most delays of replicas."""
@@ -107,7 +107,7 @@ class SessionExpiry:
 
     async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
         """Renews many sessions as ``renew`` does. Returns the IDs of those that no longer exist."""
-        await self._be_fresh()
+        await self._ensure_fresh()
         ended: set[str] = set()
         for session_id in session_ids:
             try:
@@ -119,7 +119,7 @@ class SessionExpiry:
     async def run(self) -> None:
         """Runs until cancelled."""
         changed = asyncio.Event()
-        forget = self._leadership.listen(changed.set)
+        unsubscribe = self._leadership.listen(changed.set)
         try:
             while True:
                 changed.clear()
@@ -128,21 +128,21 @@ class SessionExpiry:
                         await self._lead(self._leadership.current.term)
                     except RostraError as error:
                         log.debug("sessions are not watched", extra={"reason": str(error)})
-                        await asyncio.sleep(TRY_AGAIN_S)
+                        await asyncio.sleep(RETRY_DELAY_S)
                     finally:
                         self._term = 0
                         self._timers.restart()
-                        self._others.restart()
+                        self._virtual_timers.restart()
                 else:
                     await changed.wait()
         finally:
-            forget()
+            unsubscribe()
 
     async def _lead(self, term: int) -> None:
         """Runs the timers, and returns when this server no longer leads in that term."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
         wake = asyncio.Event()
-        forget = self._leadership.listen(wake.set)
+        unsubscribe = self._leadership.listen(wake.set)
         sessions = asyncio.ensure_future(self._watch_sessions(wake))
         overdue: list[str] = []
         loop = asyncio.get_running_loop()
@@ -153,15 +153,15 @@ class SessionExpiry:
                 if probe_at is not None:
                     await self._probe(probe_at)
                 self._timers.follow(self._driver.state.store.sessions, self.now())
-                self._term, probe_at = term, loop.time() + PROBE_S
-                next_step = self._others.step(self._driver.state.store, term, self.virtual_now())
+                self._term, probe_at = term, loop.time() + PROBE_INTERVAL_S
+                next_step = self._virtual_timers.step(self._driver.state.store, term, self.virtual_now())
                 next_step = None if next_step is None else next_step + self._timers.slowed_s
                 overdue = [each for each in overdue if not self._timers.is_running(each)]
-                overdue = await self._end([*overdue, *self._timers.due(self.now())], term)
-                end = min((each for each in (self._timers.next_end, next_step) if each is not None), default=None)
+                overdue = await self._expire([*overdue, *self._timers.due(self.now())], term)
+                end = min((each for each in (self._timers.next_deadline, next_step) if each is not None), default=None)
                 if end is None:
                     probe_at = None
-                wait_s = TRY_AGAIN_S if overdue else None if end is None else min(end - self.now(), PROBE_S)
+                wait_s = RETRY_DELAY_S if overdue else None if end is None else min(end - self.now(), PROBE_INTERVAL_S)
                 try:
                     async with asyncio.timeout(wait_s):
                         await wake.wait()
@@ -170,20 +170,20 @@ class SessionExpiry:
                     pass
         finally:
             sessions.cancel()
-            forget()
+            unsubscribe()
 
     async def _probe(self, due_at: float) -> None:
         """Waits until a renewal would succeed. The delay beyond ``due_at`` does not count against the timers."""
-        await self._be_fresh()
+        await self._ensure_fresh()
         late_s = asyncio.get_running_loop().time() - due_at
         if late_s > OUTAGE_S:
             log.warning("sessions could not be renewed for some time: their time to live starts again", extra={"seconds": round(late_s, 1)})
             self._timers.restart()
-            self._others.restart()
+            self._virtual_timers.restart()
         elif late_s > LATE_S:
-            self._lost_s += late_s
-        if self._others.is_behind():
-            counted_s = max(0.0, PROBE_S + (0.0 if late_s > LATE_S else late_s))  # since the last probe
+            self._outage_total_s += late_s
+        if self._virtual_timers.is_behind():
+            counted_s = max(0.0, PROBE_INTERVAL_S + (0.0 if late_s > LATE_S else late_s))  # since the last probe
             self._timers.slowed_s += (1 - SLOW_RATE) * counted_s
             metrics.AGENTLESS_SLOWED.inc((1 - SLOW_RATE) * counted_s)
 
@@ -192,19 +192,19 @@ class SessionExpiry:
             wake.set()  # also at the start: a session may have been created between the first scan and the start of this task
             await self._driver.publications.changed((SESSIONS_TOPIC, NODES))
 
-    async def _end(self, overdue: list[str], term: int) -> list[str]:
+    async def _expire(self, overdue: list[str], term: int) -> list[str]:
         """Destroys these sessions. Returns the IDs of those that must be retried."""
         sessions = [self._driver.state.store.sessions.get(session_id) for session_id in overdue]
         commands = [self._writes.write(DestroySession(session_id), only_in_term=term, author=EXPIRY) for session_id in overdue]
-        self._ending = {(each.id, each.create_index) for each in sessions if each is not None}
+        self._expiring = {(each.id, each.create_index) for each in sessions if each is not None}
         try:
             results = await asyncio.gather(*commands, return_exceptions=True)
         finally:
-            self._ending.clear()
-        again: list[str] = []
+            self._expiring.clear()
+        to_retry: list[str] = []
         for session_id, session, result in zip(overdue, sessions, results, strict=True):
             if isinstance(result, RostraError):
-                again.append(session_id)
+                to_retry.append(session_id)
             elif isinstance(result, BaseException):
                 raise result
             elif session is not None and session.owns_node:
@@ -213,7 +213,7 @@ class SessionExpiry:
             else:
                 metrics.SESSIONS_EXPIRED.inc()
                 log.info("session ended: not renewed in time", extra={"session": session_id})
-        return again
+        return to_retry
 
     def _leads(self, term: int) -> bool:
         current = self._leadership.current

@@ -17,9 +17,9 @@ from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import NotFound, RostraError
 
-GATHER_S: Final = 0.05
+BATCH_WINDOW_S: Final = 0.05
 """How long a renewal waits for others to join its batch. This is safe because a session lives for seconds longer."""
-RENEW_S: Final = 2.0
+RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond."""
 
 Renewals: TypeAlias = dict[str, asyncio.Future[None]]
@@ -34,7 +34,7 @@ class SessionRenewals:
         self._leader = leader
         self._waiting: dict[str, Renewals] = {}
         """The pending renewals by ACL token, because the leader authorizes each batch by its token."""
-        self._news = asyncio.Event()
+        self._has_pending = asyncio.Event()
 
     async def renew(self, session_id: str) -> None:
         """Restarts the TTL of a session. Raises ``NotFound`` if it no longer exists, and ``NoLeader`` if no leader is found in time."""
@@ -44,16 +44,16 @@ class SessionRenewals:
         renewals = self._waiting.setdefault(TOKEN.get(), {})
         if session_id not in renewals:
             renewals[session_id] = asyncio.get_running_loop().create_future()
-            self._news.set()
+            self._has_pending.set()
         await asyncio.shield(renewals[session_id])  # another stream of the same application may wait for it too
 
     async def run(self) -> None:
         """Runs until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             while True:
-                await self._news.wait()
-                await asyncio.sleep(GATHER_S)
-                self._news.clear()
+                await self._has_pending.wait()
+                await asyncio.sleep(BATCH_WINDOW_S)
+                self._has_pending.clear()
                 waiting, self._waiting = self._waiting, {}
                 for token, renewals in waiting.items():
                     tasks.create_task(self._renew(token, renewals), name="catalog: renewals of sessions")
@@ -61,17 +61,17 @@ class SessionRenewals:
     async def _renew(self, token: str, renewals: Renewals) -> None:
         ids = list(renewals)
 
-        async def here() -> set[str]:
+        async def renew_locally() -> set[str]:
             return await self._expiry.renew_all(ids)
 
-        async def there(channel: aio.Channel) -> set[str]:
+        async def renew_remotely(channel: aio.Channel) -> set[str]:
             client = SessionClient(channel)
             parts = [ids[start : start + MAX_RENEWED] for start in range(0, len(ids), MAX_RENEWED)]
-            return {gone for part in parts for gone in await client.renew_all(part, RENEW_S)}
+            return {gone for part in parts for gone in await client.renew_all(part, RENEW_TIMEOUT_S)}
 
         with acting_for(token):
             try:
-                ended = await self._leader.run_on_leader(here, there)
+                ended = await self._leader.run_on_leader(renew_locally, renew_remotely)
             except RostraError as error:
                 for renewal in renewals.values():
                     _fail(renewal, error)

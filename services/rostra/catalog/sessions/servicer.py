@@ -48,12 +48,12 @@ from rostra.common.text.durations import format_go_duration, parse_duration
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
 
-RENEW_S: Final = 2.0
+RENEW_TIMEOUT_S: Final = 2.0
 """How long the leader may take to respond to a renewal that another server forwards."""
-NEW_MEMBER_S: Final = 2.0
+NEW_MEMBER_WAIT_S: Final = 2.0
 """How long a new session waits for the leader to register the ``serfHealth`` check of a node that has just joined."""
 MAX_TTL_S: Final = 86_400.0
-STOP_S: Final = 1.0
+STOP_TIMEOUT_S: Final = 1.0
 """How long a stopping catalog waits until the locks of elections are released."""
 
 
@@ -65,10 +65,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         self._node = parts.identity.name
         self._expiry = expiry
         self._members = members
-        self._to_leader = Batches()
+        self._leader_batches = Batches()
         self._min_ttl_s = min_ttl_s
         self._candidates: set[Candidate] = set()
-        self._endings: set[asyncio.Task[None]] = set()
+        self._cleanup_tasks: set[asyncio.Task[None]] = set()
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def CreateSession(self, request: sessions_pb2.CreateSessionRequest, context: Any) -> sessions_pb2.CreateSessionResponse:
@@ -83,16 +83,16 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
         equivalent_command, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
         # saves a follower a round trip for a fresh read
-        is_left_to_leader = not self._leader.is_here and self._writes.permits_now(equivalent_command)
-        if not is_left_to_leader:
+        leader_authorizes = not self._leader.is_here and self._writes.permits_now(equivalent_command)
+        if not leader_authorizes:
             await self._writes.check(equivalent_command, header)
 
-        async def here() -> tuple[Session, float | None]:
-            if is_left_to_leader:  # this server has become the leader meanwhile
+        async def renew_locally() -> tuple[Session, float | None]:
+            if leader_authorizes:  # this server has become the leader meanwhile
                 await self._writes.check(equivalent_command, header)
             return await self._expiry.renew(request.id)
 
-        session, ends_in_s = await self._leader.run_on_leader(here, partial(self._renew_there, request.id), timeout_s(header))
+        session, ends_in_s = await self._leader.run_on_leader(renew_locally, partial(self._renew_remotely, request.id), timeout_s(header))
         ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
         return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
 
@@ -105,10 +105,10 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             for session_id in request.ids:
                 check_command(DestroySession(session_id), caller, self._state.store)
 
-        def there(channel: aio.Channel) -> Any:
-            return SessionClient(channel).renew_all(request.ids, RENEW_S)
+        def renew_remotely(channel: aio.Channel) -> Any:
+            return SessionClient(channel).renew_all(request.ids, RENEW_TIMEOUT_S)
 
-        ended = await self._leader.run_on_leader(lambda: self._expiry.renew_all(request.ids), there, timeout_s(request.header))
+        ended = await self._leader.run_on_leader(lambda: self._expiry.renew_all(request.ids), renew_remotely, timeout_s(request.header))
         return sessions_pb2.RenewSessionsResponse(ended=sorted(ended))
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
@@ -124,12 +124,12 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         else:
             found = Entries(lambda: self._state.store, page).sessions(node)
 
-        def shown(session: Session) -> sessions_pb2.Session | None:
+        def to_visible_proto(session: Session) -> sessions_pb2.Session | None:
             is_listed = node in ("", fold(session.node)) and sees_session(caller, session, self._state.store)
             return session_to_proto(session) if is_listed else None
 
         response = sessions_pb2.ListSessionsResponse(meta=meta)
-        await page.fill(response.sessions, found, shown, await start_request())
+        await page.fill(response.sessions, found, to_visible_proto, await start_request())
         response.meta.may_hide = not (key and response.sessions) and may_hide(caller, Resource.SESSION, request.node)
         response.next = page.next
         return response
@@ -153,13 +153,13 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         try:
             session, _ = await asyncio.shield(creation)
         except asyncio.CancelledError:
-            self._end_later(self._destroy(creation))
+            self._clean_up_in_background(self._destroy(creation))
             raise
         candidate = Candidate(self._driver, session, first.key, first.value, write=write, renew=self._renew_and_catch_up)
         self._candidates.add(candidate)
         try:
             async with StreamTasks() as tasks:
-                tasks.start(_follow(requests, candidate), "catalog: election, values")
+                tasks.start(_apply_requests(requests, candidate), "catalog: election, values")
                 if self._access.is_on:
                     tasks.start(self._withdraw_when_unauthorized(candidate, (lock, CreateSession(session))), "catalog: election, rights")
                 async for standing in candidate.run():
@@ -170,7 +170,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                         leader_value=standing.leader_value,
                     )
         finally:
-            self._end_later(candidate.end())
+            self._clean_up_in_background(candidate.end())
             self._candidates.discard(candidate)
 
     async def _write_for_candidate(self, author: Author, command: Command) -> int:
@@ -179,11 +179,11 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             await self._writes.check(command, common_pb2.RequestHeader())
         return await self._commands.write(command, author=author)
 
-    def _end_later(self, work: Coroutine[Any, Any, None]) -> None:
+    def _clean_up_in_background(self, work: Coroutine[Any, Any, None]) -> None:
         """Runs ``work`` in its own task, because the task of the stream may be cancelled."""
-        ending = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
-        self._endings.add(ending)
-        ending.add_done_callback(self._endings.discard)
+        task = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
+        self._cleanup_tasks.add(task)
+        task.add_done_callback(self._cleanup_tasks.discard)
 
     async def _destroy(self, creation: Awaitable[tuple[Session, int]]) -> None:
         """Destroys the session of a stream that was closed while the session was being created."""
@@ -207,7 +207,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         for candidate in candidates:
             candidate.leave(NotReady("the catalog stops"))
         if candidates:
-            await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_S)
+            await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_TIMEOUT_S)
 
     def new_session(self, session: Session, request_id: bytes) -> Session:
         """Validates the TTL, and returns the session with an ID that is derived from the request ID."""
@@ -228,7 +228,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
                 await self._writes.check(CreateSession(session), header)
             await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
             with suppress(TimeoutError):  # the write then fails with an error that names the missing record
-                async with asyncio.timeout(NEW_MEMBER_S):
+                async with asyncio.timeout(NEW_MEMBER_WAIT_S):
                     while self._awaits_member(session):
                         await self._driver.publications.changed((Topic(TopicKind.NODE, session.node),))
         return session, await self._writes.write(CreateSession(session), header)
@@ -239,7 +239,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         lacks_check = SERF_HEALTH in session.node_checks and (node, fold(SERF_HEALTH)) not in store.checks
         if node in store.nodes and not lacks_check:
             return False
-        return node == fold(self._node) or any(member.status is MemberStatus.ALIVE for member in self._members.believed(node))
+        return node == fold(self._node) or any(member.status is MemberStatus.ALIVE for member in self._members.trusted_named(node))
 
     def _check_ttl(self, ttl: str) -> None:
         try:
@@ -256,12 +256,12 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         self._check_ttl(session.ttl)
         return session if has_ttl(session) else replace(session, ttl=ELECTION_TTL)
 
-    def _renew_there(self, session_id: str, channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
-        return SessionClient(OneServer(channel, self._to_leader)).renew(session_id, RENEW_S)
+    def _renew_remotely(self, session_id: str, channel: aio.Channel) -> Awaitable[tuple[Session, float | None]]:
+        return SessionClient(OneServer(channel, self._leader_batches)).renew(session_id, RENEW_TIMEOUT_S)
 
     async def _renew_and_catch_up(self, session_id: str) -> None:
         """Renews the session of a candidate. Afterwards the local state shows whether it still holds the lock."""
-        await self._leader.run_on_leader(partial(self._expiry.renew, session_id), partial(self._renew_there, session_id), 0.0)
+        await self._leader.run_on_leader(partial(self._expiry.renew, session_id), partial(self._renew_remotely, session_id), 0.0)
         await self._reads.wait(Consistency.DEFAULT)
 
 
@@ -269,7 +269,7 @@ def _elect(channel: aio.Channel) -> Any:
     return sessions_pb2_grpc.SessionServiceStub(channel).Elect
 
 
-async def _follow(requests: AsyncIterator[sessions_pb2.ElectRequest], candidate: Candidate) -> None:
+async def _apply_requests(requests: AsyncIterator[sessions_pb2.ElectRequest], candidate: Candidate) -> None:
     """Passes each new value from the client to the candidate, which withdraws when the client closes its side of the stream."""
     async for request in requests:
         candidate.set_value(request.value)

@@ -17,38 +17,38 @@ class TimerQueue(Generic[K]):
     """One deadline for each key."""
 
     def __init__(self) -> None:
-        self._ends: dict[K, float] = {}
+        self._deadlines: dict[K, float] = {}
         self._heap: list[tuple[float, K]] = []
 
     def __contains__(self, key: K) -> bool:
-        return key in self._ends
+        return key in self._deadlines
 
     def __len__(self) -> int:
         """The number of entries in memory, including outdated ones."""
         return len(self._heap)
 
-    def set(self, key: K, end: float) -> None:
-        if end < self._ends.get(key, math.inf):  # a postponed key needs no new entry: ``due`` moves the old one
-            heapq.heappush(self._heap, (end, key))
-        self._ends[key] = end
-        if len(self._heap) > 2 * len(self._ends) + 64:
-            self._heap = [(end, key) for key, end in self._ends.items()]
+    def set(self, key: K, deadline: float) -> None:
+        if deadline < self._deadlines.get(key, math.inf):  # a postponed key needs no new entry: ``due`` moves the old one
+            heapq.heappush(self._heap, (deadline, key))
+        self._deadlines[key] = deadline
+        if len(self._heap) > 2 * len(self._deadlines) + 64:
+            self._heap = [(deadline, key) for key, deadline in self._deadlines.items()]
             heapq.heapify(self._heap)
 
     def discard(self, key: K) -> None:
-        self._ends.pop(key, None)
+        self._deadlines.pop(key, None)
 
     def due(self, now: float) -> Iterator[K]:
         """Yields the keys whose deadline has passed. Each is removed when it is yielded."""
         while self._heap and self._heap[0][0] <= now:
-            end, key = heapq.heappop(self._heap)
-            if self._ends.get(key) == end:
-                del self._ends[key]
+            deadline, key = heapq.heappop(self._heap)
+            if self._deadlines.get(key) == deadline:
+                del self._deadlines[key]
                 yield key
-            elif key in self._ends:
-                heapq.heappush(self._heap, (self._ends[key], key))
+            elif key in self._deadlines:
+                heapq.heappush(self._heap, (self._deadlines[key], key))
 
     @property
-    def next_end(self) -> float | None:
+    def next_deadline(self) -> float | None:
         """Returns a lower bound of the next deadline, or None if the queue is empty."""
         return self._heap[0][0] if self._heap else None

@@ -29,7 +29,7 @@ class SessionTimers:
         self.slowed_s = 0.0
         """How far the clock of the sessions on virtual nodes lags behind. It only grows."""
         self._is_virtual = is_virtual
-        self._virtual: TimerQueue[str] = TimerQueue()
+        self._virtual_queue: TimerQueue[str] = TimerQueue()
         self._multiplier = multiplier
         self._known: set[str] = set()
         self._queue: TimerQueue[str] = TimerQueue()
@@ -42,7 +42,7 @@ class SessionTimers:
         self._followed = None
         self._known.clear()
         self._queue = TimerQueue()
-        self._virtual = TimerQueue()
+        self._virtual_queue = TimerQueue()
 
     def follow(self, sessions: SessionTable, now: float) -> None:
         """Starts the timers of new sessions, and drops those of destroyed sessions.
@@ -56,7 +56,7 @@ class SessionTimers:
             if session is None:
                 self._known.discard(session_id)
                 self._queue.discard(session_id)
-                self._virtual.discard(session_id)
+                self._virtual_queue.discard(session_id)
             elif session_id not in self._known:
                 self.renew(session, now)
 
@@ -67,24 +67,24 @@ class SessionTimers:
         if ttl_s <= 0:
             return None
         left_s = ttl_s if session.owns_node else ttl_s * self._multiplier
-        if session.id in self._virtual or (session.id not in self._queue and self._is_virtual(session)):
-            self._virtual.set(session.id, now - self.slowed_s + left_s)
+        if session.id in self._virtual_queue or (session.id not in self._queue and self._is_virtual(session)):
+            self._virtual_queue.set(session.id, now - self.slowed_s + left_s)
         else:
             self._queue.set(session.id, now + left_s)
         return left_s
 
     def is_running(self, session_id: str) -> bool:
         """Whether the session has a timer. After ``due``, only a renewal or a restart gives it one."""
-        return session_id in self._queue or session_id in self._virtual
+        return session_id in self._queue or session_id in self._virtual_queue
 
     def due(self, now: float) -> list[str]:
         """Returns the IDs of the sessions that have expired by now. Each is returned once."""
-        ended = [*self._queue.due(now), *self._virtual.due(now - self.slowed_s)]
+        ended = [*self._queue.due(now), *self._virtual_queue.due(now - self.slowed_s)]
         self._known.difference_update(ended)  # an application may create its session again before the next ``follow``
         return ended
 
     @property
-    def next_end(self) -> float | None:
+    def next_deadline(self) -> float | None:
         """Returns the earliest time at which a session may expire, or None if none has a TTL."""
-        ends = ((self._queue.next_end, 0.0), (self._virtual.next_end, self.slowed_s))
+        ends = ((self._queue.next_deadline, 0.0), (self._virtual_queue.next_deadline, self.slowed_s))
         return min((end + behind_s for end, behind_s in ends if end is not None), default=None)

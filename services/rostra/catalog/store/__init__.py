@@ -8,7 +8,7 @@
 ``moment``         the log index and time at which a command is applied
 ``undo``           the topics that a command touches, and how to undo it
 ``effects``        the changes of nodes, instances and checks by a command, as they are shown to users
-``changes``        the latest of these effects, outside the replicated state; ``standing`` derives health states for the web console
+``changes``        the latest of these effects, outside the replicated state; ``health_summary`` derives health states for the web console
 ``topic_types``    registry: one row for each type of topic
 ``topic_walks``    reads a large topic in short steps
 ``forgotten``      upper bounds for the indexes of old deletions of keys and topics

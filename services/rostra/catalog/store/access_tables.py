@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 from sortedcontainers import SortedDict, SortedList
 
-from rostra.catalog.store.tables import Changing, Table
+from rostra.catalog.store.tables import Table, VersionedRecord
 from rostra.catalog.store.undo import Journal
 from rostra.common.model.access import (
     MANAGEMENT_POLICY,
@@ -33,13 +33,13 @@ from rostra.common.model.admission import LINK_PREFIX, ClusterSecrets, node_acce
 from rostra.common.model.links import ClusterLink
 from rostra.common.model.topics import ACCESS_TOPIC
 
-R = TypeVar("R", bound=Changing)
+R = TypeVar("R", bound=VersionedRecord)
 
-ONLY: Final = ""
+SINGLETON_KEY: Final = ""
 """The key of the record in a table that has at most one."""
 
 
-def changed_key(record: Changing) -> str:
+def changed_key(record: VersionedRecord) -> str:
     """Returns the key under which ``ACCESS_TOPIC`` records a change: the digest of a token's secret, or the ID of any other record."""
     return digest(record.secret_id).hex() if isinstance(record, Token) else getattr(record, "id", "")
 
@@ -72,7 +72,7 @@ class AccessTable(Table[str, R]):
                 self.write_indexes = tuple(sorted({*self.write_indexes, index})[-2:])
         super().set(key, record)
 
-    def rival(self, key: str, record: R) -> R | None:
+    def conflicting(self, key: str, record: R) -> R | None:
         """Returns a different record with the same name or secret, or None."""
         other = self._by_other.get(self._other_key(record), key)
         return None if other == key else self.get(other)
@@ -139,8 +139,8 @@ class AccessTables:
         self.tokens = TokenTable(journal)
         self.auth_methods: AccessTable[AuthMethod] = AccessTable(journal, lambda method: method.name.lower())
         self.binding_rules: AccessTable[BindingRule] = AccessTable(journal, lambda rule: rule.id.lower())
-        self.bootstraps: AccessTable[Bootstrap] = AccessTable(journal, lambda bootstrap: ONLY)
-        self.secrets: AccessTable[Secrets] = AccessTable(journal, lambda secrets: ONLY)
+        self.bootstraps: AccessTable[Bootstrap] = AccessTable(journal, lambda bootstrap: SINGLETON_KEY)
+        self.secrets: AccessTable[Secrets] = AccessTable(journal, lambda secrets: SINGLETON_KEY)
         """The cluster secrets. They are not listed in ``RECORDS``, so a restore never replaces them."""
         self.links: AccessTable[ClusterLink] = AccessTable(journal, lambda link: link.name)
         """The links through which this cluster reads others, by name."""
@@ -155,7 +155,7 @@ class AccessTables:
     @property
     def cluster_secrets(self) -> ClusterSecrets | None:
         """Returns the CA and the gossip keys. None unless the cluster admits its nodes and all servers have version 0.4 or later."""
-        secrets = self.secrets.get(ONLY)
+        secrets = self.secrets.get(SINGLETON_KEY)
         return None if secrets is None else secrets.cluster_secrets
 
     @property
@@ -177,7 +177,7 @@ class AccessTables:
         return found
 
 
-def _granting_index(old: Changing | None, new: Changing) -> int:
+def _granting_index(old: VersionedRecord | None, new: VersionedRecord) -> int:
     """Returns the log index of a write that may grant a permission. Returns 0 for a login and for the report of a node."""
     if isinstance(new, Token) and isinstance(old, Token):
         return new.modify_index if (old.links, old.invitation) != (new.links, new.invitation) else 0

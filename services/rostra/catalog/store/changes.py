@@ -17,13 +17,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.store.effects import PARTS_OF_MOVE, Effect, without_removed_checks
+from rostra.catalog.store.effects import FIELDS_PER_MOVE, Effect, without_removed_checks
 from rostra.catalog.store.key_store import KeyChanges
 from rostra.common.model.authors import UNKNOWN, Author
 
 MAX_EFFECTS: Final = 20_000
 """The maximum number of retained changes of nodes, instances and checks."""
-MAX_PARTS: Final = 200_000 * PARTS_OF_MOVE
+MAX_MOVE_FIELDS: Final = 200_000 * FIELDS_PER_MOVE
 """Limits the retained state changes of instances ("moves"), because one failing node can have thousands of instances. Each move has several
 fields."""
 MAX_KEYS: Final = 10_000
@@ -71,7 +71,7 @@ class Changes:
         self.before_ns = self.keys_before_ns = before_ns
         self.has_authors = False
         """Whether the log is known to accept commands that name their author."""
-        self._parts = 0
+        self._move_fields = 0
 
     @property
     def last_index(self) -> int:
@@ -84,7 +84,7 @@ class Changes:
         changes.restore, changes.has_authors = restore, self.has_authors
         return changes
 
-    def note_author(self, author: Author) -> None:
+    def record_author(self, author: Author) -> None:
         """Records that a log entry has an author. If an agent changed a check earlier on this author's order, attributes that change to the
         author."""
         self.has_authors = True
@@ -102,39 +102,39 @@ class Changes:
         """Adds the effects of a log entry."""
         if len(effects) > 1:
             effects = without_removed_checks(effects)
-        kept = self.effects
+        ring = self.effects
         for effect in effects:
             effect.index = index
             effect.time_ns = time_ns
             effect.author = author
-            kept.append(effect)
-            if effect.joined_moves:
-                self._parts += len(effect.joined_moves)
-        while len(kept) > MAX_EFFECTS or self._parts > MAX_PARTS:
-            oldest = kept.popleft()
-            self._parts -= len(oldest.joined_moves)
+            ring.append(effect)
+            if effect.flat_moves:
+                self._move_fields += len(effect.flat_moves)
+        while len(ring) > MAX_EFFECTS or self._move_fields > MAX_MOVE_FIELDS:
+            oldest = ring.popleft()
+            self._move_fields -= len(oldest.flat_moves)
             self.before_ns = oldest.time_ns
 
     def add_keys(self, index: int, time_ns: int, changes: KeyChanges, author: Author = UNKNOWN) -> None:
         """Adds the changes that a log entry made to keys."""
-        kept = self.keys
+        ring = self.keys
         for key, (old, new) in changes.records.items():
             if old is new or len(key) > MAX_KEY_BYTES:
                 continue
-            held, holds = "" if old is None else old.session, "" if new is None else new.session
+            old_holder, new_holder = "" if old is None else old.session, "" if new is None else new.session
             removed = 1 if new is None else 0
-            if held == holds:
-                kept.append(KeyEffect(key, index, time_ns, author, removed))
+            if old_holder == new_holder:
+                ring.append(KeyEffect(key, index, time_ns, author, removed))
             else:
-                kept.append(KeyEffect(key, index, time_ns, author, removed, locked=bool(holds), released=not holds))
+                ring.append(KeyEffect(key, index, time_ns, author, removed, locked=bool(new_holder), released=not new_holder))
         if changes.removed:
             for prefix, records in changes.removed:
                 if len(prefix) <= MAX_KEY_BYTES:
-                    kept.append(KeyEffect(prefix, index, time_ns, author, len(records), is_prefix=True))
-        while len(kept) > MAX_KEYS:
-            self.keys_before_ns = kept.popleft().time_ns
+                    ring.append(KeyEffect(prefix, index, time_ns, author, len(records), is_prefix=True))
+        while len(ring) > MAX_KEYS:
+            self.keys_before_ns = ring.popleft().time_ns
 
-    def end_at(self, date_ns: int) -> None:
+    def clamp_times(self, date_ns: int) -> None:
         """Lowers all later times to ``date_ns``, after a clock was set back. This keeps the changes in chronological order."""
         self.before_ns, self.keys_before_ns = min(self.before_ns, date_ns), min(self.keys_before_ns, date_ns)
         for effect in takewhile(lambda effect: effect.time_ns > date_ns, reversed(self.effects)):

@@ -11,13 +11,13 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
-from rostra.catalog.store.forgotten import END, Deletion, Forgotten
+from rostra.catalog.store.forgotten import NAME_TERMINATOR, Deletion, ForgottenDeletions
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
 MAX_DELETIONS: Final = 16_384
 """The maximum number of remembered deletions."""
 
-What: TypeAlias = tuple[bool, bytes]
+DeletionTarget: TypeAlias = tuple[bool, bytes]
 """Whether a prefix was removed, and the prefix or key."""
 
 
@@ -26,13 +26,13 @@ class Deletions:
 
     def __init__(self, *, limit: int = MAX_DELETIONS) -> None:
         self.floor = 0
-        self.forgotten = Forgotten()
+        self.forgotten = ForgottenDeletions()
         self._limit = limit
         self._keys: SortedRecords[Deletion] = SortedRecords()
         self._prefixes: SortedRecords[Deletion] = SortedRecords()
         self._lengths: Counter[int] = Counter()
         """How many remembered prefixes have each length."""
-        self._indexes: OrderedDict[What, int] = OrderedDict()
+        self._indexes: OrderedDict[DeletionTarget, int] = OrderedDict()
         """The log index of each remembered deletion, the oldest first."""
 
     def __len__(self) -> int:
@@ -41,13 +41,16 @@ class Deletions:
     def of(self, key: bytes) -> int:
         """Returns the last index at which the key may have been deleted, or 0 if it never was."""
         deletion = self._keys.get(key)
-        return max(0 if deletion is None else deletion.modify_index, self._of_parents(key), self.forgotten.of(key))
+        return max(0 if deletion is None else deletion.modify_index, self._newest_covering_prefix(key), self.forgotten.of(key))
 
     def below(self, prefix: bytes) -> int:
         """Returns the last index at which a key with the prefix may have been deleted, or 0 if none was."""
         end = end_of_prefix(prefix)
         return max(
-            self._keys.newest(prefix, end), self._prefixes.newest(prefix, end), self._of_parents(prefix), self.forgotten.below(prefix)
+            self._keys.newest(prefix, end),
+            self._prefixes.newest(prefix, end),
+            self._newest_covering_prefix(prefix),
+            self.forgotten.below(prefix),
         )
 
     def note(
@@ -65,11 +68,11 @@ class Deletions:
                 self._drop((False, key))
             self.add(index, key, is_prefix=False)
         while len(self) > self._limit or (self._indexes and next(iter(self._indexes.values())) <= self.floor):
-            what, self.floor = next(iter(self._indexes.items()))
-            self._drop(what)
-            is_prefix, key = what
-            self.forgotten.add(key if is_prefix else key + END, self.floor)
-        self.forgotten.fold(has_keys)
+            target, self.floor = next(iter(self._indexes.items()))
+            self._drop(target)
+            is_prefix, key = target
+            self.forgotten.add(key if is_prefix else key + NAME_TERMINATOR, self.floor)
+        self.forgotten.compact(has_keys)
 
     def add(self, index: int, key: bytes, *, is_prefix: bool) -> None:
         """Adds a deletion that is newer than all others. Also loads the deletions from ``capture``, which must be added in their order."""
@@ -82,12 +85,12 @@ class Deletions:
         if is_prefix:
             self._lengths[len(key)] += 1
 
-    def capture(self) -> list[tuple[int, What]]:
+    def capture(self) -> list[tuple[int, DeletionTarget]]:
         """Returns the index and target of each deletion, in a fixed order. The floor is represented as a deletion of the empty prefix."""
-        deletions = sorted((index, what) for what, index in self._indexes.items())
+        deletions = sorted((index, target) for target, index in self._indexes.items())
         return [(self.floor, (True, b"")), *deletions] if self.floor else deletions
 
-    def _of_parents(self, key: bytes) -> int:
+    def _newest_covering_prefix(self, key: bytes) -> int:
         newest = 0
         for length in self._lengths:
             if length <= len(key) and (deletion := self._prefixes.get(key[:length])) is not None:
@@ -102,9 +105,9 @@ class Deletions:
             del self._indexes[True, deletion.key]
             self._forget_length(deletion.key)
 
-    def _drop(self, what: What) -> None:
-        is_prefix, key = what
-        del self._indexes[what]
+    def _drop(self, target: DeletionTarget) -> None:
+        is_prefix, key = target
+        del self._indexes[target]
         (self._prefixes if is_prefix else self._keys).set(key, None)
         if is_prefix:
             self._forget_length(key)

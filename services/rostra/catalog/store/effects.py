@@ -15,14 +15,14 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
-from rostra.catalog.store.standing import CHECK_PASSING, PASSING, reason_of, state_of
+from rostra.catalog.store.health_summary import CHECK_PASSING, PASSING, reason_of, state_of
 from rostra.catalog.store.tables import Key
 from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.catalog import Check, Node, Service
 
 Move: TypeAlias = tuple[str, str, int, int]
 """A state change of one instance: its service name, its ID, and its state before and after."""
-PARTS_OF_MOVE: Final = 4
+FIELDS_PER_MOVE: Final = 4
 
 ABSENT: Final = 0
 """The state of something that does not exist. All other states are values of ``State``."""
@@ -56,7 +56,7 @@ class Effect(Struct, gc=False):
     before: int
     after: int
     detail: str
-    joined_moves: tuple[Any, ...] = ()
+    flat_moves: tuple[Any, ...] = ()
     """For a check, the fields of every ``Move`` that it caused. They are flattened into one tuple, because a server keeps thousands of
     effects."""
     index: int = 0
@@ -68,11 +68,11 @@ class Effect(Struct, gc=False):
         """Returns the instances whose state changed."""
         if self.kind is _SERVICE:
             return iter(((self.service, self.service_id, self.before, self.after),))
-        parts = iter(self.joined_moves)
+        parts = iter(self.flat_moves)
         return zip(parts, parts, parts, parts, strict=True)
 
 
-class Faults:
+class FailingChecks:
     """Counts the checks that are not passing, by their owner (a service or a node). Most owners have none, so lookups are fast."""
 
     __slots__ = ("_states",)
@@ -128,7 +128,7 @@ def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None
         effects.append(Effect(_NODE, old.name, "", "", "", _PASSING, ABSENT, old.address))
 
 
-def note_service(effects: list[Effect], faults: Faults, node: Node, key: Key, old: Service | None, new: Service | None) -> None:
+def note_service(effects: list[Effect], faults: FailingChecks, node: Node, key: Key, old: Service | None, new: Service | None) -> None:
     """Appends an effect for an instance that is registered or removed. A renamed instance gets both effects."""
     state = faults.of_instance(key)
     if old is not None:
@@ -138,7 +138,7 @@ def note_service(effects: list[Effect], faults: Faults, node: Node, key: Key, ol
 
 
 def note_check(
-    effects: list[Effect], faults: Faults, node: Node, owner: Key, old: Check | None, new: Check | None, services: Sequence[Service]
+    effects: list[Effect], faults: FailingChecks, node: Node, owner: Key, old: Check | None, new: Check | None, services: Sequence[Service]
 ) -> None:
     """Appends an effect if a check changes its state.
 

@@ -17,11 +17,11 @@ from sortedcontainers import SortedList
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 
 MAX_PREFIXES: Final = 8192
-CROWD: Final = 128
+MERGE_RUN_LENGTH: Final = 128
 """The number of adjacent entries that are merged in one step. A prefix with fewer entries is never merged."""
 MAX_RAISED: Final = 64
 """The maximum number of prefixes that ``take_raised`` returns. Beyond it, the empty prefix stands for all."""
-END: Final = b"\0"
+NAME_TERMINATOR: Final = b"\0"
 """Appended to a complete name, so that it is not mistaken for a prefix of longer names."""
 
 
@@ -32,7 +32,7 @@ class Deletion(Struct, frozen=True, gc=False):
     modify_index: int
 
 
-class Forgotten:
+class ForgottenDeletions:
     """A bounded table from prefixes to deletion indexes. ``base`` is the index that applies to every name, such as that of a restore."""
 
     def __init__(self) -> None:
@@ -52,14 +52,14 @@ class Forgotten:
 
     def of(self, name: bytes) -> int:
         """Returns the last index at which the name may have been removed."""
-        return self._of_parents(name + END)
+        return self._newest_covering_prefix(name + NAME_TERMINATOR)
 
     def below(self, prefix: bytes) -> int:
         """Returns the last index at which a name with the prefix may have been removed."""
-        return max(self._entries.newest(prefix, end_of_prefix(prefix)), self._of_parents(prefix))
+        return max(self._entries.newest(prefix, end_of_prefix(prefix)), self._newest_covering_prefix(prefix))
 
     def add(self, prefix: bytes, index: int) -> None:
-        """Adds a removal. Call ``fold`` after the last one of a log entry, so that their order does not matter."""
+        """Adds a removal. Call ``compact`` after the last one of a log entry, so that their order does not matter."""
         known = self._entries.get(prefix)
         if index <= (self.base if known is None else known.modify_index):
             return
@@ -68,21 +68,21 @@ class Forgotten:
             self._lengths[len(prefix)] += 1
         self._entries.set(prefix, Deletion(prefix, index))
 
-    def fold(self, is_in_use: Callable[[bytes], bool] = lambda prefix: False) -> None:
+    def compact(self, is_in_use: Callable[[bytes], bool] = lambda prefix: False) -> None:
         """Merges entries until the table is within its limit.
 
         Avoids merging into a prefix that is in use, if a quarter of the run can be freed without doing so.
         """
         while len(self) > MAX_PREFIXES:
-            crowd = self._crowd()
-            groups = [[crowd[0]]]
-            for prefix in crowd[1:]:
-                if is_in_use(_common(groups[-1][0], prefix)):
+            run = self._most_similar_run()
+            groups = [[run[0]]]
+            for prefix in run[1:]:
+                if is_in_use(_common_prefix(groups[-1][0], prefix)):
                     groups.append([])
                 groups[-1].append(prefix)
-            for group in groups if len(groups) <= len(crowd) * 3 // 4 else [crowd]:
+            for group in groups if len(groups) <= len(run) * 3 // 4 else [run]:
                 self._merge(group)
-            self._raised.append(_common(crowd[0], crowd[-1]))
+            self._raised.append(_common_prefix(run[0], run[-1]))
             if len(self._raised) > MAX_RAISED:
                 self._raised = [b""]
 
@@ -105,11 +105,11 @@ class Forgotten:
         floor again."""
         return (0, ()) if self.is_inherited else (self.base, self._entries.copy())
 
-    def _crowd(self) -> Sequence[bytes]:
+    def _most_similar_run(self) -> Sequence[bytes]:
         """Returns the run of adjacent entries with the longest common prefix."""
-        prefixes, size = self._prefixes, min(CROWD, MAX_PREFIXES // 2)
+        prefixes, size = self._prefixes, min(MERGE_RUN_LENGTH, MAX_PREFIXES // 2)
         starts = range(0, len(prefixes) - size + 1, size // 2)
-        start = max(starts, key=lambda start: len(_common(prefixes[start], prefixes[start + size - 1])))
+        start = max(starts, key=lambda start: len(_common_prefix(prefixes[start], prefixes[start + size - 1])))
         return list(prefixes.islice(start, start + size))
 
     def _merge(self, group: Sequence[bytes]) -> None:
@@ -123,9 +123,9 @@ class Forgotten:
             self._lengths[len(entry.key)] -= 1
             if not self._lengths[len(entry.key)]:
                 del self._lengths[len(entry.key)]
-        self.add(_common(group[0], group[-1]), newest)
+        self.add(_common_prefix(group[0], group[-1]), newest)
 
-    def _of_parents(self, name: bytes) -> int:
+    def _newest_covering_prefix(self, name: bytes) -> int:
         newest = self.base
         for length in self._lengths:
             if length <= len(name) and (entry := self._entries.get(name[:length])) is not None:
@@ -133,7 +133,7 @@ class Forgotten:
         return newest
 
 
-def _common(first: bytes, second: bytes) -> bytes:
+def _common_prefix(first: bytes, second: bytes) -> bytes:
     """Returns the longest common prefix. Avoids a Python loop over the bytes, because keys can be long."""
     length = min(len(first), len(second))
     difference = int.from_bytes(first[:length]) ^ int.from_bytes(second[:length])

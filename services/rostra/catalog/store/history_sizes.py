@@ -49,16 +49,18 @@ class HistorySizes:
         ``size`` must be between 1 and ``total``.
         """
         tables = list(self._by_prefix.values())
-        orders = list(map(sorted, tables))
-        sums = [[0, *accumulate(map(_size, map(sizes.__getitem__, order)))] for sizes, order in zip(tables, orders, strict=True)]
+        sorted_numbers = list(map(sorted, tables))
+        running_totals = [
+            [0, *accumulate(map(_size, map(sizes.__getitem__, order)))] for sizes, order in zip(tables, sorted_numbers, strict=True)
+        ]
 
         def bytes_up_to(number: int) -> int:
-            return sum(summed[bisect_right(order, number)] for order, summed in zip(orders, sums, strict=True))
+            return sum(summed[bisect_right(order, number)] for order, summed in zip(sorted_numbers, running_totals, strict=True))
 
-        last = bisect_left(range(max(order[-1] for order in orders if order)), size, key=bytes_up_to)
+        last = bisect_left(range(max(order[-1] for order in sorted_numbers if order)), size, key=bytes_up_to)
         time_ns = next(sizes[last][1] for sizes in tables if last in sizes)
         self.total -= bytes_up_to(last)
-        for sizes, order in zip(tables, orders, strict=True):
+        for sizes, order in zip(tables, sorted_numbers, strict=True):
             # An empty deque consumes the iterator without a Python loop.
             deque(map(sizes.pop, order[: bisect_right(order, last)]), maxlen=0)
         return last, time_ns

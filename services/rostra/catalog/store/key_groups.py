@@ -47,7 +47,7 @@ class KeyGroups(Generic[N]):
         groups.update({name: tuple(groups[name]) for name in self._long})
         return groups
 
-    def behind(self, name: N, key: Key, limit: int) -> Sequence[Key]:
+    def after(self, name: N, key: Key, limit: int) -> Sequence[Key]:
         """Returns at most ``limit`` keys of the group that sort after ``key``, in order."""
         keys = self._groups.get(name, ())
         if isinstance(keys, tuple):

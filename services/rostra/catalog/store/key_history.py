@@ -40,12 +40,12 @@ from rostra.errors import Conflict
 from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE
 
 MAX_BYTES: Final = 64 * 1024 * 1024
-OVERHEAD: Final = 256
+CHANGE_OVERHEAD_BYTES: Final = 256
 """The size that is counted for each change in addition to its key and the replaced value."""
 MAX_PREFIXES: Final = 256
-SWEPT_CHUNKS: Final = 64
+CHUNKS_PER_SWEEP: Final = 64
 """Each write frees the dropped changes in this many chunks. Freeing all of them in one step would take 0.1 s."""
-FEW: Final = 1000
+BULK_REMOVAL_THRESHOLD: Final = 1000
 """If more keys are deleted together, the table of deleted records is kept as it is. Creating a change for each of 100,000 keys would take
 0.2 s."""
 
@@ -61,10 +61,10 @@ class KeyHistory:
         self.names: tuple[bytes, ...] = ()
         """The keys of ``prefixes``, for ``startswith``."""
         self._changes: SortedRecords[PastChange] = SortedRecords()
-        self._removals: list[tuple[SortedRecords[KeyValue], int, Stamp]] = []
+        self._bulk_removals: list[tuple[SortedRecords[KeyValue], int, Stamp]] = []
         """Bulk deletions that are not expanded into ``_changes``: the deleted records, the change number and its stamp. Servers may differ
         in which of the two holds a change."""
-        self._dropped = b""
+        self._dropped_through = b""
         """Changes up to this number count as dropped. From the storage key ``_unswept`` on, they may still be in memory."""
         self._unswept: bytes | None = None
         self._sizes = HistorySizes()
@@ -76,20 +76,20 @@ class KeyHistory:
 
     def covering(self, key: bytes) -> HistoryPrefix | None:
         """Returns the enabled prefix that the key starts with, or None."""
-        name = self._name_of(key)
+        name = self._prefix_of(key)
         return None if name is None else self.prefixes.get(name)
 
     def set_prefix(self, name: bytes, prefix: HistoryPrefix | None) -> None:
         # A backup may contain changes before the record of their prefix. Their sizes now move to that prefix.
         earlier = [] if name in self.prefixes else list(self.between(name, end_of_prefix(name)))
-        self._forget(earlier)
+        self._subtract_sizes(earlier)
         self.prefixes.set(name, prefix)
         self.names = tuple(self.prefixes.keys())
         for change in earlier:
             self._count(change, _size(change))
 
     def __len__(self) -> int:
-        return len(self._changes) + sum(len(gone) for gone, _, _ in self._removals)
+        return len(self._changes) + sum(len(deleted) for deleted, _, _ in self._bulk_removals)
 
     def put(self, change: PastChange) -> None:
         """Adds or replaces a change."""
@@ -100,10 +100,10 @@ class KeyHistory:
     def between(self, first: bytes, end: bytes | None) -> Iterator[PastChange]:
         """Returns the changes of a range of keys as of this call, in order."""
         bounds = escaped(first), end and escaped(end)
-        parts, dropped = self._changes.copy(*bounds).parts(*bounds), self._dropped
+        parts, dropped = self._changes.copy(*bounds).parts(*bounds), self._dropped_through
         found: list[Iterable[PastChange]] = [(change for part in parts for change in part if change.key[-NUMBER_BYTES:] > dropped)]
-        for gone, number, made in self._removals:
-            found.append(map(_removal, chain.from_iterable(gone.copy(first, end).parts(first, end)), repeat(number), repeat(made)))
+        for deleted, number, made in self._bulk_removals:
+            found.append(map(_removal, chain.from_iterable(deleted.copy(first, end).parts(first, end)), repeat(number), repeat(made)))
         return iter(merge(*found, key=attrgetter("key")))
 
     def capture(self) -> Iterator[tuple[bytes, PastChange]]:
@@ -129,11 +129,11 @@ class KeyHistory:
             raise Conflict("history is not enabled for exactly this prefix")
         elif len(self.names) == 1:  # this was the last prefix, so the change numbers restart
             self.set_prefix(name, None)
-            self._changes, self._removals, self._sizes, self._dropped = SortedRecords(), [], HistorySizes(), b""
+            self._changes, self._bulk_removals, self._sizes, self._dropped_through = SortedRecords(), [], HistorySizes(), b""
         else:
             self._disable(name)
 
-    def concerns(self, changes: KeyChanges) -> bool:
+    def may_record(self, changes: KeyChanges) -> bool:
         """Whether the changes may create a version. False means that they certainly do not."""
         for key in changes.keys:
             if key.startswith(self.names):
@@ -157,7 +157,7 @@ class KeyHistory:
             self._note_removals(list(self._removed_together(changes)), made)
         if self.size > MAX_BYTES:
             self._drop_oldest()
-        self._sweep(SWEPT_CHUNKS)
+        self._sweep(CHUNKS_PER_SWEEP)
 
     def rebase_after_restore(self, moment: Moment) -> None:
         """Marks the history as complete only from this restore on. Earlier changes stay, but they do not show what a key was at an index of
@@ -176,64 +176,65 @@ class KeyHistory:
     def _base(self) -> int:
         return next((prefix.base for prefix in self.prefixes), 0)
 
-    def _name_of(self, key: bytes) -> bytes | None:
+    def _prefix_of(self, key: bytes) -> bytes | None:
         return next(filter(key.startswith, self.names), None)
 
     def _disable(self, name: bytes) -> None:
         end = end_of_prefix(name)
-        if self._name_of(name) != name:  # only a backup can contain a prefix within another one
-            self._forget(self.between(name, end))
+        if self._prefix_of(name) != name:  # only a backup can contain a prefix within another one
+            self._subtract_sizes(self.between(name, end))
         self.set_prefix(name, None)
         self._sizes.drop_prefix(name)
         self._changes.remove(escaped(name), end_of_prefix(escaped(name)))
-        for gone, _, _ in self._removals:
-            gone.remove(name, end)
-        self._removals = [removal for removal in self._removals if removal[0]]
+        for deleted, _, _ in self._bulk_removals:
+            deleted.remove(name, end)
+        self._bulk_removals = [removal for removal in self._bulk_removals if removal[0]]
 
     def _removed_together(self, changes: KeyChanges) -> Iterator[Tree]:
         """Yields the keys with a history that were deleted by prefix and not also changed individually."""
         for removed, records in changes.removed:
             for name in self.names:
-                if (removed.startswith(name) or name.startswith(removed)) and self._name_of(name) == name:
+                if (removed.startswith(name) or name.startswith(removed)) and self._prefix_of(name) == name:
                     first, end = max(removed, name), end_of_prefix(max(removed, name))
-                    gone = records.copy(first, end).remove(first, end)
+                    deleted = records.copy(first, end).remove(first, end)
                     for key in changes.records:
                         if key.startswith(first):
-                            gone.set(key, None)
-                    if gone:
-                        yield first, gone
+                            deleted.set(key, None)
+                    if deleted:
+                        yield first, deleted
 
     def _note_removals(self, trees: list[Tree], made: Stamp) -> None:
-        number, count = self._base() + made.index, sum(len(gone) for _, gone in trees)
-        if count <= FEW:
-            for record in chain.from_iterable(gone for _, gone in trees):
+        number, count = self._base() + made.index, sum(len(deleted) for _, deleted in trees)
+        if count <= BULK_REMOVAL_THRESHOLD:
+            for record in chain.from_iterable(deleted for _, deleted in trees):
                 self.put(_removal(record, number, made))
             return
         tables: list[SortedRecords[KeyValue]] = []
-        for prefix, gone in trees:
-            size = len(gone) * OVERHEAD
-            if count * OVERHEAD <= MAX_BYTES:  # a larger deletion is dropped immediately, whatever the sizes of its keys
-                size += sum([len(each.key) + len(each.value) for part in gone.parts() for each in part])
-            self._sizes.add(self._name_of(prefix), number, made.time_ns, size)
+        for prefix, deleted in trees:
+            size = len(deleted) * CHANGE_OVERHEAD_BYTES
+            if count * CHANGE_OVERHEAD_BYTES <= MAX_BYTES:  # a larger deletion is dropped immediately, whatever the sizes of its keys
+                size += sum([len(each.key) + len(each.value) for part in deleted.parts() for each in part])
+            self._sizes.add(self._prefix_of(prefix), number, made.time_ns, size)
             if tables and tables[-1].first(prefix, end_of_prefix(prefix)) is None:
-                tables[-1].put_back(gone)  # merged, because each later write scans each table
+                tables[-1].insert_range(deleted)  # merged, because each later write scans each table
             else:
-                tables.append(gone)
-        self._removals += [(table, number, made) for table in tables]
+                tables.append(deleted)
+        self._bulk_removals += [(table, number, made) for table in tables]
 
     def _trim(self, key: bytes, keep: int) -> None:
         """Drops all versions of the key but the newest ``keep``."""
-        for gone, number, made in self._removals:
-            for record in filter(None, (gone.get(key), gone.first(b""))):  # one extra, so that the table shrinks faster than keys are added
+        for deleted, number, made in self._bulk_removals:
+            # one extra, so that the table shrinks faster than keys are added
+            for record in filter(None, (deleted.get(key), deleted.first(b""))):
                 change = _removal(record, number, made)
                 self._changes.set(change.key, change)
-                gone.set(record.key, None)
-        self._removals = [removal for removal in self._removals if removal[0]]
+                deleted.set(record.key, None)
+        self._bulk_removals = [removal for removal in self._bulk_removals if removal[0]]
         start = sort_key_of(key, 0)
-        changes = self._kept(chain.from_iterable(self._changes.parts(start, escaped(key + b"\0"))))
+        changes = self._not_dropped(chain.from_iterable(self._changes.parts(start, escaped(key + b"\0"))))
         if len(changes) > keep or (len(changes) == keep and changes[0].before is not None):
             first = changes[-keep]
-            self._forget(changes[:-keep])
+            self._subtract_sizes(changes[:-keep])
             self._changes.remove(start, first.key)
             self.put(replace(first, before=None, is_first=True))
 
@@ -241,28 +242,28 @@ class KeyHistory:
         """Drops the oldest changes. Frees an eighth of the limit at a time, because it scans every change. The newest log entry stays if it
         fits."""
         newest = self._sizes.of(self._sizes.newest())
-        kept = 0 if newest > MAX_BYTES else max(newest, MAX_BYTES - MAX_BYTES // 8)
-        last, time_ns = self._sizes.drop_oldest(self.size - kept)
-        self._removals = [removal for removal in self._removals if removal[1] > last]
+        target_size = 0 if newest > MAX_BYTES else max(newest, MAX_BYTES - MAX_BYTES // 8)
+        last, time_ns = self._sizes.drop_oldest(self.size - target_size)
+        self._bulk_removals = [removal for removal in self._bulk_removals if removal[1] > last]
         self._sweep(len(self._changes))  # finishes the previous sweep
-        self._dropped, self._unswept = last.to_bytes(NUMBER_BYTES), b""
+        self._dropped_through, self._unswept = last.to_bytes(NUMBER_BYTES), b""
         for prefix in self.prefixes.values():
             if (index := last - prefix.base) > prefix.complete_from:
                 self.set_prefix(prefix.prefix, replace(prefix, complete_from=index, complete_from_ns=time_ns))
 
     def _sweep(self, chunks: int) -> None:
         if self._unswept is not None:
-            self._unswept = self._changes.retain(self._kept, self._unswept, chunks)
+            self._unswept = self._changes.retain(self._not_dropped, self._unswept, chunks)
 
-    def _kept(self, changes: Iterable[PastChange]) -> list[PastChange]:
-        return [change for change in changes if change.key[-NUMBER_BYTES:] > self._dropped]
+    def _not_dropped(self, changes: Iterable[PastChange]) -> list[PastChange]:
+        return [change for change in changes if change.key[-NUMBER_BYTES:] > self._dropped_through]
 
-    def _forget(self, removed: Iterable[PastChange]) -> None:
+    def _subtract_sizes(self, removed: Iterable[PastChange]) -> None:
         for change in removed:
             self._count(change, -_size(change))
 
     def _count(self, change: PastChange, size: int) -> None:
-        self._sizes.add(self._name_of(key_at(change.key)), number_at(change.key), change.made.time_ns, size)
+        self._sizes.add(self._prefix_of(key_at(change.key)), number_at(change.key), change.made.time_ns, size)
 
 
 def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:
@@ -270,4 +271,4 @@ def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:
 
 
 def _size(change: PastChange) -> int:
-    return OVERHEAD + len(key_at(change.key)) + (0 if change.before is None else len(change.before.value))
+    return CHANGE_OVERHEAD_BYTES + len(key_at(change.key)) + (0 if change.before is None else len(change.before.value))

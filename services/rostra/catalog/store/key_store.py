@@ -129,7 +129,7 @@ class KeyStore:
             for key in locked:
                 self.locks.set_holder(key, "")
             self._removed.append((prefix, removed))
-            self._journal.undo_with(partial(self._put_back, removed, locked))
+            self._journal.undo_with(partial(self._undo_remove_prefix, removed, locked))
 
     def load(self, record: KeyValue) -> None:
         """Queues a record while the store is being loaded. It becomes visible after ``forget_changes``, and cannot be undone."""
@@ -150,14 +150,14 @@ class KeyStore:
         """Remembers the deletions of the command at ``index``, and returns its changes."""
         if not self._changed and not self._removed:
             return NO_KEYS
-        keys, gone = [], []
+        keys, deleted = [], []
         for key, (before, now) in self._changed.items():
             if now is not before:
                 keys.append(key)
                 if now is None:
-                    gone.append(key)
-        if gone or self._removed:
-            self.deletions.note(index, gone, [prefix for prefix, _ in self._removed], self._has_keys)
+                    deleted.append(key)
+        if deleted or self._removed:
+            self.deletions.note(index, deleted, [prefix for prefix, _ in self._removed], self._has_keys)
         changes = KeyChanges(keys, self._removed, self._changed)
         self.forget_changes()
         return changes
@@ -173,8 +173,8 @@ class KeyStore:
     def _has_keys(self, prefix: bytes) -> bool:
         return self._records.first(prefix, end_of_prefix(prefix)) is not None
 
-    def _put_back(self, removed: SortedRecords[KeyValue], locked: Sequence[bytes]) -> None:
-        self._records.put_back(removed)
+    def _undo_remove_prefix(self, removed: SortedRecords[KeyValue], locked: Sequence[bytes]) -> None:
+        self._records.insert_range(removed)
         for key in locked:
             record = self._records.get(key)
             assert record is not None, "a locked key exists"

@@ -12,11 +12,11 @@ from typing import Any, Final, Generic, TypeVar
 
 from msgspec import Struct
 
-from rostra.catalog.store.access_tables import ONLY, AccessTable, AccessTables, access_key
+from rostra.catalog.store.access_tables import SINGLETON_KEY, AccessTable, AccessTables, access_key
 from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.tables import Changing, Table
+from rostra.catalog.store.tables import Table, VersionedRecord
 from rostra.common.backup.records import Record, ServiceOnNode
 from rostra.common.model.access import AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.catalog import Check, Node, Service
@@ -28,7 +28,7 @@ from rostra.common.model.sessions import Session
 
 A = TypeVar("A", Policy, Role, Token, AuthMethod, BindingRule)
 K = TypeVar("K")
-R = TypeVar("R", bound=Changing)
+R = TypeVar("R", bound=VersionedRecord)
 
 
 class RecordType(Struct, Generic[K, R], frozen=True):
@@ -105,7 +105,7 @@ RECORDS: Final[Sequence[RecordType[Any, Any]]] = (
         type=Bootstrap,
         table=lambda store: store.access.bootstraps,
         put=lambda store, key, bootstrap: store.access.bootstraps.set(key, bootstrap),
-        from_record=lambda bootstrap: (ONLY, bootstrap),
+        from_record=lambda bootstrap: (SINGLETON_KEY, bootstrap),
     ),
     RecordType(
         frame="query",

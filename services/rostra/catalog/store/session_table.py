@@ -20,15 +20,15 @@ Binding: TypeAlias = tuple[str, str]
 class SessionTable(Table[str, Session]):
     """Sessions by lowercase ID."""
 
-    __slots__ = ("_bound", "_journal", "_lost", "changed", "endless")
+    __slots__ = ("_bound", "_invalidated", "_journal", "changed", "never_expiring")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__()
         self._journal = journal
         self._bound: dict[Binding, dict[str, None]] = {}
         """The sessions that depend on each binding. The garbage collector would visit a set, but not a dictionary of strings."""
-        self._lost: set[str] = set()
-        self.endless: Counter[str] = Counter()
+        self._invalidated: set[str] = set()
+        self.never_expiring: Counter[str] = Counter()
         """The number of sessions with neither a TTL nor a check, by node. Only for the names of virtual nodes, which have no agent."""
         self.changed: set[str] | None = None
         """Collects the keys of changed sessions, once the leader's timers have assigned a set. It is not part of the replicated state."""
@@ -43,9 +43,9 @@ class SessionTable(Table[str, Session]):
             if session is not None:
                 self._journal.touch(Topic(TopicKind.NODE_SESSIONS, node := session.node.lower()), key)
                 if has_virtual_name(node) and not (session.node_checks or session.service_checks or has_ttl(session)):
-                    self.endless[node] += added
-                    if not self.endless[node]:
-                        del self.endless[node]
+                    self.never_expiring[node] += added
+                    if not self.never_expiring[node]:
+                        del self.never_expiring[node]
         if self.changed is not None:
             self.changed.add(key)
         if old is not None:
@@ -66,17 +66,17 @@ class SessionTable(Table[str, Session]):
         """Returns the number of sessions on the node with this lowercase name."""
         return len(self._bound.get((node, ""), ()))
 
-    def lose(self, binding: Binding) -> None:
+    def invalidate_bound(self, binding: Binding) -> None:
         """Marks the sessions that depend on a check or node as invalid, because the check is critical or the check or node was removed."""
         bound = self._bound.get(binding)
         if bound:
-            self._lost.update(bound)
+            self._invalidated.update(bound)
 
-    def take_lost(self) -> list[str]:
+    def take_invalidated(self) -> list[str]:
         """Returns and clears the IDs of the sessions that must be destroyed now, in order."""
-        if not self._lost:
+        if not self._invalidated:
             return []
-        lost, self._lost = self._lost, set()
+        lost, self._invalidated = self._invalidated, set()
         return sorted(lost)
 
 

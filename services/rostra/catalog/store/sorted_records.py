@@ -49,10 +49,10 @@ class _Chunk(Struct, frozen=True, gc=False):
     count: int
     packed: Struct
 
-    def before(self, key: bytes, least: int = 0) -> int:
+    def count_before(self, key: bytes, start: int = 0) -> int:
         """Returns how many records have a lower key. Reads only the records that it compares, because each one is a CPU cache miss."""
         packed = self.packed
-        return bisect_left(_FIELDS, key, least, self.count, key=lambda name: getattr(packed, name).key)
+        return bisect_left(_FIELDS, key, start, self.count, key=lambda name: getattr(packed, name).key)
 
 
 _first = attrgetter("first")
@@ -64,8 +64,8 @@ _modify_index = attrgetter("modify_index")
 
 def end_of_prefix(prefix: bytes) -> bytes | None:
     """Returns the first key after all keys that start with ``prefix``, or None if there is no such key."""
-    kept = prefix.rstrip(b"\xff")
-    return kept[:-1] + bytes([kept[-1] + 1]) if kept else None
+    stripped = prefix.rstrip(b"\xff")
+    return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None
 
 
 class SortedRecords(Generic[R]):
@@ -92,7 +92,7 @@ class SortedRecords(Generic[R]):
         if not self._chunks:
             return None
         chunk = self._chunks[self._chunk_position(key)]
-        at = chunk.before(key)
+        at = chunk.count_before(key)
         record: R | None = getattr(chunk.packed, _FIELDS[at]) if at < chunk.count else None
         return record if record is not None and record.key == key else None
 
@@ -170,15 +170,15 @@ class SortedRecords(Generic[R]):
         if not self._chunks:
             return removed
         low, high = self._span(first, last)
-        kept, gone = [], self._chunks[low + 1 : high]
+        kept, removed_chunks = [], self._chunks[low + 1 : high]
         for position in sorted({low, high}):
             records, part = self._records(position), self._part(position, first, last)
             if part:
-                gone.insert(0 if position == low else len(gone), _chunk(part))
+                removed_chunks.insert(0 if position == low else len(removed_chunks), _chunk(part))
             if len(part) < len(records):
                 start = bisect_left(records, first, key=_key)
                 kept.append(_chunk(records[:start] + records[start + len(part) :]))
-        removed._set_chunks(gone)
+        removed._set_chunks(removed_chunks)
         self._chunks[low : high + 1] = kept
         self._length -= len(removed)
         return removed
@@ -194,7 +194,7 @@ class SortedRecords(Generic[R]):
         self._set_chunks([*before, *(_chunk(tuple(kept)) for kept in chosen if kept), *after])
         return after[0].first if after else None
 
-    def put_back(self, removed: SortedRecords[R]) -> None:
+    def insert_range(self, removed: SortedRecords[R]) -> None:
         """Inserts the records that ``remove`` returned. This table must have no records in their range."""
         if not self._chunks:
             self._set_chunks(removed._chunks.copy())
@@ -226,8 +226,8 @@ class SortedRecords(Generic[R]):
     def _part(self, position: int, first: bytes, last: bytes | None) -> tuple[R, ...]:
         """Returns the records of a chunk that are in the range."""
         chunk = self._chunks[position]
-        start = 0 if first <= chunk.first else chunk.before(first)
-        end = chunk.count if last is None or getattr(chunk.packed, _FIELDS[chunk.count - 1]).key < last else chunk.before(last, start)
+        start = 0 if first <= chunk.first else chunk.count_before(first)
+        end = chunk.count if last is None or getattr(chunk.packed, _FIELDS[chunk.count - 1]).key < last else chunk.count_before(last, start)
         return self._records(position) if end - start == chunk.count else tuple(map(getattr, repeat(chunk.packed), _FIELDS[start:end]))
 
     def _chunk_position(self, key: bytes) -> int:
@@ -253,8 +253,8 @@ class SortedRecords(Generic[R]):
         elif new is not None and new.modify_index >= chunks[position].newest:
             chunks[position] = _chunk(records, new.modify_index)
         else:
-            is_kept = old is None or old.modify_index < chunks[position].newest
-            chunks[position] = _chunk(records, chunks[position].newest if is_kept else 0)
+            is_newest_unchanged = old is None or old.modify_index < chunks[position].newest
+            chunks[position] = _chunk(records, chunks[position].newest if is_newest_unchanged else 0)
 
 
 def _chunk(records: tuple[R, ...], newest: int = 0) -> _Chunk:

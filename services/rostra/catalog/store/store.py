@@ -19,13 +19,13 @@ from msgspec.structs import replace
 from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.access_tables import AccessTables
-from rostra.catalog.store.effects import Effect, Faults, note_check, note_node, note_service
+from rostra.catalog.store.effects import Effect, FailingChecks, note_check, note_node, note_service
+from rostra.catalog.store.health_summary import CHECK_PASSING
 from rostra.catalog.store.key_groups import KeyGroups
 from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.query_table import QueryTable
 from rostra.catalog.store.session_table import SessionTable
-from rostra.catalog.store.standing import CHECK_PASSING
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
@@ -98,7 +98,7 @@ class Store:
         """The index of virtual nodes, which hold the instances that were registered without an agent."""
         self.runner_checks: dict[Key, Check] = {}
         """The checks that a health checker must actively run (unlike TTL checks), in no particular order."""
-        self.faults = Faults()
+        self.faults = FailingChecks()
         self.effects: list[Effect] = []
         """The changes since the last commit, as the web console shows them to users."""
         self.renamed: set[tuple[Topic, str]] = set()
@@ -109,9 +109,9 @@ class Store:
         """The coordinates of the nodes that have one, by exact name."""
         self.agents: dict[str, None] = {}
         """The folded names of the nodes that have ``serfHealth``, in no particular order."""
-        self.mark = object()
+        self.change_marker = object()
         """Replaced by a new object whenever a node, a service or a check changes, so that caches can detect a change."""
-        self.agents_mark = object()
+        self.agents_change_marker = object()
         """Replaced when a node, a ``serfHealth`` check or the service of a server changes. Unlike a counter, it never equals the marker of
         another store."""
         self.addresses: KeyGroups[str] = KeyGroups()
@@ -151,7 +151,7 @@ class Store:
         """Returns the checks in that state in order of node and ID."""
         return self.checks.all_of(self._checks_in[status])
 
-    def checks_behind(self, status: HealthStatus, key: Key, limit: int) -> list[tuple[Key, Check]]:
+    def checks_after(self, status: HealthStatus, key: Key, limit: int) -> list[tuple[Key, Check]]:
         """Returns at most ``limit`` checks in that state whose keys sort after ``key``, in order and with their keys."""
         keys = list(islice(self._checks_in[status].irange(key, inclusive=(False, True)), limit))
         return list(zip(keys, self.checks.all_of(keys), strict=True))
@@ -184,10 +184,10 @@ class Store:
         """Returns the keys of the instances of the service of that folded name, in order."""
         return list(self._instances.of(service))
 
-    def instances_behind(self, service: str, key: Key, limit: int) -> list[tuple[Key, ServiceInstance]]:
+    def instances_after(self, service: str, key: Key, limit: int) -> list[tuple[Key, ServiceInstance]]:
         """Returns at most ``limit`` instances of the service of that folded name whose keys sort after ``key``, in order and with their
         keys."""
-        return [(each, found) for each in self._instances.behind(service, key, limit) if (found := self.instance(each)) is not None]
+        return [(each, found) for each in self._instances.after(service, key, limit) if (found := self.instance(each)) is not None]
 
     def services_named(self, name: str) -> Iterator[tuple[Key, Service, list[Check]]]:
         """Yields the instances of the service of that folded name with their keys and own checks, in order. The store may change
@@ -248,7 +248,7 @@ class Store:
         if old is None or node is None:
             note_node(self.effects, old, node)
         if node is None:
-            self.sessions.lose((key, ""))
+            self.sessions.invalidate_bound((key, ""))
         self._touch(NODES, node_key(key))
         self._touch(Topic(TopicKind.NODE, key), NODE_ENTRY_KEY)
         for each in (old, node):
@@ -269,8 +269,8 @@ class Store:
         if is_virtual(node):
             self.virtual.add_node(key, len(services), self.checks_on(key))
         for service in services if is_virtual(old) != is_virtual(node) else ():
-            self._classify((key, fold(service.id)))
-        self.mark = self.agents_mark = object()
+            self._update_virtual_instance((key, fold(service.id)))
+        self.change_marker = self.agents_change_marker = object()
 
     def set_coordinate(self, key: str, coordinate: Coordinate | None) -> None:
         """Sets the coordinate of an existing node. No topic shows coordinates."""
@@ -304,19 +304,19 @@ class Store:
         if before != after:
             self._instances.move(key, before, after)
         self.services.set(key, service)
-        self.mark = object()
+        self.change_marker = object()
         if key[0] in self.virtual.nodes:
             self.virtual.count_instances(key[0], (service is not None) - (old is not None))
-            self._classify(key)
+            self._update_virtual_instance(key)
         if key[1] == CONSUL_SERVICE:
-            self.agents_mark = object()
+            self.agents_change_marker = object()
 
     def set_check(self, key: Key, check: Check | None) -> None:
         """Stores a check of an existing node or service. None removes the check."""
         old = self.checks.get(key)
         self._journal.undo_with(partial(self.set_check, key, old))
         if check is None or check.status is HealthStatus.CRITICAL:
-            self.sessions.lose(key)
+            self.sessions.invalidate_bound(key)
         before = None if old is None else (key[0], fold(old.service_id))
         after = None if check is None else (key[0], fold(check.service_id))
         if after is not None:
@@ -331,16 +331,16 @@ class Store:
             if check is not None:
                 self._checks_in[check.status].add(key)
         self.checks.set(key, check)
-        self.mark = object()
+        self.change_marker = object()
         if key[0] in self.virtual.nodes:
             self.virtual.change_check(key, old, check)
             for owner in filter(None, {before, after}):
-                self._classify(owner)
+                self._update_virtual_instance(owner)
         self.runner_checks.pop(key, None)
         if check is not None and needs_runner(check):
             self.runner_checks[key] = check
         if key[1] == _SERF_HEALTH:
-            self.agents_mark = object()
+            self.agents_change_marker = object()
             if check is None:
                 self.agents.pop(key[0], None)
             else:
@@ -364,7 +364,7 @@ class Store:
         self.effects = []
         self._touched_services.clear()
         self.keys.forget_changes()
-        self.sessions.take_lost()
+        self.sessions.take_invalidated()
 
     # --- internal ---
 
@@ -373,7 +373,7 @@ class Store:
             self.renamed.add((Topic(TopicKind.NODE, node), node_check_key(check.check_id)))
             self.renamed.update((topic, check_key(check.node, check.check_id)) for topic in (ANY_CHECKS, _STATE_TOPICS[check.status]))
 
-    def _classify(self, key: Key) -> None:
+    def _update_virtual_instance(self, key: Key) -> None:
         self.virtual.classify(key, self.services.get(key) if key[0] in self.virtual.nodes else None, self.checks_of(*key))
 
     def _store_node(self, key: str, old: Node | None, node: Node | None) -> None:

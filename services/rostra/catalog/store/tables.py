@@ -14,7 +14,7 @@ from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 from sortedcontainers import SortedList
 
 
-class Changing(Protocol):
+class VersionedRecord(Protocol):
     """A record with the log index of its last change."""
 
     @property
@@ -22,7 +22,7 @@ class Changing(Protocol):
 
 
 K = TypeVar("K")
-R = TypeVar("R", bound=Changing)
+R = TypeVar("R", bound=VersionedRecord)
 
 
 class Table(Generic[K, R]):
@@ -80,7 +80,7 @@ class Table(Generic[K, R]):
         records = self._records
         return [records[key] for key in self._order.irange(first, last, inclusive=(True, False))]
 
-    def behind(self, key: K, limit: int) -> list[tuple[K, R]]:
+    def after(self, key: K, limit: int) -> list[tuple[K, R]]:
         """Returns at most ``limit`` keys that sort after ``key``, in order and with their records."""
         records = self._records
         return [(each, records[each]) for each in islice(self._order.irange(key, inclusive=(False, True)), limit)]

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from rostra.catalog.store.forgotten import END, Forgotten
+from rostra.catalog.store.forgotten import NAME_TERMINATOR, ForgottenDeletions
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, SESSIONS_TOPIC, SHARED_INDEX, SOME_SESSIONS, Topic
 
-MAX_FORGOTTEN: Final = 16_384
+MAX_REMOVED_TOPICS: Final = 16_384
 """The maximum number of remembered topics of removed nodes and services."""
 
 
@@ -30,23 +30,27 @@ def forgotten_name(topic: Topic) -> bytes:
 class TopicIndexes:
     """The index of each topic's last change. Changes must arrive in order of index.
 
-    ``lives`` returns whether a topic's node or service exists; the topics of lists always exist. ``calculate`` returns the index of a topic
-    that is derived from the state instead of being recorded here, and None for any other topic.
+    ``exists`` returns whether a topic's node or service exists; the topics of lists always exist. ``calculate`` returns the index of a
+    topic that is derived from the state instead of being recorded here, and None for any other topic.
     """
 
     def __init__(
-        self, lives: Callable[[Topic], bool], *, calculate: Callable[[Topic], int | None] = lambda topic: None, limit: int = MAX_FORGOTTEN
+        self,
+        exists: Callable[[Topic], bool],
+        *,
+        calculate: Callable[[Topic], int | None] = lambda topic: None,
+        limit: int = MAX_REMOVED_TOPICS,
     ) -> None:
         self.floor = 0
-        self.forgotten = Forgotten()
+        self.forgotten = ForgottenDeletions()
         self._calculate = calculate
-        self._lives = lives
+        self._exists = exists
         self._limit = limit
         self._live: dict[Topic, int] = {}
-        self._gone: dict[Topic, int] = {}
+        self._removed: dict[Topic, int] = {}
 
     def __len__(self) -> int:
-        return len(self._live) + len(self._gone)
+        return len(self._live) + len(self._removed)
 
     def of(self, topic: Topic) -> int:
         """Returns the index of the topic's last change. For a forgotten topic, returns an upper bound."""
@@ -54,10 +58,10 @@ class TopicIndexes:
             topic = SESSIONS_TOPIC
         elif topic.kind in SHARED_INDEX:  # older servers would reject a snapshot with an index for each address
             return max(self.of(SERVICES_WITH_INSTANCES), self.of(NODES))
-        index = self._live.get(topic) or self._gone.get(topic) or self._calculate(topic)
+        index = self._live.get(topic) or self._removed.get(topic) or self._calculate(topic)
         if index is not None:
             return index
-        return self.forgotten.of(forgotten_name(topic)) if self.forgotten and not self._lives(topic) else self.forgotten.base
+        return self.forgotten.of(forgotten_name(topic)) if self.forgotten and not self._exists(topic) else self.forgotten.base
 
     def changed(self, index: int, topics: Iterable[Topic]) -> None:
         """Records that these topics changed at ``index``. The result is the same on every catalog."""
@@ -65,21 +69,21 @@ class TopicIndexes:
         for topic in topics:
             if topic.kind in SHARED_INDEX:
                 continue
-            self._gone.pop(topic, None)
-            if self._lives(topic):
+            self._removed.pop(topic, None)
+            if self._exists(topic):
                 self._live[topic] = index
             else:
                 self._live.pop(topic, None)
                 removed.append(topic)
         for topic in sorted(removed, key=topic_order):  # they are forgotten in this order
-            self._gone[topic] = index
-        while len(self._gone) > self._limit:
-            oldest = next(iter(self._gone))
-            removed_at = self._gone.pop(oldest)
+            self._removed[topic] = index
+        while len(self._removed) > self._limit:
+            oldest = next(iter(self._removed))
+            removed_at = self._removed.pop(oldest)
             self.floor = max(self.floor, removed_at)
-            self.forgotten.add(forgotten_name(oldest) + END, removed_at)
+            self.forgotten.add(forgotten_name(oldest) + NAME_TERMINATOR, removed_at)
         if removed:
-            self.forgotten.fold()
+            self.forgotten.compact()
 
     def align(self) -> None:
         """Adopts the indexes that a server would have after loading a snapshot of version 0.5. No index decreases."""
@@ -90,11 +94,11 @@ class TopicIndexes:
     def capture(self) -> tuple[dict[Topic, int], dict[Topic, int]]:
         """Returns copies of the indexes of existing topics and of removed topics. The removed ones are in the order that ``load``
         restores."""
-        return self._live.copy(), self._gone.copy()
+        return self._live.copy(), self._removed.copy()
 
     def load(self, floor: int, notes: Iterable[tuple[Topic, int]]) -> None:
         """Loads the indexes of a snapshot. The tables must be loaded first."""
         self.floor = floor
         self.forgotten.reset(floor)
         for topic, index in sorted(notes, key=lambda note: (note[1], topic_order(note[0]))):
-            (self._live if self._lives(topic) else self._gone)[topic] = index
+            (self._live if self._exists(topic) else self._removed)[topic] = index

@@ -69,8 +69,8 @@ class TopicType(Struct, frozen=True):
 
 def exists(store: Store, topic: Topic) -> bool:
     """Whether the node or service of the topic exists. Lists always exist."""
-    named = _BY_KIND[topic.kind].exists
-    return named is None or named(store, topic.name)
+    topic_exists = _BY_KIND[topic.kind].exists
+    return topic_exists is None or topic_exists(store, topic.name)
 
 
 def normalized(topic: Topic) -> Topic:
@@ -151,11 +151,11 @@ def checks_in(store: Store, state: str) -> Iterable[Check]:
 # --- nodes, services: the lists ---
 
 
-def _nodes(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+def _node_list_entries(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
     return (Entry(node_key(node.name), node.modify_index, without_coordinate(node)) for node in store.nodes)
 
 
-def _services(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+def _service_list_entries(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
     latest = indexes.of(Topic(TopicKind.SERVICES, name))
     for summary in store.summaries():
         index = indexes.of(Topic(TopicKind.SERVICE, fold(summary.name)))
@@ -165,7 +165,7 @@ def _services(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]
 # --- checks:STATE ---
 
 
-def _checks(store: Store, indexes: TopicIndexes, state: str) -> Iterator[Entry]:
+def _check_entries(store: Store, indexes: TopicIndexes, state: str) -> Iterator[Entry]:
     return map(check_entry, checks_in(store, state))
 
 
@@ -173,8 +173,8 @@ def check_entry(check: Check) -> Entry:
     return Entry(check_key(check.node, check.check_id), check.modify_index, check)
 
 
-def _check(store: Store, state: str, key: str) -> Check | None:
-    check = store.checks.get(_folded(key))
+def _check_value(store: Store, state: str, key: str) -> Check | None:
+    check = store.checks.get(_table_key(key))
     if check is None or check_key(check.node, check.check_id) != key:
         return None
     return check if state in (ANY, check.status.value) else None
@@ -183,7 +183,7 @@ def _check(store: Store, state: str, key: str) -> Check | None:
 # --- service:NAME ---
 
 
-def _instances(store: Store, indexes: TopicIndexes, service: str) -> Iterator[Entry]:
+def _instance_entries(store: Store, indexes: TopicIndexes, service: str) -> Iterator[Entry]:
     return map(instance_entry, store.instances(service))
 
 
@@ -192,8 +192,8 @@ def instance_entry(instance: ServiceInstance) -> Entry:
     return Entry(instance_key(instance.node.name, instance.service.id), index, instance)
 
 
-def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:
-    instance = store.instance(_folded(key))
+def _instance_value(store: Store, service: str, key: str) -> ServiceInstance | None:
+    instance = store.instance(_table_key(key))
     if instance is None or instance_key(instance.node.name, instance.service.id) != key:
         return None
     return instance if fold(instance.service.name) == service else None
@@ -212,7 +212,7 @@ def _service_names(store: Store) -> Iterator[str]:
 # --- node:NAME ---
 
 
-def _on_node(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+def _node_entries(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
     node = store.node(name)
     if node is not None:
         yield Entry(NODE_ENTRY_KEY, node.modify_index, node)
@@ -220,7 +220,7 @@ def _on_node(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
         yield from (Entry(node_check_key(each.check_id), each.modify_index, each) for each in store.checks_on(name))
 
 
-def _one_on_node(store: Store, node: str, key: str) -> Node | Service | Check | None:
+def _node_value(store: Store, node: str, key: str) -> Node | Service | Check | None:
     kind, _, name = key.partition(SEPARATOR)
     if kind == "service":
         service = store.services.get((node, fold(name)))
@@ -234,22 +234,22 @@ def _one_on_node(store: Store, node: str, key: str) -> Node | Service | Check | 
 # --- address:ADDRESS ---
 
 
-def at_address(store: Store, indexes: TopicIndexes, address: str) -> Iterator[Entry]:
+def address_entries(store: Store, indexes: TopicIndexes, address: str) -> Iterator[Entry]:
     """Returns the entries of an address as of this call. Each is built lazily."""
     keys = list(store.addresses.of(address))
     found = zip(keys, store.services.all_of(keys), strict=True)
     return (Entry(instance_key(*key), service.modify_index, Service(service.id, service.name)) for key, service in found)
 
 
-def _one_at_address(store: Store, address: str, key: str) -> Service | None:
-    service = store.services.get(_folded(key))
+def _address_value(store: Store, address: str, key: str) -> Service | None:
+    service = store.services.get(_table_key(key))
     return Service(service.id, service.name) if service is not None and canonical_address(service.address) == address else None
 
 
 # --- key:KEY, keys:PREFIX, key names:PREFIX, sessions ---
 
 
-def _of_keys(kind: TopicKind) -> TopicType:
+def _key_topic_type(kind: TopicKind) -> TopicType:
     def index(store: Store, name: str) -> int:
         first = key_bytes(prefix_and_separator(Topic(kind, name))[0])
         return store.keys.index_of(first) if kind is TopicKind.KEY else store.keys.index_below(first)
@@ -262,42 +262,42 @@ def _of_keys(kind: TopicKind) -> TopicType:
     )
 
 
-def _session(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+def _one_session_entries(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
     session = store.sessions.get(name)
     return iter(() if session is None else (Entry(session.id, session.modify_index, session),))
 
 
-def _sessions_on(store: Store, indexes: TopicIndexes, node: str) -> Iterator[Entry]:
+def _node_session_entries(store: Store, indexes: TopicIndexes, node: str) -> Iterator[Entry]:
     return (Entry(session.id, session.modify_index, session) for session in store.sessions.on(node))
 
 
-def _session_on(store: Store, node: str, key: str) -> Session | None:
+def _node_session_value(store: Store, node: str, key: str) -> Session | None:
     session = store.sessions.get(key)
     return session if session is not None and fold(session.node) == node else None
 
 
-def _sessions(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+def _all_session_entries(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
     return (Entry(session.id, session.modify_index, session) for session in store.sessions)
 
 
-def _folded(key: str) -> Key:
+def _table_key(key: str) -> Key:
     node, _, name = key.partition(SEPARATOR)
     return fold(node), fold(name)
 
 
 TOPICS: Final[Sequence[TopicType]] = (
-    TopicType(TopicKind.NODES, _nodes, lambda store, name, key: store.node(key), lambda store: ("",)),
-    TopicType(TopicKind.SERVICES, _services, lambda store, name, key: store.summary(key), lambda store: ("",)),
-    TopicType(TopicKind.CHECKS, _checks, _check, lambda store: (ANY, *(status.value for status in HealthStatus))),
-    TopicType(TopicKind.SERVICE, _instances, _instance, _service_names, Store.has_instances),
-    TopicType(TopicKind.NODE, _on_node, _one_on_node, lambda store: store.nodes.keys(), lambda store, name: name in store.nodes),
-    TopicType(TopicKind.ADDRESS, at_address, _one_at_address, lambda store: (), lambda store, name: name in store.addresses),
-    _of_keys(TopicKind.KEY),
-    _of_keys(TopicKind.KEYS),
-    _of_keys(TopicKind.KEY_NAMES),
-    TopicType(TopicKind.SESSIONS, _sessions, lambda store, name, key: store.sessions.get(key), lambda store: ("",)),
-    TopicType(TopicKind.SESSION, _session, lambda store, name, key: store.sessions.get(key), lambda store: ()),
-    TopicType(TopicKind.NODE_SESSIONS, _sessions_on, _session_on, lambda store: ()),
+    TopicType(TopicKind.NODES, _node_list_entries, lambda store, name, key: store.node(key), lambda store: ("",)),
+    TopicType(TopicKind.SERVICES, _service_list_entries, lambda store, name, key: store.summary(key), lambda store: ("",)),
+    TopicType(TopicKind.CHECKS, _check_entries, _check_value, lambda store: (ANY, *(status.value for status in HealthStatus))),
+    TopicType(TopicKind.SERVICE, _instance_entries, _instance_value, _service_names, Store.has_instances),
+    TopicType(TopicKind.NODE, _node_entries, _node_value, lambda store: store.nodes.keys(), lambda store, name: name in store.nodes),
+    TopicType(TopicKind.ADDRESS, address_entries, _address_value, lambda store: (), lambda store, name: name in store.addresses),
+    _key_topic_type(TopicKind.KEY),
+    _key_topic_type(TopicKind.KEYS),
+    _key_topic_type(TopicKind.KEY_NAMES),
+    TopicType(TopicKind.SESSIONS, _all_session_entries, lambda store, name, key: store.sessions.get(key), lambda store: ("",)),
+    TopicType(TopicKind.SESSION, _one_session_entries, lambda store, name, key: store.sessions.get(key), lambda store: ()),
+    TopicType(TopicKind.NODE_SESSIONS, _node_session_entries, _node_session_value, lambda store: ()),
     TopicType(TopicKind.ACCESS, lambda store, indexes, name: (), lambda store, name, key: None, lambda store: ("",)),
     TopicType(TopicKind.QUERIES, lambda store, indexes, name: (), lambda store, name, key: None, lambda store: ("",)),
 )

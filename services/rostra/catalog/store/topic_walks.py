@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.catalog.store.store import Store, fold, without_coordinate
 from rostra.catalog.store.tables import Key
 from rostra.catalog.store.topic_indexes import TopicIndexes
-from rostra.catalog.store.topic_types import ANY, at_address, check_entry, instance_entry, topic_entries
+from rostra.catalog.store.topic_types import ANY, address_entries, check_entry, instance_entry, topic_entries
 from rostra.common.model.catalog import HealthStatus, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 
@@ -70,7 +70,7 @@ def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
         case TopicKind.SERVICE:
             return map(instance_entry, capture_instances(store, topic.name)[1])
         case TopicKind.ADDRESS:
-            return at_address(store, indexes, topic.name)
+            return address_entries(store, indexes, topic.name)
         case TopicKind.CHECKS:
             status = STATES.get(topic.name)
             return (check_entry(check) if status is None or check.status is status else None for _, check in store.checks.capture())

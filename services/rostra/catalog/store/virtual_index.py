@@ -45,20 +45,20 @@ class VirtualIndex:
     def add_node(self, name: str, instances: int, checks: Sequence[Check]) -> None:
         self.nodes[name] = Usage()
         self.count_instances(name, instances)
-        self._note((name, ""))
+        self._mark_changed((name, ""))
         for check in checks:
             self.change_check((name, check.check_id.lower()), None, check)
 
     def remove_node(self, name: str) -> None:
         self.instances -= self.nodes.pop(name).instances
         self.full_nodes.discard(name)
-        self._note((name, ""))
+        self._mark_changed((name, ""))
 
     def count_instances(self, node: str, added: int) -> None:
         self.nodes[node].instances += added
         self.instances += added
         if not self.nodes[node].instances:
-            self._note((node, ""))
+            self._mark_changed((node, ""))
 
     def classify(self, key: Key, service: Service | None, checks: Sequence[Check]) -> None:
         """Updates ``unchecked`` and ``unconfirmed`` after an instance or one of its checks has changed.
@@ -75,9 +75,9 @@ class VirtualIndex:
     def change_check(self, key: Key, old: Check | None, new: Check | None) -> None:
         self.nodes[key[0]].active_checks += is_active(new) - is_active(old)
         (self.full_nodes.add if self.nodes[key[0]].active_checks >= MAX_ACTIVE_CHECKS else self.full_nodes.discard)(key[0])
-        self._note(key)
+        self._mark_changed(key)
 
-    def _note(self, key: Key) -> None:
+    def _mark_changed(self, key: Key) -> None:
         if self.changed is not None:
             self.changed.add(key)
 

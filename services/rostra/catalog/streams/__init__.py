@@ -10,7 +10,7 @@
 ``results``          collects the results of the writes on one stream
 ``backlog``          stops reading a stream that has too many waiting requests or responses
 ``reports``          schedules the heartbeats that report the server's freshness on each Watch stream
-``key_line``         queues bulk subscriptions to keys, so that barriers and service discovery can overtake them
+``key_subscription_queue``         queues bulk subscriptions to keys, so that barriers and service discovery can overtake them
 ``one_shot_reads``        reads one service or node without a subscription
 ``topic_lists``      implements ``ListTopic``, which streams a large list in pages
 ``member_claims``    checks for a listener whether its callers are admitted nodes

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 MAX_BYTES: Final = 8 * 1024 * 1024
 """The server stops reading a stream whose backlog reaches this size. gRPC flow control then stops the client."""
-RESPONSE_BYTES: Final = 1024
+RESPONSE_OVERHEAD_BYTES: Final = 1024
 """The estimated memory of a response that waits to be sent, excluding its strings."""
-TASK_BYTES: Final = 4096
+TASK_OVERHEAD_BYTES: Final = 4096
 """The estimated memory of a task, excluding its request."""
 
 
@@ -25,7 +25,7 @@ class Backlog:
     def is_full(self) -> bool:
         return self.size >= MAX_BYTES
 
-    async def room(self) -> None:
+    async def wait_for_room(self) -> None:
         """Waits until the stream may be read again."""
         while self.is_full:
             self._shrunk.clear()
@@ -33,8 +33,8 @@ class Backlog:
 
     def add_response(self, size: int) -> None:
         """Counts a response whose strings have this size, until ``sent`` is called."""
-        self._unsent += RESPONSE_BYTES + size
-        self.size += RESPONSE_BYTES + size
+        self._unsent += RESPONSE_OVERHEAD_BYTES + size
+        self.size += RESPONSE_OVERHEAD_BYTES + size
 
     def sent(self) -> None:
         """Releases all counted responses. Called when the stream's sender has taken them."""
@@ -49,10 +49,10 @@ class Backlog:
 
     def add_request(self, size: int) -> None:
         """Counts a waiting request of this size, until ``remove_request`` is called."""
-        self.size += TASK_BYTES + size
+        self.size += TASK_OVERHEAD_BYTES + size
 
     def remove_request(self, size: int) -> None:
-        self._free(TASK_BYTES + size)
+        self._free(TASK_OVERHEAD_BYTES + size)
 
     def _free(self, size: int) -> None:
         self.size -= size

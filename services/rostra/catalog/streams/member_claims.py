@@ -28,39 +28,39 @@ async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], time
     if len(claims) > MAX_CLAIMS:
         raise BadRequest(f"claims: at most {MAX_CLAIMS}", field="claims")
     is_certain = False
-    if refused := unsupported(parts.driver.state.store.access, claims):
+    if refused := unsupported_claims(parts.driver.state.store.access, claims):
         try:
             await FreshReads(parts).wait(Consistency.DEFAULT, timeout_s)
             is_certain = True
         except (Unavailable, Timeout):
             pass
-        refused = unsupported(parts.driver.state.store.access, claims)
+        refused = unsupported_claims(parts.driver.state.store.access, claims)
     return CheckMembersResponse(index=parts.driver.state.topics.of(ACCESS_TOPIC), refused=refused, is_certain=is_certain)
 
 
-def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int]:
+def unsupported_claims(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int]:
     """Returns the positions of the claims that no member record supports."""
 
     @cache
-    def keys(as_server: bool) -> set[bytes]:
+    def member_keys(as_server: bool) -> set[bytes]:
         memberships = (token.membership for token in access.tokens.values() if not token.is_link)
         return {each.key for each in memberships if each is not None and each.key and (each.is_server or not as_server)}
 
     @cache
-    def lacks_a_key() -> bool:
+    def any_member_lacks_key() -> bool:
         """Whether some node has not reported its key since the upgrade from version 0.3."""
         records = map(access.member, access.tokens.members)
         return any(
             each is not None and (each.membership is None or not (each.membership.key or each.membership.is_server)) for each in records
         )
 
-    def is_true(claim: MemberClaim) -> bool:
+    def is_supported(claim: MemberClaim) -> bool:
         if claim.as_link:
             link = access.member(claim.node)
             return link is not None and link.is_link and link.membership is not None and link.membership.key == claim.key
         if not claim.node:
-            return claim.key in keys(claim.as_server) or (claim.is_unnamed and lacks_a_key())
+            return claim.key in member_keys(claim.as_server) or (claim.is_unnamed and any_member_lacks_key())
         token = access.member(claim.node)
         return token is not None and not token.is_link and (token.membership is None or token.membership.key in (b"", claim.key))
 
-    return [position for position, claim in enumerate(claims) if not is_true(claim)]
+    return [position for position, claim in enumerate(claims) if not is_supported(claim)]

@@ -23,7 +23,7 @@ from rostra.errors import BadRequest, NoPath
 from rostra.v1 import catalog_stream_pb2
 from rostra.views.reads.topic_resolver import MAX_NAME
 
-MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
+MAX_UNFRAGMENTED_BYTES: Final = 2 * 1024 * 1024
 """The maximum size of the entries in one message; gRPC limits a message to 4 MiB. Deltas are always smaller (``topics.publisher``)."""
 FRAGMENT_BYTES: Final = 512 * 1024
 
@@ -43,7 +43,7 @@ async def first_message(requests: Any) -> Any:
     return first
 
 
-async def one_by_one(
+async def unbatched_requests(
     messages: AsyncIterator[catalog_stream_pb2.WatchRequest],
 ) -> AsyncIterator[tuple[catalog_stream_pb2.WatchRequest, bool]]:
     """Yields each request of a Watch stream, and whether it arrived in a batch."""
@@ -69,7 +69,7 @@ def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator
             yield message
 
 
-def apart(message: M) -> M:
+def detached_copy(message: M) -> M:
     """Returns a copy of a message from a batch. A reference to the original would keep the whole batch in memory."""
     copy = type(message)()
     copy.CopyFrom(message)
@@ -99,9 +99,9 @@ def check_datacenter(named: str, own: str) -> None:
 def topic_of(message: catalog_stream_pb2.Topic) -> Topic:
     """Returns the topic that a message names. Raises ``BadRequest`` if its name is missing, unexpected or too long."""
     topic = topic_from_proto(message)
-    named = topic.kind not in (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SESSIONS, TopicKind.QUERIES)
-    if named != bool(message.name) and topic.kind not in (TopicKind.KEYS, TopicKind.KEY_NAMES, TopicKind.ACCESS):
-        raise BadRequest("topic.name is required" if named else "topic.name must be empty for a list", field="topic.name")
+    needs_name = topic.kind not in (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SESSIONS, TopicKind.QUERIES)
+    if needs_name != bool(message.name) and topic.kind not in (TopicKind.KEYS, TopicKind.KEY_NAMES, TopicKind.ACCESS):
+        raise BadRequest("topic.name is required" if needs_name else "topic.name must be empty for a list", field="topic.name")
     if len(topic.name) > 2 * MAX_NAME and topic.kind not in KEY_KINDS:  # agents send lower case, which can double the length
         raise BadRequest(f"topic.name is too long (limit: {2 * MAX_NAME} characters)", field="topic.name")
     return topic
@@ -126,7 +126,7 @@ def responses_for(
     if isinstance(send, SendContact):
         complete_contact(response)
     size = len(send.part.entries) if isinstance(send, SendPart) else send.size if isinstance(send, SendTokens) else 0
-    if size <= MAX_WHOLE_BYTES:
+    if size <= MAX_UNFRAGMENTED_BYTES:
         return (response,)
     data = response.SerializeToString()
     return (

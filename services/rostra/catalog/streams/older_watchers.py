@@ -38,14 +38,14 @@ class OlderWatchers:
 
     def cluster_id(self, hello: common_pb2.Hello) -> str:
         """Returns the cluster ID to report to the sender of this Hello."""
-        return self._driver.cluster_id + self._suffixes.get(_agent(hello), "")
+        return self._driver.cluster_id + self._suffixes.get(_agent_key(hello), "")
 
     def is_view_ahead(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
         """Whether an agent's view has a later index than this server's topic. Either the log was rolled back, or this server lags."""
         recorded = ACCESS_TOPIC if topic.kind is TopicKind.ACCESS else normalized(topic)
         return hello.role in HUB_ROLES and index > self._driver.state.topics.of(recorded)
 
-    async def is_misled(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
+    async def confirm_rollback(self, hello: common_pb2.Hello, topic: Topic, index: int) -> bool:
         """Catches up with the leader, and returns whether the view comes from a different log. If so, assigns the agent a new suffix."""
         while self.is_view_ahead(hello, topic, index):
             try:
@@ -56,14 +56,14 @@ class OlderWatchers:
         if not self.is_view_ahead(hello, topic, index):
             return False
         suffix = f"+{self._driver.state.position.stamp}"
-        if self._suffixes.pop(_agent(hello), "") != suffix:
+        if self._suffixes.pop(_agent_key(hello), "") != suffix:
             log.warning("an older agent has views from before the log was put back: it gets new ones", extra={"node": hello.node.name})
-        self._suffixes[_agent(hello)] = suffix
+        self._suffixes[_agent_key(hello)] = suffix
         if len(self._suffixes) > MAX_AGENTS:
             del self._suffixes[next(iter(self._suffixes))]
         return True
 
 
-def _agent(hello: common_pb2.Hello) -> int:
+def _agent_key(hello: common_pb2.Hello) -> int:
     """Returns a key that identifies the agent. It is a hash, because the client controls the length of the names."""
     return hash((hello.node.datacenter, hello.node.name, hello.role))

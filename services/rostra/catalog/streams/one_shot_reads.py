@@ -11,7 +11,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.topic_types import exists, normalized
 from rostra.catalog.store.visibility import limited
 from rostra.catalog.streams.watch_stream import SendPart, SendResumed
-from rostra.catalog.topics.kept_responses import Keeper
+from rostra.catalog.topics.kept_responses import ClientCache
 from rostra.catalog.topics.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import Caller
@@ -34,7 +34,7 @@ class OneShotReads:
     def __init__(self, parts: CatalogParts) -> None:
         self._driver = parts.driver
         self._access = parts.access
-        self._small = SmallReads(parts)
+        self._small_reads = SmallReads(parts)
 
     @property
     def applied_index(self) -> int:
@@ -85,7 +85,7 @@ class OneShotReads:
         part = EncodedPart(content.index, encoded, more=False, hides=content.hides)
         return SendPart(request.subscription, part, content.visible_set, once=True, fresh=is_fresh)
 
-    def remember(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
+    def remember(self, keeper: ClientCache, mark: int, topic: Topic, index: int) -> None:
         """Registers a response that the hub caches, so that the hub is notified when the topic changes.
 
         A name that does not exist is not registered, because the hub never serves an empty response from its cache. A very long name is
@@ -95,9 +95,9 @@ class OneShotReads:
         if name_bytes(topic):
             keeper.notify(KeptNotice(mark))
         elif exists(self._driver.state.store, topic) or index > self._driver.state.applied_index:  # a server that lags may lack the name
-            self._driver.publications.kept.add(keeper, mark, topic, index)
+            self._driver.publications.kept_responses.add(keeper, mark, topic, index)
 
-    def confirm(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
+    def confirm(self, keeper: ClientCache, mark: int, topic: Topic, index: int) -> None:
         """Handles ``Keep``: reports whether a cached response is still current, and if so registers it.
 
         This needs no token, because any one-shot read reveals the index of a name too.
@@ -115,6 +115,6 @@ class OneShotReads:
 
     def _content(self, topic: Topic, caller: Caller) -> SnapshotPart | None:
         """Returns the entries of a topic that the caller may see, or None if the topic is large."""
-        if (found := self._small.entries(topic, caller)) is None:
+        if (found := self._small_reads.entries(topic, caller)) is None:
             return None
         return SnapshotPart(0, found.index, found.entries, visible_set=self._visible_set(topic, caller), hides=found.hides, once=True)

@@ -16,13 +16,13 @@ from rostra.errors import Busy
 
 MAX_WAITING: Final = 8192
 """The maximum number of waiting streams. Each takes about 100 KB. A further agent is refused, and tries another server."""
-STEP_S: Final = 0.002
-"""The pause after each accepted stream. The loop counts as idle if it wakes from such a pause less than ``STEP_S`` late."""
-LONGEST_GAP_S: Final = 0.05
+PAUSE_S: Final = 0.002
+"""The pause after each accepted stream. The loop counts as idle if it wakes from such a pause less than ``PAUSE_S`` late."""
+MAX_GAP_S: Final = 0.05
 """After this time, the next stream is accepted even if the loop is busy."""
 
 
-async def _lateness(seconds: float) -> float:
+async def _sleep_and_measure_lag(seconds: float) -> float:
     clock = asyncio.get_running_loop().time
     due = clock() + seconds
     await asyncio.sleep(seconds)
@@ -32,39 +32,39 @@ async def _lateness(seconds: float) -> float:
 class PendingStreams:
     """Paces the acceptance of new streams. ``pause`` sleeps for the given seconds, and returns how late it woke up."""
 
-    def __init__(self, pause: Callable[[float], Awaitable[float]] = _lateness) -> None:
+    def __init__(self, pause: Callable[[float], Awaitable[float]] = _sleep_and_measure_lag) -> None:
         self._pause = pause
-        self._line: OrderedDict[asyncio.Future[None], None] = OrderedDict()
-        self._usher: asyncio.Task[None] | None = None
+        self._queue: OrderedDict[asyncio.Future[None], None] = OrderedDict()
+        self._pacing_task: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
-        return len(self._line)
+        return len(self._queue)
 
     async def enter(self) -> None:
         """Waits until the stream may be accepted. Returns immediately if no other stream was just accepted. Raises ``Busy`` if the queue is
         full."""
-        if self._usher is None:
-            self._usher = asyncio.create_task(self._let_in(), name="catalog: newcomers")
+        if self._pacing_task is None:
+            self._pacing_task = asyncio.create_task(self._release_gradually(), name="catalog: newcomers")
             return
         if len(self) >= MAX_WAITING:
             raise Busy(f"{MAX_WAITING} agents are waiting for this server")
         turn = asyncio.get_running_loop().create_future()
-        self._line[turn] = None
+        self._queue[turn] = None
         try:
             await turn
         finally:
-            self._line.pop(turn, None)
+            self._queue.pop(turn, None)
 
-    async def _let_in(self) -> None:
+    async def _release_gradually(self) -> None:
         try:
             while True:
                 waited_s = 0.0
-                while waited_s < LONGEST_GAP_S and (late_s := await self._pause(STEP_S)) >= STEP_S:
-                    waited_s += STEP_S + late_s
+                while waited_s < MAX_GAP_S and (late_s := await self._pause(PAUSE_S)) >= PAUSE_S:
+                    waited_s += PAUSE_S + late_s
                 if not self:
                     return
-                turn, _ = self._line.popitem(last=False)
+                turn, _ = self._queue.popitem(last=False)
                 if not turn.cancelled():
                     turn.set_result(None)
         finally:
-            self._usher = None
+            self._pacing_task = None

@@ -16,14 +16,14 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.history import MAX_STAMPS
 from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 
-IDLE_RATE: Final = 50
+IDLE_REPORTS_PER_S: Final = 50
 """The total rate of reports to all idle streams, as far as their clients accept the resulting interval. It costs about 1 % of a core."""
-MOST_ENTRIES: Final = MAX_STAMPS // 4
+MAX_ENTRIES_BETWEEN_REPORTS: Final = MAX_STAMPS // 4
 """A report is always due after this many log entries. It advances the client's log position, which must stay recent enough for the server
 to recognize."""
 
 
-class Listener(Struct, eq=False):
+class ReportRecipient(Struct, eq=False):
     """The report schedule of one Watch stream."""
 
     send: Callable[[Contact], None]
@@ -33,50 +33,50 @@ class Listener(Struct, eq=False):
     """The interval that was announced to the client. 0 means one second."""
     due_at: float = 0.0
     due_index: int = 0
-    is_worried: bool = False
+    saw_fault: bool = False
     """Whether the last report showed a fault. The recovery is then reported promptly, because the client would otherwise change servers."""
 
     def report(self, contact: Contact) -> None:
         """Sends a report now. This does not postpone the next scheduled report."""
-        self.is_worried = not contact.is_sound
+        self.saw_fault = not contact.is_sound
         self.send(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
 
 
-class Reports:
+class ReportScheduler:
     """Schedules the reports of all streams of one server. ``idle`` is the number of idle clients as of the last ``report_due``."""
 
     def __init__(self) -> None:
         self.idle = 0
-        self._listeners: dict[Listener, None] = {}
+        self._recipients: dict[ReportRecipient, None] = {}
 
-    def add(self, listener: Listener, contact: Contact) -> None:
+    def add(self, recipient: ReportRecipient, contact: Contact) -> None:
         """Adds a stream, and sends its first report immediately."""
-        self._listeners[listener] = None
-        listener.report(contact)
+        self._recipients[recipient] = None
+        recipient.report(contact)
 
-    def remove(self, listener: Listener) -> None:
-        self._listeners.pop(listener, None)
+    def remove(self, recipient: ReportRecipient) -> None:
+        self._recipients.pop(recipient, None)
 
-    def pace(self, listener: Listener, longest_ms: int, contact: Callable[[], Contact]) -> None:
+    def set_max_interval(self, recipient: ReportRecipient, longest_ms: int, contact: Callable[[], Contact]) -> None:
         """Sets the longest interval that the client accepts. If it is shorter than the current interval, sends a report immediately."""
-        listener.longest_ms = longest_ms
-        if longest_ms < listener.interval_ms:
-            listener.interval_ms, listener.due_at = 0, 0.0
-            listener.report(contact())
+        recipient.longest_ms = longest_ms
+        if longest_ms < recipient.interval_ms:
+            recipient.interval_ms, recipient.due_at = 0, 0.0
+            recipient.report(contact())
 
     def report_all(self, contact: Contact) -> None:
         """Sends a report on every stream immediately, for urgent news such as a new leader."""
-        for listener in self._listeners:
-            listener.report(contact)
+        for recipient in self._recipients:
+            recipient.report(contact)
 
     def report_due(self, contact: Contact, now: float) -> None:
         """Sends the reports that are due. Must be called every ``REPORT_S``."""
-        self.idle = sum(1 for listener in self._listeners if listener.longest_ms)
-        shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_RATE)
-        for listener in self._listeners:
-            if listener.due_at <= now or listener.due_index <= contact.applied_index or (listener.is_worried and contact.is_sound):
-                interval_ms = min(shared_ms, listener.longest_ms)
-                listener.interval_ms = interval_ms if interval_ms >= 2000 * REPORT_S else 0
-                listener.due_at = now + listener.interval_ms / 1000 - REPORT_S
-                listener.due_index = contact.applied_index + MOST_ENTRIES
-                listener.report(contact)
+        self.idle = sum(1 for recipient in self._recipients if recipient.longest_ms)
+        shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_REPORTS_PER_S)
+        for recipient in self._recipients:
+            if recipient.due_at <= now or recipient.due_index <= contact.applied_index or (recipient.saw_fault and contact.is_sound):
+                interval_ms = min(shared_ms, recipient.longest_ms)
+                recipient.interval_ms = interval_ms if interval_ms >= 2000 * REPORT_S else 0
+                recipient.due_at = now + recipient.interval_ms / 1000 - REPORT_S
+                recipient.due_index = contact.applied_index + MAX_ENTRIES_BETWEEN_REPORTS
+                recipient.report(contact)

@@ -24,23 +24,23 @@ from rostra.catalog import metrics
 from rostra.catalog.admission.heartbeats import Heartbeats
 from rostra.catalog.federation.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.streams.backlog import RESPONSE_BYTES
-from rostra.catalog.streams.key_line import KeyLine
+from rostra.catalog.streams.backlog import RESPONSE_OVERHEAD_BYTES
+from rostra.catalog.streams.key_subscription_queue import KeySubscriptionQueue
 from rostra.catalog.streams.member_claims import check_members
 from rostra.catalog.streams.messages import (
-    apart,
     check_datacenter,
     consistency_of,
+    detached_copy,
     first_message,
     in_batches,
-    one_by_one,
     responses_for,
     topic_of,
+    unbatched_requests,
 )
 from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.one_shot_reads import OneShotReads
 from rostra.catalog.streams.pending_streams import PendingStreams
-from rostra.catalog.streams.reports import Reports
+from rostra.catalog.streams.reports import ReportScheduler
 from rostra.catalog.streams.results import StreamResults
 from rostra.catalog.streams.topic_lists import TopicLists
 from rostra.catalog.streams.watch_stream import SendPart
@@ -72,10 +72,10 @@ MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
 they wait."""
 MAX_WAITING_BYTES: Final = 2 * 1024 * 1024
 """The maximum memory of the one-shot reads on one stream that wait for a fresh state. Further reads get a stale response."""
-WAKES_IN_A_TURN: Final = 16
+MAX_WAKES_PER_TURN: Final = 16
 """The maximum number of stream senders that are woken in one iteration of the event loop. One change may affect thousands of streams, and
 Raft shares the loop and gRPC's queue with them."""
-CONFIRM_S: Final = 0.8
+LEADER_CONFIRM_TIMEOUT_S: Final = 0.8
 """How long a new stream waits for confirmation by the leader. The client waits one second for the Hello."""
 
 _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
@@ -84,12 +84,12 @@ _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
 class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
     """Serves CatalogStreamService.
 
-    The catalog role calls ``report_to_all``, ``send_due_reports``, ``report_to_waiting``, ``announce_datacenters`` and ``end_watches``.
-    ``link_hindrance`` returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
+    The catalog role calls ``report_to_all``, ``send_due_reports``, ``report_to_waiting``, ``announce_datacenters`` and ``close_watches``.
+    ``connectivity_problem`` returns why clients should use another server because this catalog cannot reach consensus, or an empty string.
     """
 
-    def __init__(self, parts: CatalogParts, link_hindrance: Callable[[Contact], str] = lambda contact: "") -> None:
-        self._link_hindrance = link_hindrance
+    def __init__(self, parts: CatalogParts, connectivity_problem: Callable[[Contact], str] = lambda contact: "") -> None:
+        self._connectivity_problem = connectivity_problem
         self._parts = parts
         self._identity = parts.identity
         self._access = parts.access
@@ -101,17 +101,17 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
         self.lists = TopicLists(parts)
-        self._older = OlderWatchers(parts)
+        self._older_watchers = OlderWatchers(parts)
         self.one_shot_reads = OneShotReads(parts)
         self._watches: set[Watcher] = set()
         self._watches_by_id: dict[int, Watcher] = {}
         self._was_fresh = False
-        self._wakes = TurnLimit(WAKES_IN_A_TURN)
+        self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
         self._key_turns = TurnLimit(1)
         self._datacenter_list = catalog_stream_pb2.DatacenterList()
         self.heartbeats = Heartbeats(parts)
-        self.reports = Reports()
-        self.has_waiting = asyncio.Event()
+        self.reports = ReportScheduler()
+        self.has_pending_barriers = asyncio.Event()
         """Set while some stream may have a pending barrier, so that ``report_to_waiting`` must be called."""
         self.pending_streams = PendingStreams()
 
@@ -129,11 +129,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     def report_to_waiting(self) -> None:
         """Sends a heartbeat on the streams with a pending barrier, so that their clients know that this server is alive."""
-        self.has_waiting.clear()
+        self.has_pending_barriers.clear()
         for watch in self._watches:
-            if watch.barriers:
-                self.has_waiting.set()
-                watch.listener.report(self._contact())
+            if watch.pending_barriers:
+                self.has_pending_barriers.set()
+                watch.report_recipient.report(self._contact())
                 self._wakes.hurry(watch.changed.set)
 
     def announce_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
@@ -147,9 +147,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         contact = self._contact()
         for watch in self._watches:
             if watch.wants_datacenters:
-                watch.listener.report(contact)
+                watch.report_recipient.report(contact)
 
-    def end_watches(self, error: RostraError) -> None:
+    def close_watches(self, error: RostraError) -> None:
         """Closes every Watch stream with this error."""
         for watch in self._watches:
             watch.end(error)
@@ -157,7 +157,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def Write(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WriteResponse]:
         opening = await first_message(request_iterator)
         if self._datacenters.is_remote(opening.hello.datacenter):
-            responses = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
+            responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Write, opening, request_iterator)
             async with aclosing(responses):
                 async for reply in responses:
                     yield reply
@@ -165,22 +165,22 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         yield catalog_stream_pb2.WriteResponse(hello=self._hello())
         SENDER.set((opening.hello.node.name, opening.hello.node.id))
-        results = StreamResults(self._writes.leave)
+        results = StreamResults(self._writes.abandon)
         try:
             async with StreamTasks() as stream_tasks:
-                stream_tasks.start(self._writes.take(request_iterator, results, stream_tasks), "catalog: write stream")
+                stream_tasks.start(self._writes.consume(request_iterator, results, stream_tasks), "catalog: write stream")
                 while (batch := await results.take()) is not None:
                     response = catalog_stream_pb2.WriteResponse()
                     response.results.results.extend(batch)
                     self._report_progress(opening, response.results)
                     yield response
         finally:
-            results.leave()
+            results.abandon()
 
     async def Watch(self, request_iterator: Any, context: Any) -> AsyncIterator[catalog_stream_pb2.WatchResponse]:
         opening = await first_message(request_iterator)
         if self._datacenters.is_remote(opening.hello.datacenter):
-            responses = self._elsewhere(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
+            responses = self._forward_to_datacenter(lambda channel: CatalogStreamServiceStub(channel).Watch, opening, request_iterator)
             async with aclosing(responses):
                 async for response in responses:
                     yield response
@@ -195,30 +195,32 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             raise NotReady("the catalog has not caught up with the log yet") if self._contact().known_leader else self._reads.failure()
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
-        welcome = await self._welcome(opening, watch)
-        welcome.batches = welcome.watches_tokens = welcome.fresh_answers = welcome.tells_changes = welcome.finds_addresses = True
-        welcome.marks_merged_deltas = True
-        self._add_datacenters(watch, welcome)
-        yield welcome
+        hello_response = await self._hello_response(opening, watch)
+        hello_response.batches = hello_response.watches_tokens = hello_response.fresh_answers = hello_response.tells_changes = (
+            hello_response.finds_addresses
+        ) = True
+        hello_response.marks_merged_deltas = True
+        self._add_datacenters(watch, hello_response)
+        yield hello_response
         if self._access.refusal:  # access was refused in the meantime
             raise NotServed(self._access.refusal)
         self._watches.add(watch)
         if opening.watch_id:
             self._watches_by_id[opening.watch_id] = watch
         metrics.WATCHES.set(len(self._watches))
-        self.reports.add(watch.listener, self._contact())
+        self.reports.add(watch.report_recipient, self._contact())
         complete_contact = partial(self._add_datacenters, watch)
         try:
             async with StreamTasks() as stream_tasks:
-                stream_tasks.start(self._take_watch_requests(request_iterator, watch, stream_tasks), "catalog: watch stream")
+                stream_tasks.start(self._handle_watch_requests(request_iterator, watch, stream_tasks), "catalog: watch stream")
                 while not watch.done:
                     watch.changed.clear()
                     # otherwise a long snapshot to an in-process client would fill its whole queue without yielding to the loop
                     time_slice = TimeSlice()
                     while sends := watch.turn():
-                        while watch.session.encoded:
-                            self._driver.publications.count(watch.session.encoded.pop())
-                        position = self._advance(watch)
+                        while watch.outbox.grown_topics:
+                            self._driver.publications.update_size(watch.outbox.grown_topics.pop())
+                        position = self._advance_position(watch)
                         if watch.error is not None:
                             break
                         messages = (
@@ -235,11 +237,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 raise watch.error
         finally:
             self._watches.discard(watch)
-            self.reports.remove(watch.listener)
+            self.reports.remove(watch.report_recipient)
             if self._watches_by_id.get(opening.watch_id) is watch:
                 del self._watches_by_id[opening.watch_id]
             metrics.WATCHES.set(len(self._watches))
-            self._driver.publications.kept.close(watch.keeper)
+            self._driver.publications.kept_responses.close(watch.client_cache)
             watch.close()
 
     async def GetBarrier(self, request: catalog_stream_pb2.GetBarrierRequest, context: Any) -> catalog_stream_pb2.GetBarrierResponse:
@@ -247,10 +249,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if watch is None or not watch.is_quiet:
             return catalog_stream_pb2.GetBarrierResponse()
         index = self._driver.catalog_index(self._reads.fresh_index_now(consistency_of(request)))
-        return catalog_stream_pb2.GetBarrierResponse(index=index, sent=watch.session.sent)
+        return catalog_stream_pb2.GetBarrierResponse(index=index, sent=watch.outbox.sent)
 
     async def CheckMembers(self, request: catalog_stream_pb2.CheckMembersRequest, context: Any) -> catalog_stream_pb2.CheckMembersResponse:
-        return await check_members(self._parts, request.claims, CONFIRM_S)
+        return await check_members(self._parts, request.claims, LEADER_CONFIRM_TIMEOUT_S)
 
     async def TrackReplicas(
         self, request: catalog_stream_pb2.TrackReplicasRequest, context: Any
@@ -270,29 +272,35 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         for result in message.results:
             result.watch_told, index = result.index > 0, max(index, result.index)
-        if index and opening.takes_progress and watch.is_quiet and not watch.done and (position := self._advance(watch)) is not None:
+        if (
+            index
+            and opening.takes_progress
+            and watch.is_quiet
+            and not watch.done
+            and (position := self._advance_position(watch)) is not None
+        ):
             progress = message.progress
             progress.sent, progress.index, progress.place.index, progress.place.stamp = (
-                watch.session.sent,
+                watch.outbox.sent,
                 index,
                 position.index,
                 position.stamp,
             )
         elif index:
-            watch.session.send_progress(index)
+            watch.outbox.send_progress(index)
             self._wakes.hurry(watch.changed.set)
 
-    async def _welcome(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
+    async def _hello_response(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
         """Returns the server's Hello, with the relation of the watcher's last log position to this server's log.
 
         If the two conflict, waits for the leader first, because only the leader can determine which of them is outdated.
         """
         if not opening.HasField("place"):
-            watch.cluster_id = self._older.cluster_id(opening.hello)
+            watch.cluster_id = self._older_watchers.cluster_id(opening.hello)
             return catalog_stream_pb2.WatchResponse(hello=self._hello(watch.cluster_id))
         position = LogPosition(opening.place.index, opening.place.stamp)
         if self._driver.state.relation(position) is Relation.OTHER:
-            await self._reads.wait_until_fresh(Consistency.CONSISTENT, CONFIRM_S)
+            await self._reads.wait_until_fresh(Consistency.CONSISTENT, LEADER_CONFIRM_TIMEOUT_S)
         relation = self._driver.state.relation(position)
         watch.cluster_id = self._driver.cluster_id
         watch.position = position if relation is Relation.AHEAD else self._driver.state.position
@@ -305,7 +313,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             response.datacenters.SetInParent()
             response.datacenters.MergeFrom(self._datacenter_list)
 
-    def _advance(self, watch: Watcher) -> LogPosition | None:
+    def _advance_position(self, watch: Watcher) -> LogPosition | None:
         """Advances the watcher's log position, and returns it for the next messages. Returns None if no position is to be sent.
 
         Closes the stream if this server's state may come from a different log than the watcher's views. The handshake of the next stream
@@ -322,57 +330,57 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.end(Resync("the catalog may have another log than the views"))
         return None
 
-    async def _end_if_misled(self, watch: Watcher, topic: Topic, index: int) -> None:
-        if await self._older.is_misled(watch.hello, topic, index):
+    async def _close_if_rolled_back(self, watch: Watcher, topic: Topic, index: int) -> None:
+        if await self._older_watchers.confirm_rollback(watch.hello, topic, index):
             watch.end(Resync("the log was put back"))
 
-    async def _take_watch_requests(self, requests: Any, watch: Watcher, stream_tasks: StreamTasks) -> None:
-        line = KeyLine(self._key_turns)
+    async def _handle_watch_requests(self, requests: Any, watch: Watcher, stream_tasks: StreamTasks) -> None:
+        key_queue = KeySubscriptionQueue(self._key_turns)
         try:
-            async for request, is_in_batch in one_by_one(requests):
+            async for request, is_in_batch in unbatched_requests(requests):
                 match request.WhichOneof("content"):
                     case "subscribe" if is_in_batch and watch.has_prompt_barriers and request.subscribe.topic.kind in _KEY_KINDS:
-                        watch.coming.add(request.subscribe.subscription)
-                        await line.add(partial(self._subscribe_in_turn, watch, request.subscribe, stream_tasks))
+                        watch.pending_subscriptions.add(request.subscribe.subscription)
+                        await key_queue.add(partial(self._subscribe_from_queue, watch, request.subscribe, stream_tasks))
                     case "subscribe" if request.subscribe.consistency and request.subscribe.once:
                         self._read_when_fresh(watch, request.subscribe, stream_tasks)
                     case "subscribe":
                         self._subscribe(watch, request.subscribe, stream_tasks)
                     case "unsubscribe":
-                        watch.forget(request.unsubscribe.subscription)
-                        watch.session.unsubscribe(request.unsubscribe.subscription)
+                        watch.untrack(request.unsubscribe.subscription)
+                        watch.outbox.unsubscribe(request.unsubscribe.subscription)
                     case "keep":
-                        self._keep(watch, request.keep)
+                        self._handle_keep(watch, request.keep)
                     case "tokens":
-                        watch.take_tokens(request.tokens)
+                        watch.handle_watch_tokens(request.tokens)
                     case "barrier":
                         self._start_barrier(watch, request.barrier, stream_tasks)
                     case "receipt":
-                        watch.session.confirm(request.receipt)
+                        watch.outbox.handle_receipt(request.receipt)
                     case "pace":
-                        self.reports.pace(watch.listener, request.pace.longest_ms, self._contact)
+                        self.reports.set_max_interval(watch.report_recipient, request.pace.longest_ms, self._contact)
                     case _:
                         pass  # content of a newer version
                 self._wakes.hurry(watch.changed.set)
                 watch.backlog.add_response(request.ByteSize())  # an error response may retain its whole request
                 if watch.backlog.is_full:
                     watch.changed.set()
-                    await watch.backlog.room()
+                    await watch.backlog.wait_for_room()
         finally:
             watch.end(None)
 
-    def _subscribe_in_turn(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
-        if request.subscription in watch.coming:
-            watch.coming.discard(request.subscription)
+    def _subscribe_from_queue(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
+        if request.subscription in watch.pending_subscriptions:
+            watch.pending_subscriptions.discard(request.subscription)
             self._subscribe(watch, request, stream_tasks)
             self._wakes.hurry(watch.changed.set)
 
-    def _keep(self, watch: Watcher, request: catalog_stream_pb2.Keep) -> None:
+    def _handle_keep(self, watch: Watcher, request: catalog_stream_pb2.Keep) -> None:
         """Handles ``Keep``, with which a watcher checks whether a cached one-shot response is still current."""
         try:
             if not request.mark:
                 raise BadRequest("keep.mark must not be 0", field="keep.mark")
-            self.one_shot_reads.confirm(watch.keeper, request.mark, topic_of(request.topic), request.index)
+            self.one_shot_reads.confirm(watch.client_cache, request.mark, topic_of(request.topic), request.index)
         except RostraError as error:
             watch.end(error)
 
@@ -381,30 +389,30 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             consistency = consistency_of(request)
         except BadRequest as error:
-            watch.session.refuse(request.subscription, error)
+            watch.outbox.refuse(request.subscription, error)
             return
         is_fresh = self._reads.fresh_index_now(consistency) > 0
         if is_fresh or watch.waiting_bytes >= MAX_WAITING_BYTES:
             self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
             return
-        if consistency not in watch.gathered:
-            watch.gathered[consistency] = []
+        if consistency not in watch.batched_reads:
+            watch.batched_reads[consistency] = []
             stream_tasks.start(self._serve_batched_reads(watch, consistency, stream_tasks), "catalog: fresh questions")
-        watch.gathered[consistency].append(apart(request))
-        watch.waiting_bytes += RESPONSE_BYTES + request.ByteSize()
-        watch.coming.add(request.subscription)
+        watch.batched_reads[consistency].append(detached_copy(request))
+        watch.waiting_bytes += RESPONSE_OVERHEAD_BYTES + request.ByteSize()
+        watch.pending_subscriptions.add(request.subscription)
 
     async def _serve_batched_reads(self, watch: Watcher, consistency: Consistency, stream_tasks: StreamTasks) -> None:
         """Waits for a fresh state, and serves the batched one-shot reads. Reads that arrive during the wait form the next batch."""
-        requests, is_fresh = watch.gathered.pop(consistency), False
+        requests, is_fresh = watch.batched_reads.pop(consistency), False
         with suppress(RostraError):  # the watcher learns the cause from a barrier
             await self._reads.wait_until_fresh(consistency)
             is_fresh = True
-            self._note_fresh()
+            self._mark_caught_up()
         async for request in in_slices(requests):
-            watch.waiting_bytes -= RESPONSE_BYTES + request.ByteSize()
-            if request.subscription in watch.coming:
-                watch.coming.discard(request.subscription)
+            watch.waiting_bytes -= RESPONSE_OVERHEAD_BYTES + request.ByteSize()
+            if request.subscription in watch.pending_subscriptions:
+                watch.pending_subscriptions.discard(request.subscription)
                 self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
         self._wakes.hurry(watch.changed.set)
 
@@ -419,19 +427,23 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if topic.kind is TopicKind.ACCESS and topic.name and topic != token_topic(digest(secret)):
                 raise UnknownToken()
         except RostraError as error:
-            watch.session.refuse(request.subscription, error)
+            watch.outbox.refuse(request.subscription, error)
             return
         resume_index = request.resume_index if request.resume_cluster_id == watch.cluster_id else 0
-        if watch.position is None and watch.rollback_checks < MAX_BARRIERS and self._older.is_view_ahead(watch.hello, topic, resume_index):
+        if (
+            watch.position is None
+            and watch.rollback_checks < MAX_BARRIERS
+            and self._older_watchers.is_view_ahead(watch.hello, topic, resume_index)
+        ):
             watch.rollback_checks += 1
-            stream_tasks.start(self._end_if_misled(watch, topic, resume_index), "catalog: view of an older agent")
+            stream_tasks.start(self._close_if_rolled_back(watch, topic, resume_index), "catalog: view of an older agent")
         caller = self._access.caller_now(secret)
         if caller is None:
-            watch.coming.add(request.subscription)
-            later = self._subscribe_later(watch, apart(request), topic, secret)
+            watch.pending_subscriptions.add(request.subscription)
+            later = self._subscribe_later(watch, detached_copy(request), topic, secret)
             watch.backlog.add_task(stream_tasks.start(later, "catalog: subscription with an unknown token"), request.ByteSize())
         else:
-            self._open(watch, request, topic, secret, caller, is_fresh=is_fresh)
+            self._serve_authorized(watch, request, topic, secret, caller, is_fresh=is_fresh)
 
     async def _subscribe_later(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str) -> None:
         """Subscribes with a token that this server does not know, and that may have just been created."""
@@ -445,11 +457,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         except RostraError as error:
             watch.refuse(request.subscription, error)
             return
-        if request.subscription in watch.coming:
-            watch.coming.discard(request.subscription)
-            self._open(watch, request, topic, secret, caller)
+        if request.subscription in watch.pending_subscriptions:
+            watch.pending_subscriptions.discard(request.subscription)
+            self._serve_authorized(watch, request, topic, secret, caller)
 
-    def _open(
+    def _serve_authorized(
         self,
         watch: Watcher,
         request: catalog_stream_pb2.Subscribe,
@@ -461,13 +473,15 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     ) -> None:
         """Serves a request whose token is resolved: as a one-shot read if requested and possible, otherwise as a subscription."""
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
-        if request.once and caller is not None and watch.session.response_bytes < MAX_RESPONSE_BYTES:
+        if request.once and caller is not None and watch.outbox.response_bytes < MAX_RESPONSE_BYTES:
             response = self.one_shot_reads.respond(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed, is_fresh=is_fresh)
             if response is not None:
-                watch.session.enqueue(response)
+                watch.outbox.enqueue(response)
                 if request.mark:
                     index = response.part.index if isinstance(response, SendPart) else request.resume_index
-                    self.one_shot_reads.remember(watch.keeper, request.mark, topic, max(index, request.resume_index if resumes else 0))
+                    self.one_shot_reads.remember(
+                        watch.client_cache, request.mark, topic, max(index, request.resume_index if resumes else 0)
+                    )
                 return
         publisher: Feed
         if topic.kind is TopicKind.ACCESS and topic.name:
@@ -477,15 +491,15 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 check_view_fits(self._driver.state.store, topic, caller, request.max_bytes)
                 publisher = self._publisher(topic, caller)
             except (PermissionDenied, Busy) as error:
-                watch.session.refuse(request.subscription, error)
+                watch.outbox.refuse(request.subscription, error)
                 return
             if self._access.is_on:
-                watch.note(request.subscription, topic, secret, self._tokens.open(digest(secret)), self._check_again)
+                watch.track_token(request.subscription, topic, secret, self._tokens.open(digest(secret)), self._reauthorize)
         resumes = resumes and request.visible_set == publisher.topic.visible_set
-        if not watch.session.subscribe(
+        if not watch.outbox.subscribe(
             request.subscription, publisher, request.resume_index if resumes else None, may_share=request.may_share
         ):
-            watch.forget(request.subscription)
+            watch.untrack(request.subscription)
 
     def _publisher(self, topic: Topic, caller: Caller | None) -> Feed:
         """Returns the publisher of what the caller may see. Raises ``PermissionDenied`` if it may not list the keys with a prefix."""
@@ -494,56 +508,58 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             caller.require(Resource.KEY, Level.LIST, rule_name(key_bytes(prefix_and_separator(topic)[0])))
         return self._driver.publications.open(topic, caller if self._access.is_on else None)
 
-    def _check_again(self, watch: Watcher, secret: str) -> None:
+    def _reauthorize(self, watch: Watcher, secret: str) -> None:
         """Re-evaluates what the subscriptions with this token may see, after its permissions changed."""
         caller = self._access.caller_now(secret)
-        for number, topic in watch.with_token(secret):
+        for number, topic in watch.subscriptions_with_token(secret):
             try:
                 if caller is None:
                     raise UnknownToken()
-                watch.session.replace(number, self._publisher(topic, caller))
+                watch.outbox.replace(number, self._publisher(topic, caller))
             except (PermissionDenied, Busy) as error:
-                watch.forget(number)
-                watch.session.end(number, error)
+                watch.untrack(number)
+                watch.outbox.end(number, error)
 
     def _start_barrier(self, watch: Watcher, request: catalog_stream_pb2.Barrier, stream_tasks: StreamTasks) -> None:
         try:
             consistency = consistency_of(request)
         except BadRequest as error:
-            watch.session.respond_to_barrier(request.barrier, 0, error)
+            watch.outbox.respond_to_barrier(request.barrier, 0, error)
             return
         read_index = self._driver.applied.index if consistency is Consistency.STALE else self._reads.local_read_index(consistency)
         if 0 < read_index <= self._driver.applied.index:
-            watch.session.respond_to_barrier(request.barrier, self._driver.catalog_index(read_index))
+            watch.outbox.respond_to_barrier(request.barrier, self._driver.catalog_index(read_index))
             return
-        if watch.barriers >= MAX_BARRIERS:
-            watch.session.respond_to_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
+        if watch.pending_barriers >= MAX_BARRIERS:
+            watch.outbox.respond_to_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
             return
-        watch.barriers += 1
-        self.has_waiting.set()
-        stream_tasks.start(self._reach(watch, request, consistency, read_index), "catalog: barrier")
+        watch.pending_barriers += 1
+        self.has_pending_barriers.set()
+        stream_tasks.start(self._complete_barrier(watch, request, consistency, read_index), "catalog: barrier")
 
-    async def _reach(self, watch: Watcher, request: catalog_stream_pb2.Barrier, consistency: Consistency, read_index: int) -> None:
+    async def _complete_barrier(
+        self, watch: Watcher, request: catalog_stream_pb2.Barrier, consistency: Consistency, read_index: int
+    ) -> None:
         """Responds to a barrier once the state is fresh enough. ``read_index`` is the Raft read index if it is already known, otherwise
         0."""
         try:
             index = await self._reads.wait_until_fresh(consistency, request.timeout_ms / 1000 or None, read_index)
         except RostraError as error:
-            watch.session.respond_to_barrier(request.barrier, self._driver.state.applied_index, error)
+            watch.outbox.respond_to_barrier(request.barrier, self._driver.state.applied_index, error)
         else:
-            watch.session.respond_to_barrier(request.barrier, self._driver.catalog_index(index))
-            self._note_fresh()
+            watch.outbox.respond_to_barrier(request.barrier, self._driver.catalog_index(index))
+            self._mark_caught_up()
         finally:
-            watch.barriers -= 1
+            watch.pending_barriers -= 1
             self._wakes.hurry(watch.changed.set)
 
-    def _note_fresh(self) -> None:
+    def _mark_caught_up(self) -> None:
         """Announces on all streams that this server has caught up with the leader for the first time."""
         if not self._was_fresh:
             self._was_fresh = True
             self.report_to_all()
 
-    def _elsewhere(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
+    def _forward_to_datacenter(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)
 
     def _hello(self, cluster_id: str = "") -> common_pb2.Hello:
@@ -554,13 +570,13 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _contact(self) -> Contact:
         """Returns the heartbeat: this server's leader, its lag, and the reason, if any, why it cannot serve barriers."""
         contact = self._leadership.contact(self._driver.state.applied_index)
-        hindrance = self._reads.hindrance() or self._link_hindrance(contact)
-        return replace(contact, caught_up=self._was_fresh, hindrance=hindrance, consensus_process=self._reads.consensus_process)
+        unavailable_reason = self._reads.local_problem() or self._connectivity_problem(contact)
+        return replace(contact, caught_up=self._was_fresh, hindrance=unavailable_reason, consensus_process=self._reads.consensus_process)
 
 
 ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"
 
 
-def another_cluster() -> Resync:
+def cluster_changed_error() -> Resync:
     """Returns the error that closes the Watch streams when consensus belongs to another cluster now, or its log was rolled back."""
     return Resync(ANOTHER_CLUSTER)

@@ -53,7 +53,11 @@ class TopicLists(Servicer):
             yield ListTopicResponse(meta=meta, hides=found.hides, is_empty=found.is_empty)
             latest = found.index if selection.fields is Fields.OWN else 0
             async for page in found.pages:
-                for part in _packed(page) if request.packed_layout == LAYOUT else _parts(self._entry(each, latest) for each in page):
+                for part in (
+                    _packed_messages(page)
+                    if request.packed_layout == LAYOUT
+                    else _entry_messages(self._entry(each, latest) for each in page)
+                ):
                     yield part
 
     def _entry(self, record: Node | ServiceSummary | ServiceInstance | Check, latest: int) -> Entry:
@@ -80,17 +84,17 @@ def _selection(request: ListTopicRequest) -> Selection:
     return Selection(topic, conditions, fields, request.options.filter, request.wan_addresses, with_checks)
 
 
-def _packed(page: Page) -> Iterator[ListTopicResponse]:
+def _packed_messages(page: Page) -> Iterator[ListTopicResponse]:
     """Yields a page in rostra's compact encoding. The size of a page is only an estimate, so a page that is too large is split."""
     packed = pack_page(page)
     if len(packed) > MAX_PART_BYTES and len(page) > 1:
-        yield from _packed(page[: len(page) // 2])
-        yield from _packed(page[len(page) // 2 :])
+        yield from _packed_messages(page[: len(page) // 2])
+        yield from _packed_messages(page[len(page) // 2 :])
     else:
         yield ListTopicResponse(packed_records=packed)
 
 
-def _parts(entries: Iterable[Entry]) -> Iterator[ListTopicResponse]:
+def _entry_messages(entries: Iterable[Entry]) -> Iterator[ListTopicResponse]:
     part, size = [], 0
     for message in map(entry_to_proto, entries):
         part.append(message)

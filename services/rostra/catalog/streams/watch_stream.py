@@ -40,13 +40,13 @@ MAX_SUBSCRIPTIONS = 65_536
 refused with ``Busy``."""
 MAX_LONG_NAME_BYTES = 32 * 1024 * 1024
 """The corresponding limit on the memory of long topic names. It never causes a topic with a short name to be refused."""
-TURN_PARTS = 32
-TURN_BYTES = 8 * 1024
-"""A turn takes no further snapshot part from a queue once it reaches this size or ``TURN_PARTS``."""
+MAX_PARTS_PER_TURN = 32
+MAX_BYTES_PER_TURN = 8 * 1024
+"""A turn takes no further snapshot part from a queue once it reaches this size or ``MAX_PARTS_PER_TURN``."""
 WINDOW_BYTES = 1024 * 1024
 RECEIPT_BYTES = WINDOW_BYTES // 4
 """A queue requests a receipt each time it has sent this much."""
-PART_BYTES = (256, 32 * 1024)
+MIN_PART_BYTES = (256, 32 * 1024)
 """The minimum size that a part counts toward the window: (the last part, any other part). Many small entries cost the watcher more than
 their bytes suggest."""
 MAX_ENTRY_BYTES = 64 * 1024 * 1024
@@ -112,10 +112,10 @@ class SendContact(Struct, frozen=True):
 Send: TypeAlias = SendDelta | SendPart | SendResumed | SendEnded | SendReached | SendContact | KeptNotice
 
 
-class _Line:
+class _SnapshotQueue:
     """The snapshot queue, limits and flow control window of one group of topics: either keys and sessions, or all others."""
 
-    __slots__ = ("count", "in_flight", "long_name_bytes", "name", "unasked", "waiting")
+    __slots__ = ("bytes_without_receipt", "count", "in_flight", "long_name_bytes", "name", "waiting")
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -124,7 +124,7 @@ class _Line:
         self.long_name_bytes = 0
         self.in_flight = 0
         """The bytes of snapshots that were sent but not yet acknowledged."""
-        self.unasked = 0
+        self.bytes_without_receipt = 0
         """The part of ``in_flight`` for which no receipt has been requested yet."""
         self.waiting: OrderedDict[int, _WatchedTopic] = OrderedDict()
         """The subscriptions that need a snapshot, or more parts of one, by number."""
@@ -133,12 +133,23 @@ class _Line:
 class _WatchedTopic:
     """One subscription on the stream. It is live unless it waits in its snapshot queue."""
 
-    __slots__ = ("ahead_index", "cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "revision", "snapshot")
+    __slots__ = (
+        "ahead_index",
+        "copy_source_for",
+        "cursor",
+        "feed",
+        "may_share",
+        "queue",
+        "resume_index",
+        "revision",
+        "snapshot",
+        "stop_listening",
+    )
 
-    def __init__(self, feed: Feed, line: _Line, forget: Callable[[], None], *, may_share: bool) -> None:
+    def __init__(self, feed: Feed, queue: _SnapshotQueue, stop_listening: Callable[[], None], *, may_share: bool) -> None:
         self.feed = feed
-        self.line = line
-        self.forget = forget
+        self.queue = queue
+        self.stop_listening = stop_listening
         self.may_share = may_share
         """Whether one message may serve both this subscription and others."""
         self.cursor = 0
@@ -150,7 +161,7 @@ class _WatchedTopic:
         """The index from which the watcher offered to resume while the feed was still loading."""
         self.snapshot: Snapshot | None = None
         """The snapshot that is being sent."""
-        self.example_of: Publisher | None = None
+        self.copy_source_for: Publisher | None = None
         """The publisher whose other subscriptions may copy their entries from this one (``SendPart.like``)."""
 
     def needs_snapshot(self) -> bool:
@@ -170,19 +181,19 @@ class WatchState:
 
     def __init__(self, wake: Callable[[], None], *, prompt_barriers: bool = True, receipts: bool = False) -> None:
         self._has_window = receipts
-        self._pending_receipts: dict[int, tuple[_Line, int]] = {}
+        self._pending_receipts: dict[int, tuple[_SnapshotQueue, int]] = {}
         """For each outstanding receipt: its queue, and the number of bytes that it acknowledges."""
         self._last_receipt = 0
-        self.encoded: set[Topic] = set()
+        self.grown_topics: set[Topic] = set()
         """Topics whose publishers may use more memory now, because they cache the encoded snapshot. The caller empties the set."""
         self._wake = wake
         self._prompt_barriers = prompt_barriers
         self._subscriptions: dict[int, _WatchedTopic] = {}
         self._dirty: dict[int, None] = {}
-        self._catalog, self._keys = _Line("topics of the catalog"), _Line("keys, prefixes and sessions")
+        self._catalog_queue, self._key_queue = _SnapshotQueue("topics of the catalog"), _SnapshotQueue("keys, prefixes and sessions")
         self._recovering: dict[int, None] = {}
         """Subscriptions that were live and need a new snapshot. Barrier responses are held back until the watcher has been notified."""
-        self._examples: dict[Publisher, int] = {}
+        self._copy_sources: dict[Publisher, int] = {}
         """For each publisher, the subscription from which others may copy their entries."""
         self._responses: list[Send] = []
         self._reached: list[SendReached] = []
@@ -197,7 +208,7 @@ class WatchState:
     @property
     def is_quiet(self) -> bool:
         """Whether nothing is left to send for live topics. A watcher that has received everything from ``turn`` is then up to date."""
-        return not (self._dirty or self._responses or self._reached or self._progress or self._recovering or self._catalog.waiting)
+        return not (self._dirty or self._responses or self._reached or self._progress or self._recovering or self._catalog_queue.waiting)
 
     def __len__(self) -> int:
         return len(self._subscriptions)
@@ -208,17 +219,17 @@ class WatchState:
         It resumes after ``resume_index`` if the feed has all changes since then. Otherwise it starts with a snapshot.
         """
         self.unsubscribe(number)
-        line = self._keys if feed.topic.kind in KEYS_AND_SESSIONS else self._catalog
-        if line.count >= MAX_SUBSCRIPTIONS:
-            self.refuse(number, Busy(f"a server watches at most {MAX_SUBSCRIPTIONS} {line.name} for one process"))
+        queue = self._key_queue if feed.topic.kind in KEYS_AND_SESSIONS else self._catalog_queue
+        if queue.count >= MAX_SUBSCRIPTIONS:
+            self.refuse(number, Busy(f"a server watches at most {MAX_SUBSCRIPTIONS} {queue.name} for one process"))
             return False
-        if line.long_name_bytes + name_bytes(feed.topic) > MAX_LONG_NAME_BYTES:
-            self.refuse(number, Busy(f"the long names of the {line.name} that one process watches take too much memory at the server"))
+        if queue.long_name_bytes + name_bytes(feed.topic) > MAX_LONG_NAME_BYTES:
+            self.refuse(number, Busy(f"the long names of the {queue.name} that one process watches take too much memory at the server"))
             return False
-        line.count += 1
-        line.long_name_bytes += name_bytes(feed.topic)
-        forget = feed.listen(lambda: self._mark(number))
-        subscription = self._subscriptions[number] = _WatchedTopic(feed, line, forget, may_share=may_share and number != 0)
+        queue.count += 1
+        queue.long_name_bytes += name_bytes(feed.topic)
+        stop_listening = feed.listen(lambda: self._mark_dirty(number))
+        subscription = self._subscriptions[number] = _WatchedTopic(feed, queue, stop_listening, may_share=may_share and number != 0)
         if resume_index is not None and resume_index > feed.origin.index:
             subscription.ahead_index = resume_index
         if not self._resume(number, subscription, resume_index):
@@ -226,7 +237,7 @@ class WatchState:
             if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
                 # lets a read that times out report that the snapshot was still loading
                 self._responses.append(_empty_first_part(number, feed))
-            line.waiting[number] = subscription
+            queue.waiting[number] = subscription
             self._wake()
         return True
 
@@ -235,16 +246,16 @@ class WatchState:
             return False
         subscription.cursor = index
         self._responses.append(SendResumed(number, subscription.feed.origin.index))
-        self._mark(number)
+        self._mark_dirty(number)
         return True
 
     def replace(self, number: int, feed: Feed) -> None:
         """Switches a subscription to another feed, because the watcher's permissions changed. The watcher gets a new snapshot."""
         subscription = self._subscriptions.get(number)
         if subscription is not None and subscription.feed is not feed:
-            subscription.forget()
+            subscription.stop_listening()
             subscription.feed = feed
-            subscription.forget = feed.listen(lambda: self._mark(number))
+            subscription.stop_listening = feed.listen(lambda: self._mark_dirty(number))
             self._start_over(number, subscription)
             self._wake()
 
@@ -252,7 +263,7 @@ class WatchState:
         subscription.revision = subscription.feed.revision
         if subscription.snapshot is not None:  # the watcher must drop its parts, even if the permissions change back before the next turn
             self._responses.append(_empty_first_part(number, subscription.feed))
-        self._recover(number, subscription)
+        self._queue_new_snapshot(number, subscription)
 
     def end(self, number: int, error: RostraError) -> None:
         """Closes a subscription with an error."""
@@ -263,13 +274,13 @@ class WatchState:
         """Removes a subscription. Does nothing if it does not exist."""
         subscription = self._subscriptions.pop(number, None)
         if subscription is not None:
-            subscription.forget()
-            subscription.line.count -= 1
-            subscription.line.long_name_bytes -= name_bytes(subscription.feed.topic)
-            subscription.line.waiting.pop(number, None)
+            subscription.stop_listening()
+            subscription.queue.count -= 1
+            subscription.queue.long_name_bytes -= name_bytes(subscription.feed.topic)
+            subscription.queue.waiting.pop(number, None)
             self._dirty.pop(number, None)
             self._recovering.pop(number, None)
-            self._end_example(number, subscription)
+            self._release_copy_source(number, subscription)
 
     def enqueue(self, send: Send) -> None:
         """Queues a message that belongs to no active subscription, for the next turn."""
@@ -286,7 +297,7 @@ class WatchState:
         self._reached.append(SendReached(barrier, index, error))
         self._wake()
 
-    def confirm(self, receipt: int) -> None:
+    def handle_receipt(self, receipt: int) -> None:
         """Frees the part of the window that a receipt acknowledges. Ignores an unexpected receipt."""
         if (pending := self._pending_receipts.pop(receipt, None)) is not None:
             pending[0].in_flight -= pending[1]
@@ -330,13 +341,13 @@ class WatchState:
         if self._contact is not None:
             sends.append(SendContact(self._contact))
             self._contact = None
-        for line in (self._catalog, self._keys):
-            if line.waiting and line.in_flight < WINDOW_BYTES:
-                self._take_parts(line, sends)
+        for queue in (self._catalog_queue, self._key_queue):
+            if queue.waiting and queue.in_flight < WINDOW_BYTES:
+                self._take_parts(queue, sends)
         self.sent += len(sends)
         return sends
 
-    def _mark(self, number: int) -> None:
+    def _mark_dirty(self, number: int) -> None:
         subscription = self._subscriptions.get(number)
         # A snapshot in progress is finished first, because a watcher discards received parts only if the visible set changes.
         if subscription is not None and subscription.snapshot is None and subscription.needs_snapshot():
@@ -347,35 +358,35 @@ class WatchState:
     def _take_deltas(self, sends: list[Send]) -> None:
         dirty, self._dirty = self._dirty, {}
         # Subscriptions with the same publisher and cursor share their delta messages.
-        alike: dict[object, list[int]] = {}
+        groups: dict[object, list[int]] = {}
         for number in dirty:
             subscription = self._subscriptions[number]
-            if number not in subscription.line.waiting:
-                alike.setdefault((subscription.feed.origin, subscription.cursor) if subscription.may_share else number, []).append(number)
-        for numbers in alike.values():
+            if number not in subscription.queue.waiting:
+                groups.setdefault((subscription.feed.origin, subscription.cursor) if subscription.may_share else number, []).append(number)
+        for numbers in groups.values():
             first = self._subscriptions[numbers[0]]
             deltas = first.feed.origin.catch_up(first.cursor)
             if deltas is None:
                 for number in numbers:
-                    self._recover(number, self._subscriptions[number])
+                    self._queue_new_snapshot(number, self._subscriptions[number])
             elif deltas:
                 also = tuple(numbers[1:])
                 sends += [SendDelta(numbers[0], delta, also) for delta in deltas]
                 for number in numbers:
                     self._subscriptions[number].cursor = deltas[-1].index
 
-    def _recover(self, number: int, subscription: _WatchedTopic) -> None:
+    def _queue_new_snapshot(self, number: int, subscription: _WatchedTopic) -> None:
         subscription.snapshot = subscription.resume_index = None
-        subscription.line.waiting[number] = subscription
+        subscription.queue.waiting[number] = subscription
         self._recovering[number] = None
-        self._end_example(number, subscription)
+        self._release_copy_source(number, subscription)
 
-    def _take_parts(self, line: _Line, sends: list[Send]) -> None:
+    def _take_parts(self, queue: _SnapshotQueue, sends: list[Send]) -> None:
         """Appends snapshot parts to ``sends``, serving the waiting subscriptions in rotation until the turn's limit is reached."""
         parts = size = 0
-        for _ in range(len(line.waiting)):
-            number, subscription = next(iter(line.waiting.items()))
-            line.waiting.move_to_end(number)
+        for _ in range(len(queue.waiting)):
+            number, subscription = next(iter(queue.waiting.items()))
+            queue.waiting.move_to_end(number)
             send = self._next_part(number, subscription)
             if send is None:
                 continue
@@ -385,27 +396,27 @@ class WatchState:
                 what = f"{topic.kind.name.lower()} {topic.name!r} has an entry of {len(send.part.entries)} bytes"
                 sends.append(SendEnded(number, Unsupported(f"{what}; the maximum is {MAX_ENTRY_BYTES}")))
                 return
-            sends.append(self._count(line, send) if self._has_window else send)
-            self.encoded.add(subscription.feed.topic)
+            sends.append(self._count_in_flight(queue, send) if self._has_window else send)
+            self.grown_topics.add(subscription.feed.topic)
             if self._prompt_barriers or not send.part.more:
                 self._recovering.pop(number, None)
             if not send.part.more:
                 subscription.cursor, subscription.snapshot = send.part.index, None
-                del line.waiting[number]
-                self._mark(number)
+                del queue.waiting[number]
+                self._mark_dirty(number)
             parts, size = parts + 1, size + len(send.part.entries)
-            if send.part.more or parts >= TURN_PARTS or size >= TURN_BYTES:
+            if send.part.more or parts >= MAX_PARTS_PER_TURN or size >= MAX_BYTES_PER_TURN:
                 return
 
-    def _count(self, line: _Line, send: SendPart) -> SendPart:
+    def _count_in_flight(self, queue: _SnapshotQueue, send: SendPart) -> SendPart:
         """Counts a part as in flight. Returns it, with a receipt if one is due."""
-        size = max(len(send.part.entries), PART_BYTES[send.part.more])
-        line.in_flight += size
-        line.unasked += size
-        if line.unasked < RECEIPT_BYTES:
+        size = max(len(send.part.entries), MIN_PART_BYTES[send.part.more])
+        queue.in_flight += size
+        queue.bytes_without_receipt += size
+        if queue.bytes_without_receipt < RECEIPT_BYTES:
             return send
         self._last_receipt += 1
-        self._pending_receipts[self._last_receipt], line.unasked = (line, line.unasked), 0
+        self._pending_receipts[self._last_receipt], queue.bytes_without_receipt = (queue, queue.bytes_without_receipt), 0
         return replace(send, receipt=self._last_receipt)
 
     def _next_part(self, number: int, subscription: _WatchedTopic) -> SendPart | None:
@@ -419,25 +430,25 @@ class WatchState:
             return None
         resume_index, subscription.resume_index = subscription.resume_index, None
         if self._resume(number, subscription, resume_index):
-            del subscription.line.waiting[number]
+            del subscription.queue.waiting[number]
             return None
         if subscription.snapshot is None and subscription.may_share and visible_set:
-            like = self._examples.get(origin, 0)
-            example = self._subscriptions.get(like) if like else None
-            if example is not None and example.feed.origin is origin:
-                if example.snapshot is not None or example.cursor < origin.index:
+            like = self._copy_sources.get(origin, 0)
+            source = self._subscriptions.get(like) if like else None
+            if source is not None and source.feed.origin is origin:
+                if source.snapshot is not None or source.cursor < origin.index:
                     return None
-                if example.cursor == origin.index:
+                if source.cursor == origin.index:
                     return SendPart(number, EncodedPart(origin.index, b"", more=False, hides=origin.hides), visible_set, like)
-            self._examples[origin], subscription.example_of = number, origin
+            self._copy_sources[origin], subscription.copy_source_for = number, origin
         if subscription.snapshot is None:
             subscription.snapshot = origin.snapshot()
         return SendPart(number, subscription.snapshot.next_part(), visible_set)
 
-    def _end_example(self, number: int, subscription: _WatchedTopic) -> None:
-        if subscription.example_of is not None and self._examples.get(subscription.example_of) == number:
-            del self._examples[subscription.example_of]
-        subscription.example_of = None
+    def _release_copy_source(self, number: int, subscription: _WatchedTopic) -> None:
+        if subscription.copy_source_for is not None and self._copy_sources.get(subscription.copy_source_for) == number:
+            del self._copy_sources[subscription.copy_source_for]
+        subscription.copy_source_for = None
 
 
 def _empty_first_part(number: int, feed: Feed) -> SendPart:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.streams.backlog import Backlog
-from rostra.catalog.streams.messages import apart
+from rostra.catalog.streams.messages import detached_copy
 from rostra.catalog.streams.results import StreamWrite
 from rostra.common.access.modes import AccessMode
 from rostra.common.loop.deadlines import Deadlines
@@ -43,7 +43,7 @@ class WriteBarrier:
         self._clock = asyncio.get_running_loop().time
         self._held: dict[StreamWrite, tuple[Write, float]] = {}
         """Each write with its time of arrival."""
-        self._deadlines: Deadlines[StreamWrite] = Deadlines(lambda pending: self._remove(pending, parts.reads.failure()))
+        self._deadlines: Deadlines[StreamWrite] = Deadlines(lambda pending: self._stop_holding(pending, parts.reads.failure()))
         self._is_running = False
 
     def add(self, write: Write, pending: StreamWrite) -> None:
@@ -51,7 +51,7 @@ class WriteBarrier:
             self._release(write, pending, None)
             return
         now = self._clock()
-        self._held[pending] = (apart(write), now)
+        self._held[pending] = (detached_copy(write), now)
         self._backlog.add_request(write.ByteSize())
         if write.header.timeout_ms:
             self._deadlines.add(pending, now + write.header.timeout_ms / 1000)
@@ -84,11 +84,11 @@ class WriteBarrier:
             if pending in self._held and is_long_write(self._held[pending][0]):
                 await start_request()
             if pending in self._held:  # otherwise it has timed out
-                self._remove(pending, refusal)
+                self._stop_holding(pending, refusal)
             if time_slice.is_over():
                 await time_slice.next()
 
-    def _remove(self, pending: StreamWrite, refusal: RostraError | None) -> None:
+    def _stop_holding(self, pending: StreamWrite, refusal: RostraError | None) -> None:
         write, arrived_at = self._held.pop(pending)
         self._deadlines.discard(pending)
         self._backlog.remove_request(write.ByteSize())

@@ -13,13 +13,13 @@ from typing import Final, TypeAlias
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import ALL_MARKS, KeptNotice
 
-MAX_OF_STREAM: Final = 32_768
+MAX_PER_STREAM: Final = 32_768
 """The maximum number of tracked responses for one stream. This is more than an agent's cache can hold."""
-MAX_OF_SERVER: Final = 262_144
+MAX_PER_SERVER: Final = 262_144
 """The maximum number for all streams, which takes about 100 MB. Beyond either limit, the oldest response is forgotten."""
 
 
-class Keeper:
+class ClientCache:
     """The responses that the client of one stream has cached. ``notify`` sends a notice to that client."""
 
     __slots__ = ("notify", "responses")
@@ -30,7 +30,7 @@ class Keeper:
         """The topic of each response by its mark, the oldest first."""
 
 
-_Response: TypeAlias = tuple[Keeper, int]
+_Response: TypeAlias = tuple[ClientCache, int]
 
 
 class KeptResponses:
@@ -43,16 +43,16 @@ class KeptResponses:
     def __len__(self) -> int:
         return len(self._by_age)
 
-    def add(self, keeper: Keeper, mark: int, topic: Topic, index: int) -> None:
+    def add(self, cache: ClientCache, mark: int, topic: Topic, index: int) -> None:
         """Remembers a response that includes the changes up to ``index``. It replaces an earlier one with that mark."""
-        if mark in keeper.responses:
-            self._remove(keeper, mark)
-        elif len(keeper.responses) >= MAX_OF_STREAM:
-            self._forget(keeper, next(iter(keeper.responses)))
-        elif len(self._by_age) >= MAX_OF_SERVER:
+        if mark in cache.responses:
+            self._remove(cache, mark)
+        elif len(cache.responses) >= MAX_PER_STREAM:
+            self._forget(cache, next(iter(cache.responses)))
+        elif len(self._by_age) >= MAX_PER_SERVER:
             self._forget(*next(iter(self._by_age)))
-        response = (keeper, mark)
-        keeper.responses[mark] = topic
+        response = (cache, mark)
+        cache.responses[mark] = topic
         self._by_age[response] = None
         self._by_topic.setdefault(topic, {})[response] = index
 
@@ -60,30 +60,30 @@ class KeptResponses:
         """Invalidates the responses that are older than this change. A lagging server may apply a change that a response already
         includes."""
         if (responses := self._by_topic.get(topic)) is not None:
-            for keeper, mark in [response for response, shown in responses.items() if shown < index]:
-                self._remove(keeper, mark)
-                keeper.notify(KeptNotice(mark, changed_index=index))
+            for cache, mark in [response for response, response_index in responses.items() if response_index < index]:
+                self._remove(cache, mark)
+                cache.notify(KeptNotice(mark, changed_index=index))
 
     def forget_all(self) -> None:
         """Invalidates all responses. Called when the state is replaced, because it is then unknown which topics changed."""
-        for keeper in {keeper for keeper, _ in self._by_age}:
-            keeper.responses.clear()
-            keeper.notify(KeptNotice(ALL_MARKS))
+        for cache in {cache for cache, _ in self._by_age}:
+            cache.responses.clear()
+            cache.notify(KeptNotice(ALL_MARKS))
         self._by_topic.clear()
         self._by_age.clear()
 
-    def close(self, keeper: Keeper) -> None:
+    def close(self, cache: ClientCache) -> None:
         """Forgets the responses of a stream that has closed."""
-        for mark in tuple(keeper.responses):
-            self._remove(keeper, mark)
+        for mark in tuple(cache.responses):
+            self._remove(cache, mark)
 
-    def _forget(self, keeper: Keeper, mark: int) -> None:
-        self._remove(keeper, mark)
-        keeper.notify(KeptNotice(mark))
+    def _forget(self, cache: ClientCache, mark: int) -> None:
+        self._remove(cache, mark)
+        cache.notify(KeptNotice(mark))
 
-    def _remove(self, keeper: Keeper, mark: int) -> None:
-        topic = keeper.responses.pop(mark)
+    def _remove(self, cache: ClientCache, mark: int) -> None:
+        topic = cache.responses.pop(mark)
         responses = self._by_topic[topic]
-        del responses[keeper, mark], self._by_age[keeper, mark]
+        del responses[cache, mark], self._by_age[cache, mark]
         if not responses:
             del self._by_topic[topic]

@@ -35,7 +35,7 @@ AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
 """Called with the log index of a change of access control and the changed keys of ``ACCESS_TOPIC``, or None if anything may have
 changed."""
 
-KEEP_S: Final = 60.0
+IDLE_TIMEOUT_S: Final = 60.0
 """How long a topic without watchers keeps its publisher."""
 MAX_BYTES: Final = 128 * 1024 * 1024
 """The memory limit for all publishers.
@@ -43,11 +43,11 @@ MAX_BYTES: Final = 128 * 1024 * 1024
 Above it, publishers without watchers are dropped first, and then the largest ring buffers. If the entries alone exceed it, new feeds for
 restricted tokens are refused. Feeds of whole topics are never refused: their entries only refer to the state, and grow with it.
 """
-LISTED_BYTES: Final = 500
+LISTED_ENTRY_BYTES: Final = 500
 """Estimated memory for an entry of a topic with a listing."""
-SWEEP_FEEDS: Final = (200, 2000)
+FEEDS_PER_SWEEP: Final = (200, 2000)
 """The minimum and maximum number of feeds that one sweep inspects. The maximum takes about 5 ms."""
-SWEEPS: Final = 20
+SWEEPS_PER_CYCLE: Final = 20
 """Within those limits, this many sweeps cover all feeds. Sweeping all 5,000 feeds of a preloading DNS server each time would cost half a
 percent of a core."""
 
@@ -93,7 +93,7 @@ class Publications:
         """The unpublished changes of the topics that only list methods have opened."""
         self._loading: dict[Topic, TopicParts] = {}
         """Topics with feeds that are still loading their entries, in the order in which they get their next time slice."""
-        self.kept = KeptResponses()
+        self.kept_responses = KeptResponses()
         self.on_access_change: AccessListener = lambda index, keys: None
 
     def __len__(self) -> int:
@@ -113,15 +113,19 @@ class Publications:
         topic = normalized(topic)
         self._publish_deferred(topic)
         self._deferred.pop(topic, None)
-        seen = topic if caller is None else limited(topic, caller)
-        parts = self._topics.get(topic) or TopicParts(topic, self._present_state)
+        feed_topic = topic if caller is None else limited(topic, caller)
+        parts = self._topics.get(topic) or TopicParts(topic, self._current_state)
         if topic.kind in SHARED_INDEX:
             parts.advance()
-        feed = self._feeds.get(seen)
-        self._idle_since.pop(seen, None)
+        feed = self._feeds.get(feed_topic)
+        self._idle_since.pop(feed_topic, None)
         if feed is None:
-            feed = parts.open_part(seen, caller, has_room=self._has_room) if caller is not None and seen.visible_set else parts.open_whole()
-            self._topics[topic], self._feeds[seen] = parts, feed
+            feed = (
+                parts.open_part(feed_topic, caller, has_room=self._has_room)
+                if caller is not None and feed_topic.visible_set
+                else parts.open_whole()
+            )
+            self._topics[topic], self._feeds[feed_topic] = parts, feed
             self._watched_keys.add(topic)
             self._measure(topic)
             self._load_later(parts)
@@ -165,9 +169,10 @@ class Publications:
     def has_room_for_listing(self, entries: int) -> bool:
         """Whether a listing with this many entries is likely to fit into memory.
 
-        Returns False for ``KEEP_S`` after memory had to be freed. Otherwise, each read of a list that is too large would load it again.
+        Returns False for ``IDLE_TIMEOUT_S`` after memory had to be freed. Otherwise, each read of a list that is too large would load it
+        again.
         """
-        return self._swept_at - self._trimmed_at >= KEEP_S and self.size + LISTED_BYTES * entries <= self._max_bytes * 3 // 4
+        return self._swept_at - self._trimmed_at >= IDLE_TIMEOUT_S and self.size + LISTED_ENTRY_BYTES * entries <= self._max_bytes * 3 // 4
 
     def _load_later(self, parts: TopicParts) -> None:
         if parts.is_loading:
@@ -186,9 +191,9 @@ class Publications:
             if time_slice.is_over():
                 break
         self._load_later(parts)
-        self.count(parts.topic)
+        self.update_size(parts.topic)
 
-    def count(self, topic: Topic) -> None:
+    def update_size(self, topic: Topic) -> None:
         """Measures the publishers of a topic again because they may have grown, and frees memory if necessary."""
         self._measure(Topic(topic.kind, topic.name) if topic.visible_set else topic)
         self._trim()
@@ -199,15 +204,15 @@ class Publications:
             size = self._sizes[topic] = parts.size
             self.size += size
 
-    def _present_state(self) -> CatalogState:
+    def _current_state(self) -> CatalogState:
         return self._state
 
     def publish(self, index: int, applied: ApplyResult) -> None:
         """Collects the changes of one log entry. The caller must call ``flush`` before its next await."""
         for topic, keys in applied.touched.items():
             if topic in self._topics or topic == ACCESS_TOPIC:
-                self._note(topic, dict.fromkeys(keys, index))
-            self.kept.changed(topic, index)
+                self._collect_change(topic, dict.fromkeys(keys, index))
+            self.kept_responses.changed(topic, index)
             self._wake(topic)
         if applied.keys:
             self._publish_keys(index, applied.keys)
@@ -217,7 +222,7 @@ class Publications:
                 self._topics[topic].note_rename(index)
             self.flush()
 
-    def _note(self, topic: Topic, keys: dict[str, int]) -> None:
+    def _collect_change(self, topic: Topic, keys: dict[str, int]) -> None:
         # not batched: these topics publish nothing about hidden entries, so a snapshot could not repair a view
         if topic.kind in SOME_SESSIONS:
             self._publish_changed(topic, keys)
@@ -233,7 +238,7 @@ class Publications:
         for topic, touched in self._watched_keys.touched(changes).items():
             if (parts := self._topics.get(topic)) is not None:
                 parts.publish_keys(index, touched)
-                self.count(topic)
+                self.update_size(topic)
             self._wake(topic)
         self._advance_keys(prefix for prefix, _ in changes.removed)
 
@@ -249,7 +254,7 @@ class Publications:
             self._publish_deferred(topic)
             if (parts := self._topics.get(topic)) is not None and not parts.is_loading:
                 parts.advance()
-                self.count(topic)
+                self.update_size(topic)
 
     def flush(self) -> None:
         """Publishes the changes of all entries since the last call, as one delta for each topic of the catalog."""
@@ -265,7 +270,7 @@ class Publications:
         while store.renamed:
             topic, key = store.renamed.pop()
             if (parts := self._topics.get(topic)) is not None:
-                parts.judge_again(key)
+                parts.recheck_visibility(key)
                 self._load_later(parts)
         if access is not None:
             self._publish(ACCESS_TOPIC, max(access.values()), ())
@@ -299,7 +304,7 @@ class Publications:
     def _publish(self, topic: Topic, index: int, entries: Sequence[Entry]) -> None:
         if (parts := self._topics.get(topic)) is not None:
             parts.publish(index, entries, self._repeated.get(topic, ()))
-            self.count(topic)
+            self.update_size(topic)
 
     def reload(self, state: CatalogState) -> None:
         """Replaces the state. Every watcher gets a new snapshot of its topics."""
@@ -308,7 +313,7 @@ class Publications:
         self._renamed_index = state.applied_index
         for topic in tuple(self._deferred):
             self._drop(topic)
-        self.kept.forget_all()
+        self.kept_responses.forget_all()
         for parts in self._topics.values():
             parts.reload()
             self._load_later(parts)
@@ -335,19 +340,19 @@ class Publications:
                         self._unwatch(topic)
 
     def sweep(self, now: float) -> None:
-        """Drops publishers that had no watcher for ``KEEP_S``, and counts the bytes again. Many feeds take several calls."""
+        """Drops publishers that had no watcher for ``IDLE_TIMEOUT_S``, and counts the bytes again. Many feeds take several calls."""
         self._swept_at = now
         unswept = self._unswept or list(self._feeds)
-        count = min(max(SWEEP_FEEDS[0], len(self._feeds) // SWEEPS), SWEEP_FEEDS[1])
-        self._unswept = unswept[count:]
-        for seen in unswept[:count]:
-            if (feed := self._feeds.get(seen)) is None or feed.watched:
-                self._idle_since.pop(seen, None)
-            elif now - self._idle_since.setdefault(seen, now) >= KEEP_S:
-                self._drop(seen)
+        update_size = min(max(FEEDS_PER_SWEEP[0], len(self._feeds) // SWEEPS_PER_CYCLE), FEEDS_PER_SWEEP[1])
+        self._unswept = unswept[update_size:]
+        for feed_topic in unswept[:update_size]:
+            if (feed := self._feeds.get(feed_topic)) is None or feed.watched:
+                self._idle_since.pop(feed_topic, None)
+            elif now - self._idle_since.setdefault(feed_topic, now) >= IDLE_TIMEOUT_S:
+                self._drop(feed_topic)
             if feed is not None and feed.origin.listings:
-                feed.origin.drop_idle_listings(now, KEEP_S)
-            self._measure(Topic(seen.kind, seen.name))
+                feed.origin.drop_idle_listings(now, IDLE_TIMEOUT_S)
+            self._measure(Topic(feed_topic.kind, feed_topic.name))
         if not self._unswept:
             self._trim_at, self._has_room = self._max_bytes, True
             self._trim()
@@ -358,11 +363,11 @@ class Publications:
         if self.size <= self._trim_at:
             return
         self._trimmed_at = self._swept_at
-        for seen in [seen for seen, feed in self._feeds.items() if not feed.watched]:
-            self._drop(seen)
+        for feed_topic in [feed_topic for feed_topic, feed in self._feeds.items() if not feed.watched]:
+            self._drop(feed_topic)
         publishers = sorted((each for parts in self._topics.values() for each in parts.publishers), key=_size, reverse=True)
         self.size = sum(map(_size, publishers))
-        for free in (Publisher.drop_bytes, Publisher.drop_past):
+        for free in (Publisher.drop_encoded, Publisher.drop_history):
             for publisher in publishers:
                 if self.size <= self._max_bytes * 3 // 4:
                     break
@@ -374,10 +379,10 @@ class Publications:
         self._has_room = self.size <= self._max_bytes
         self._trim_at = max(self._max_bytes, self.size + self._max_bytes // 4)
 
-    def _drop(self, seen: Topic) -> None:
-        topic = Topic(seen.kind, seen.name)
-        self._idle_since.pop(seen, None)
-        if self._topics[topic].close(self._feeds.pop(seen)):
+    def _drop(self, feed_topic: Topic) -> None:
+        topic = Topic(feed_topic.kind, feed_topic.name)
+        self._idle_since.pop(feed_topic, None)
+        if self._topics[topic].close(self._feeds.pop(feed_topic)):
             del self._topics[topic]
             self._deferred.pop(topic, None)
             self._unwatch(topic)

@@ -67,7 +67,7 @@ class EncodedPart(Struct, frozen=True):
     hides: bool = False
 
 
-class _Watched:
+class _Observable:
     """The base class of feeds: it holds the callbacks of their watchers."""
 
     def __init__(self) -> None:
@@ -90,7 +90,7 @@ class _Watched:
             listener()
 
 
-class Publisher(_Watched):
+class Publisher(_Observable):
     """Holds the entries and recent deltas of one topic for its watchers."""
 
     def __init__(
@@ -117,7 +117,7 @@ class Publisher(_Watched):
         """The log index of the last published change, including deletions."""
         self._ring_size: int = 0
         self._entries = {entry.key: entry for entry in entries}
-        self.drop_past()
+        self.drop_history()
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -152,8 +152,8 @@ class Publisher(_Watched):
         for entry in entries:
             data = self._encode(entry)
             encoded.append(data)
-            self._keep(entry, data)
-            self._remember(index, entry, len(data))
+            self._store_entry(entry, data)
+            self._record_latest(index, entry, len(data))
         for listing in self.listings.values():
             listing.change(replaced, zip(entries, encoded, strict=True))
         self.index = index
@@ -173,18 +173,18 @@ class Publisher(_Watched):
 
     def reset(self, index: int, entries: Iterable[Entry]) -> None:
         """Replaces the whole topic. Every watcher will pull a snapshot."""
-        self.take(index, {entry.key: entry for entry in entries})
+        self.adopt(index, {entry.key: entry for entry in entries})
 
-    def take(self, index: int, entries: dict[str, Entry]) -> None:
+    def adopt(self, index: int, entries: dict[str, Entry]) -> None:
         """Replaces the whole topic like ``reset``, but takes ownership of the dictionary. This completes the loading."""
         self.index, self._entries, self.is_loading = index, entries, False
-        self.drop_past()
+        self.drop_history()
         self._notify()
 
     def unload(self) -> None:
-        """Drops the entries, and marks the publisher as loading until ``take`` is called."""
+        """Drops the entries, and marks the publisher as loading until ``adopt`` is called."""
         self._entries, self.is_loading = {}, True
-        self.drop_past()
+        self.drop_history()
         self._notify()
 
     def after(self, index: int) -> Sequence[EncodedDelta] | None:
@@ -254,22 +254,22 @@ class Publisher(_Watched):
         other._ring, other._latest = self._ring.copy(), self._latest.copy()
         return other
 
-    def drop_bytes(self) -> None:
+    def drop_encoded(self) -> None:
         """Frees the ring, the encoded entries and the listings. Watchers that are a little behind still get a delta."""
         self.listings: dict[ListForm, Listing] = {}
         self._encoded: dict[str, bytes] = {}
         self._encoded_size = 0
         self._drop_ring()
 
-    def drop_past(self) -> None:
+    def drop_history(self) -> None:
         """Frees everything but the entries. Watchers that are behind get a snapshot."""
-        self.drop_bytes()
+        self.drop_encoded()
         self._latest: OrderedDict[str, tuple[int, Entry, int]] = OrderedDict()
         """The entries that changed after ``_latest_floor``, the oldest first: index, entry, and its size when it is encoded."""
         self._latest_floor = self.index
         self._latest_size = 0
 
-    def _keep(self, entry: Entry, data: bytes) -> None:
+    def _store_entry(self, entry: Entry, data: bytes) -> None:
         self._encoded_size -= len(self._encoded.pop(entry.key, b""))
         if entry.value is None:
             self._entries.pop(entry.key, None)
@@ -278,7 +278,7 @@ class Publisher(_Watched):
             self._encoded[entry.key] = data
             self._encoded_size += len(data)
 
-    def _remember(self, index: int, entry: Entry, size: int) -> None:
+    def _record_latest(self, index: int, entry: Entry, size: int) -> None:
         if self._latest.pop(entry.key, None) is None:
             self._latest_size += len(entry.key)
         self._latest[entry.key] = (index, entry, size)
@@ -292,7 +292,7 @@ class Publisher(_Watched):
         self._ring_size = 0
 
 
-class Audience(_Watched):
+class Audience(_Observable):
     """The feed for the watchers whose tokens have the same *visible set* (the same read permissions), which ``topic`` identifies.
 
     They pull from the publisher ``origin``, which is shared with every other audience that sees the same entries of this topic.
@@ -306,7 +306,7 @@ class Audience(_Watched):
         """The deltas up to this index may have entries that this audience must not see, or lack a removal that a resumed view needs."""
         self.renamed_index = 0
         """Up to this index, a rename may have changed what the audience sees, without a delta."""
-        self._leave = origin.listen(self._notify)
+        self._stop_listening = origin.listen(self._notify)
 
     def can_continue(self, index: int) -> bool:
         """Whether the deltas after ``index`` are valid for a view that reached this index through another feed or server."""
@@ -321,8 +321,8 @@ class Audience(_Watched):
 
     def move(self, origin: Publisher) -> None:
         """Switches to another publisher, which must be a copy of the current one."""
-        self._leave()
-        self.origin, self._leave = origin, origin.listen(self._notify)
+        self._stop_listening()
+        self.origin, self._stop_listening = origin, origin.listen(self._notify)
 
     def restart_with(self, origin: Publisher) -> None:
         """Switches to a publisher whose earlier deltas do not apply to this audience."""
@@ -331,8 +331,8 @@ class Audience(_Watched):
         self._notify()
 
     def close(self) -> None:
-        self._leave()
-        del self._leave  # breaks a reference cycle, so that the origin does not wait for the garbage collector
+        self._stop_listening()
+        del self._stop_listening  # breaks a reference cycle, so that the origin does not wait for the garbage collector
 
 
 Feed: TypeAlias = Publisher | Audience
@@ -350,10 +350,10 @@ class Snapshot:
 
     def next_part(self) -> EncodedPart:
         """Returns the next part, in order of key. An empty topic has one empty part."""
-        held: list[bytes] = []
+        batch: list[bytes] = []
         size = 0
-        while self._next is not None and len(held) < MAX_PART_ENTRIES and (not held or size + len(self._next) <= MAX_PART_BYTES):
-            held.append(self._next)
+        while self._next is not None and len(batch) < MAX_PART_ENTRIES and (not batch or size + len(self._next) <= MAX_PART_BYTES):
+            batch.append(self._next)
             size += len(self._next)
             self._next = next(self._entries, None)
-        return EncodedPart(self.index, b"".join(held), more=self._next is not None, hides=self._hides)
+        return EncodedPart(self.index, b"".join(batch), more=self._next is not None, hides=self._hides)

@@ -52,7 +52,7 @@ class KeyPublisher(Publisher):
         """Returns a snapshot of the current state, which can be sent in parts while the topic changes."""
         return Snapshot(self.index, map(self._encode, self._read()))
 
-    def _keep(self, entry: Entry, data: bytes) -> None:
+    def _store_entry(self, entry: Entry, data: bytes) -> None:
         """Stores nothing, because the state has the entries."""
 
 
@@ -75,7 +75,7 @@ class TopicParts:
     each call of ``load_step``, ``open_whole`` or ``open_part``.
     """
 
-    __slots__ = ("_meanwhile", "_parts", "_state", "_steps", "_unloaded", "_whole", "topic")
+    __slots__ = ("_changed_while_loading", "_parts", "_state", "_steps", "_unloaded", "_whole", "topic")
 
     def __init__(self, topic: Topic, state: Callable[[], CatalogState]) -> None:
         self.topic = topic
@@ -86,7 +86,7 @@ class TopicParts:
         """The feeds that wait for their entries, with a caller for each audience."""
         self._steps: Iterator[None] | None = None
         """The generator that loads the first feed of ``_unloaded``."""
-        self._meanwhile: dict[str, Entry] = {}
+        self._changed_while_loading: dict[str, Entry] = {}
         """The entries that changed since ``_steps`` started."""
 
     @property
@@ -112,13 +112,13 @@ class TopicParts:
             self._whole = self._key_publisher(None) if self.topic.kind in KEY_KINDS else self._publisher(self._entries())
         return self._whole
 
-    def open_part(self, seen: Topic, caller: Caller, *, has_room: bool) -> Audience:
+    def open_part(self, feed_topic: Topic, caller: Caller, *, has_room: bool) -> Audience:
         """Creates the audience for a caller's visible set. Raises ``Busy`` if it needs another copy of the entries and ``has_room`` is
         false."""
         if is_large(self._state().store, self.topic):
             if not has_room:
                 raise Busy(NO_ROOM, retry_after_s=1.0)
-            audience = Audience(seen, self._empty_publisher())
+            audience = Audience(feed_topic, self._empty_publisher())
             self._unloaded[audience] = caller
             return audience
         if self.topic.kind in KEY_KINDS:
@@ -131,10 +131,10 @@ class TopicParts:
             if found is None and not has_room:
                 raise Busy(NO_ROOM, retry_after_s=1.0)
             part = found or _Part(self._publisher(entry for entry in entries if entry.key not in hidden), hidden)
-            self._note_hidden(part)
+            self._update_hides(part)
         if not part.members:
             self._parts.append(part)
-        audience = Audience(seen, part.publisher)
+        audience = Audience(feed_topic, part.publisher)
         part.members[audience] = caller
         return audience
 
@@ -173,7 +173,7 @@ class TopicParts:
             if entry is not None:
                 add(entry)
             yield
-        for key, entry in self._meanwhile.items():
+        for key, entry in self._changed_while_loading.items():
             entries.pop(key, None)
             hidden.discard(key)
             if entry.value is not None:
@@ -185,20 +185,20 @@ class TopicParts:
     def _install(self, feed: Feed, caller: Caller | None, entries: dict[str, Entry], hidden: set[str]) -> None:
         index = self._state().topics.of(self.topic)
         if isinstance(feed, Publisher):
-            feed.take(index, entries)
+            feed.adopt(index, entries)
             return
         assert caller is not None
         part = next((part for part in self._parts if part.hidden == hidden), None)
         if part is None:
             part = _Part(feed.origin, hidden)
             self._parts.append(part)
-            self._note_hidden(part)
-            part.publisher.take(index, entries)
+            self._update_hides(part)
+            part.publisher.adopt(index, entries)
         part.members[feed] = caller
         feed.restart_with(part.publisher)
 
     def _stop_steps(self) -> None:
-        self._steps, self._meanwhile = None, {}
+        self._steps, self._changed_while_loading = None, {}
 
     def publish(self, index: int, entries: Sequence[Entry], repeated: Collection[str] = ()) -> None:
         """Publishes the changed entries of a topic other than a topic of keys.
@@ -208,10 +208,10 @@ class TopicParts:
         refuses to resume views from before this delta.
         """
         if self._steps is not None:
-            self._meanwhile.update((entry.key, entry) for entry in entries)
+            self._changed_while_loading.update((entry.key, entry) for entry in entries)
         if self._whole is not None and not self._whole.is_loading:
             self._whole.publish(index, entries)
-        for part, shown in self._divided(entries):
+        for part, shown in self._split_by_visibility(entries):
             visible, is_incomplete = [], False
             for entry, is_shown in zip(entries, shown, strict=True):
                 if is_shown:
@@ -224,7 +224,7 @@ class TopicParts:
                     part.hidden.discard(entry.key)
                 else:
                     part.hidden.add(entry.key)
-            self._note_hidden(part)
+            self._update_hides(part)
             if is_incomplete:
                 for audience in part.members:
                     audience.since = index
@@ -233,7 +233,7 @@ class TopicParts:
 
     def publish_keys(self, index: int, keys: Collection[str] | None) -> None:
         """Publishes the changed keys of a topic of keys. If ``keys`` is None, too many changed, and every watcher gets a snapshot."""
-        callers: list[Caller | None] = [*(() if self._whole is None else (None,)), *(_first(part) for part in self._parts)]
+        callers: list[Caller | None] = [*(() if self._whole is None else (None,)), *(_representative_caller(part) for part in self._parts)]
         for publisher, caller in zip(self.publishers, callers, strict=True):
             if keys is None:
                 publisher.reset(index, ())
@@ -258,16 +258,16 @@ class TopicParts:
             self.publish_keys(index, None)
             return
         if self.topic.kind in SILENT_RENAMES:
-            self._revise()
+            self._force_snapshots()
         if self._unloaded or is_large(self._state().store, self.topic):
             self._unload()
             return
         entries = self._entries()
         if self._whole is not None:
             self._whole.reset(index, entries)
-        for part, shown in self._divided(entries):
+        for part, shown in self._split_by_visibility(entries):
             part.hidden = {entry.key for entry, is_shown in zip(entries, shown, strict=True) if not is_shown}
-            self._note_hidden(part)
+            self._update_hides(part)
             part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
 
     def note_rename(self, index: int) -> None:
@@ -276,7 +276,7 @@ class TopicParts:
         for audience in self._audiences():
             audience.renamed_index = index
 
-    def judge_again(self, key: str) -> None:
+    def recheck_visibility(self, key: str) -> None:
         """Re-evaluates who may see an entry after its node or service was renamed.
 
         Older servers do not raise the topic's index for a rename, so no delta is possible. If the entry's visibility changes, the watchers
@@ -287,14 +287,14 @@ class TopicParts:
         if self._whole is not None:
             self._whole.listings.clear()  # listings cache what each visible set has selected
         if self._steps is not None:
-            self._meanwhile[key] = entry
+            self._changed_while_loading[key] = entry
         members = [(part, caller) for part in self._parts for caller in part.members.values()]
         if entry.value is None or all(shows(self.topic, entry, caller, state.store) != (key in part.hidden) for part, caller in members):
             return
-        self._revise()
+        self._force_snapshots()
         self.reload()
 
-    def _revise(self) -> None:
+    def _force_snapshots(self) -> None:
         """Gives every watcher with partial permissions a snapshot, even if its view has the index of the topic."""
         for audience in self._audiences():
             audience.revision += 1
@@ -314,7 +314,7 @@ class TopicParts:
                 self._unloaded[audience] = caller
                 audience.restart_with(self._empty_publisher())
 
-    def _divided(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
+    def _split_by_visibility(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
         """Yields each part, and which of the entries it shows. First splits any part whose audiences differ in what they may see."""
         topic, store = self.topic, self._state().store
         for part in tuple(self._parts):
@@ -322,16 +322,16 @@ class TopicParts:
             for audience, caller in part.members.items():
                 shown = tuple([entry.value is not None and shows(topic, entry, caller, store) for entry in entries])
                 groups.setdefault(shown, {})[audience] = caller
-            kept, part.members = groups.popitem()
+            remaining_shown, part.members = groups.popitem()
             for shown, members in groups.items():
                 other = _Part(part.publisher.copy(), part.hidden.copy(), members=members)
                 self._parts.append(other)
                 for audience in members:
                     audience.move(other.publisher)
                 yield other, shown
-            yield part, kept
+            yield part, remaining_shown
 
-    def _note_hidden(self, part: _Part) -> None:
+    def _update_hides(self, part: _Part) -> None:
         """Sets whether the part reports hidden entries.
 
         The topic of one session or of one node's sessions never does, because that would reveal that the session exists, or that the node
@@ -356,7 +356,7 @@ class TopicParts:
         return KeyPublisher(topic, state().topics.of(topic), lambda: key_entries(state().store, topic, _sees(caller)), encode_entry)
 
 
-def _first(part: _Part) -> Caller:
+def _representative_caller(part: _Part) -> Caller:
     return next(iter(part.members.values()))
 
 

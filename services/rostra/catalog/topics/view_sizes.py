@@ -15,7 +15,7 @@ from rostra.common.model.topics import Entry, Topic, TopicKind, node_key, weight
 from rostra.errors import VIEW_LIMIT, NoRoomForView
 from rostra.views.limits import REFUSED_S
 
-SAMPLE: Final = 32
+SAMPLE_SIZE: Final = 32
 """The number of entries from which the size of a topic is extrapolated."""
 
 T = TypeVar("T")
@@ -43,17 +43,19 @@ def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> in
 def _sample(store: Store, topic: Topic) -> list[Entry]:
     match topic.kind:
         case TopicKind.NODES:
-            return [Entry(node_key(name), 0, store.node(name)) for name in _spread(store.nodes.keys())]
+            return [Entry(node_key(name), 0, store.node(name)) for name in _evenly_spaced(store.nodes.keys())]
         case TopicKind.SERVICES:
-            return [Entry(name, 0, store.summary(name)) for name in _spread(list(store.name_uses))]
+            return [Entry(name, 0, store.summary(name)) for name in _evenly_spaced(list(store.name_uses))]
         case TopicKind.SERVICE:
-            return [instance_entry(found) for key in _spread(store.instance_keys(topic.name)) if (found := store.instance(key))]
+            return [instance_entry(found) for key in _evenly_spaced(store.instance_keys(topic.name)) if (found := store.instance(key))]
         case TopicKind.CHECKS:
             checks, status = store.checks.values(), STATES.get(topic.name)
-            return list(map(check_entry, _spread(checks if status is None else [check for check in checks if check.status is status])))
+            return list(
+                map(check_entry, _evenly_spaced(checks if status is None else [check for check in checks if check.status is status]))
+            )
         case _:
             return []
 
 
-def _spread(items: Sequence[T]) -> Sequence[T]:
-    return items[:: len(items) // SAMPLE or 1]
+def _evenly_spaced(items: Sequence[T]) -> Sequence[T]:
+    return items[:: len(items) // SAMPLE_SIZE or 1]

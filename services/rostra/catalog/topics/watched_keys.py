@@ -56,14 +56,14 @@ class WatchedKeys:
         if not self._topics:
             return found
         for key in changes.keys:
-            for topic in self._of(key):
+            for topic in self._containing(key):
                 _add(found, topic, {key_text(key)})
         for prefix, removed in changes.removed:
             for topic in self.overlapping(prefix):
                 _add(found, topic, _removed_from(topic, removed))
         return found
 
-    def _of(self, key: bytes) -> Iterator[Topic]:
+    def _containing(self, key: bytes) -> Iterator[Topic]:
         """Yields the watched topics that contain the key."""
         name = key_text(key)
         yield from self._topics.get(name, ())

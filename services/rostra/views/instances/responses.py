@@ -15,7 +15,7 @@ from rostra.views.instances.selected import InstanceList, Selection, ServiceStat
 class ServiceReader(Protocol):
     """Reads one service for one call."""
 
-    is_cut_off: bool
+    is_partitioned: bool
     """Whether this is a stale watch that may be missing changes, as of the last state."""
 
     async def next(self) -> ServiceState:
@@ -28,11 +28,11 @@ class ServiceReader(Protocol):
 
 
 async def watch_responses(reader: ServiceReader, selection: Selection, *, in_parts: bool) -> AsyncGenerator[Encoded, None]:
-    """Yields the list whenever it or ``is_cut_off`` has changed. Nothing is queued: a slow client skips to the latest state."""
+    """Yields the list whenever it or ``is_partitioned`` has changed. Nothing is queued: a slow client skips to the latest state."""
     sent: tuple[bool, bool, Sequence[bytes]] | None = None
     while True:
         found, meta = await _next_list(reader, selection)
-        before, sent = sent, (reader.is_cut_off, meta.may_hide, found.contents)
+        before, sent = sent, (reader.is_partitioned, meta.may_hide, found.contents)
         is_same = before == sent
         del before  # an idle stream keeps only one list
         if is_same:

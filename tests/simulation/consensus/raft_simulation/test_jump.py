@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from rostra.catalog.backup.backup import packed
+from rostra.catalog.backup.backup import compress_frames
 from rostra.catalog.core.state import CatalogState
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.first_index import Saved, recovery_index
@@ -66,7 +66,7 @@ class JumpingWorld(World):
             catalog.skip(*place)
         elif entry.data.startswith(JUMP):
             target = int(entry.data.removeprefix(JUMP))
-            index = catalog.apply(*place, RestorePart(bytes(16), 0, packed(b""), last=False, lowest_index=target)).outcome.index
+            index = catalog.apply(*place, RestorePart(bytes(16), 0, compress_frames(b""), last=False, lowest_index=target)).outcome.index
             require(index >= target, f"{server.name} has not jumped")
             self.counts["jumps committed"] += entry.index not in self.tokens
             self._check_token(entry.index, index)

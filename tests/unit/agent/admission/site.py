@@ -98,7 +98,7 @@ class Site:
 
     @property
     def secrets(self):
-        return self.world.role.secrets.present
+        return self.world.role.secrets.current
 
     async def invitation(self, *, for_servers: bool = False) -> str:
         return f"-invite={(await self.world.access.invite(Invitation(for_servers=for_servers)))[1]}"

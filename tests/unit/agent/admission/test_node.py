@@ -91,7 +91,7 @@ async def test_a_certificate_keeps_its_address_while_the_gossip_of_the_server_is
     await until(lambda: not world.role.members.is_current)
     await reports.report()
     assert client.own.material.chain == with_address
-    assert world.role.reports.own_address("web", "127.0.0.1", "127.0.0.1") == ""
+    assert world.role.reports.certificate_address("web", "127.0.0.1", "127.0.0.1") == ""
 
 
 @pytest.mark.ci

@@ -30,7 +30,7 @@ NOT_SIGNED = "not signed with its private key"
 @pytest.fixture
 async def site(tmp_path, monkeypatch):
     monkeypatch.setattr(keeper, "POLL_INTERVAL_S", 0.01)
-    monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
+    monkeypatch.setattr(admissions, "RETRY_DELAY_S", 0.01)
     async with site_in(tmp_path, new_file()) as site:
         yield site
 

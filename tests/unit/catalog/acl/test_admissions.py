@@ -9,7 +9,7 @@ import uuid
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.admission.admissions import ARRIVAL_NS, Admissions
+from rostra.catalog.admission.admissions import ARRIVAL_GRACE_NS, Admissions
 from rostra.common.admission.invitation import read_invitation
 from rostra.common.model.access import ANONYMOUS_TOKEN, AccessKind, Invitation, Membership, NoteMember, SetAccess, Token
 from rostra.common.model.admission import node_accessor
@@ -99,7 +99,7 @@ async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions
     invitation, clock = await invite(world, for_servers=True), admissions._clock_ns
     for name in ("registered", "gossips", "new"):
         await admit(admissions, invitation, name)
-    admissions._clock_ns = lambda: token_of(world, "new").create_time_ns + ARRIVAL_NS - 1
+    admissions._clock_ns = lambda: token_of(world, "new").create_time_ns + ARRIVAL_GRACE_NS - 1
     with pytest.raises(Unavailable, match="a living node"):
         await admit(admissions, invitation, "new")
     admissions._clock_ns = clock
@@ -120,7 +120,7 @@ async def test_without_serf_health_only_a_server_that_gossip_lacks_is_replaced(
     await admit(admissions, await invite(world, for_servers=is_server), "a")
     await world.role.writes.write(Registration(Node("a", HOST)))
     invitation = await invite(world, for_servers=is_server)
-    later(admissions, ARRIVAL_NS)
+    later(admissions, ARRIVAL_GRACE_NS)
     with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="a living node"):
         await admit(admissions, invitation, "a", host=HOST)
 
@@ -150,7 +150,7 @@ async def test_who_replaces_a_member_that_does_not_live(
     failed = Check(node="a", check_id=SERF_HEALTH, name="health", status=HealthStatus.CRITICAL)
     await world.role.writes.write(Registration(Node("a", "10.0.0.5", ID_2), checks=(failed,)))
     old, invitation = token_of(world, "a"), await invite(world, for_servers=for_servers)
-    later(admissions, ARRIVAL_NS)
+    later(admissions, ARRIVAL_GRACE_NS)
     with pytest.raises(Unavailable, match=refusal) if refusal else contextlib.nullcontext():
         await admit(admissions, invitation, "a", host=host)
     assert world.role.access.is_secret(old.secret_id) == bool(refusal)

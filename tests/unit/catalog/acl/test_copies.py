@@ -11,7 +11,7 @@ import pytest
 from grpc import aio
 from msgspec.structs import replace
 
-from rostra.catalog.acl.copies import COPIED, missing, to_remove, to_write
+from rostra.catalog.acl.copies import REPLICATED_KINDS, missing, to_remove, to_write
 from rostra.catalog.authorization.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.store.access_tables import access_key, kind_of
 from rostra.common.access.rules import read_rules
@@ -58,12 +58,12 @@ class Pair:
 
     def records(self) -> list[Copied]:
         tables = self.one.state.store.access
-        return [record for kind in COPIED for record in tables.by_kind[kind] if not getattr(record, "is_local", False)]
+        return [record for kind in REPLICATED_KINDS for record in tables.by_kind[kind] if not getattr(record, "is_local", False)]
 
     def copy(self) -> int:
         """Makes the secondary one equal. Returns the number of commands."""
         received, tables = self.records(), self.two.state.store.access
-        keys = {kind: {access_key(record) for record in received if kind_of(record) is kind} for kind in COPIED}
+        keys = {kind: {access_key(record) for record in received if kind_of(record) is kind} for kind in REPLICATED_KINDS}
         commands = [*to_write(tables, received, "dc1"), *to_remove(tables, missing(tables, keys, tokens=True))]
         for command in commands:
             self.two.ok(command)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.acl.expired_tokens import CONFIRM_S, RemovalDate
+from rostra.catalog.acl.expired_tokens import CONFIRMATION_DELAY_S, RemovalDate
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
 from rostra.common.model.admission import ClusterSecrets
@@ -48,7 +48,7 @@ async def token_until(world: World, date_ns: int) -> str:
     return token.accessor_id
 
 
-@pytest.mark.parametrize(("ahead_ns", "within_s"), [(0, 5), (DAY_NS, CONFIRM_S + 120), (-DAY_NS, CONFIRM_S + 120)])
+@pytest.mark.parametrize(("ahead_ns", "within_s"), [(0, 5), (DAY_NS, CONFIRMATION_DELAY_S + 120), (-DAY_NS, CONFIRMATION_DELAY_S + 120)])
 @in_virtual_time
 async def test_the_leader_removes_only_the_token_that_has_expired(ahead_ns: int, within_s: float) -> None:
     world, date_ns = await start(AccessSettings(check_rules=check_rules)), time.time_ns() - 60 * 10**9
@@ -87,11 +87,11 @@ def test_a_clock_that_is_ahead_for_a_while_confirms_no_later_date(log_ns: int) -
         date = RemovalDate()
         for now in range(0, 3600, 60):
             true_ns = DAY_NS + now * 10**9
-            wall_ns = true_ns + (DAY_NS if begins_s <= now < begins_s + CONFIRM_S else 0)
+            wall_ns = true_ns + (DAY_NS if begins_s <= now < begins_s + CONFIRMATION_DELAY_S else 0)
             assert date.at(wall_ns, log_ns, now) <= true_ns
 
 
 def test_a_clock_that_stays_ahead_of_the_log_is_believed_in_the_end() -> None:
     date = RemovalDate()
     found = [date.at(2 * DAY_NS + now * 10**9, DAY_NS, now) for now in range(0, 3600, 60)]
-    assert found[-1] >= 2 * DAY_NS + (3540 - 2 * CONFIRM_S) * 10**9
+    assert found[-1] >= 2 * DAY_NS + (3540 - 2 * CONFIRMATION_DELAY_S) * 10**9

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.acl import servicer
-from rostra.catalog.admission.admissions import ARRIVAL_NS
+from rostra.catalog.admission.admissions import ARRIVAL_GRACE_NS
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation, Link, Policy, SetAccess, Token
 from rostra.common.model.commands import encode_command
 from rostra.errors import BadRequest, NotFound, Unsupported
@@ -54,7 +54,7 @@ async def test_a_grant_changes_only_the_policies(world: World, web: Policy) -> N
 async def test_only_a_server_inherits_the_policies_of_its_name(world: World, web: Policy, is_server: bool) -> None:
     await admit(world.role.admissions, await invite(world, for_servers=is_server, policies=WEB), "a")
     assert token_of(world, "a").policies == (Link(web.id),)
-    later(world.role.admissions, 2 * ARRIVAL_NS)
+    later(world.role.admissions, 2 * ARRIVAL_GRACE_NS)
     await admit(world.role.admissions, await invite(world, for_servers=is_server), "a")
     assert token_of(world, "a").policies == ((Link(web.id),) if is_server else ())
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from grpc import aio
 
-from rostra.catalog.acl.copy_age import FIRST_PROOF_S, FRESH_S, CopyAge
+from rostra.catalog.acl.copy_age import FIRST_PROOF_GRACE_S, PROOF_VALIDITY_S, CopyAge
 from rostra.catalog.acl.replica import AGE_CHECK_INTERVAL_S, TROUBLE
 from rostra.common.model.access import Replication
 from rostra.common.rpc.caller import acting_for
@@ -44,11 +44,11 @@ async def never(condition, seconds) -> None:
 @in_virtual_time
 async def test_an_idle_datacenter_and_a_new_leader_have_no_trouble() -> None:
     async with two_datacenters(east=1, west=2) as both:
-        await never(lambda: any(map(trouble_of, both.west)), 2 * FRESH_S)
+        await never(lambda: any(map(trouble_of, both.west)), 2 * PROOF_VALIDITY_S)
         both.west[0].consensus.lead(2)
         both.west.reverse()
         both.west[0].consensus.lead(2, here=True)
-        await never(lambda: any(map(trouble_of, both.west)), 2 * FRESH_S)
+        await never(lambda: any(map(trouble_of, both.west)), 2 * PROOF_VALIDITY_S)
 
 
 @pytest.mark.ci
@@ -60,7 +60,7 @@ async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> No
         await asyncio.sleep(1.0)
         CAUSES[cause](both)
         last = leader.role.replica.status.last_success_ns
-        await asyncio.sleep(FRESH_S + AGE_CHECK_INTERVAL_S)
+        await asyncio.sleep(PROOF_VALIDITY_S + AGE_CHECK_INTERVAL_S)
         assert leader.role.replica.status.last_success_ns == last
         assert all("east last confirmed them at" in trouble_of(server).details for server in both.west)
 
@@ -77,12 +77,12 @@ async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart()
         old, new = both.west
         await asyncio.sleep(AGE_CHECK_INTERVAL_S + 1.0)
         both.delete(COPYING)
-        await asyncio.sleep(FRESH_S + AGE_CHECK_INTERVAL_S)
+        await asyncio.sleep(PROOF_VALIDITY_S + AGE_CHECK_INTERVAL_S)
         assert "ACL not found" in trouble_of(new).details
         old.consensus.lead(2)
         both.west.reverse()
         new.consensus.lead(2, here=True)
-        await never(lambda: not all(map(trouble_of, both.west)), FRESH_S)
+        await never(lambda: not all(map(trouble_of, both.west)), PROOF_VALIDITY_S)
         assert new.role.replica.status.last_success_ns == old.role.replica.status.last_success_ns != 0
 
         await stop(new.task)
@@ -99,22 +99,22 @@ async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> N
     async with two_datacenters(east=1, west=2) as both:
         both.west[0].hang()
         replica = both.west[1].role.replica
-        await asyncio.sleep(FRESH_S + 2 * AGE_CHECK_INTERVAL_S)
-        replica._learn(Replication(last_success_ns=replica._clock_ns() - age_s * 10**9))
-        replica._judge()
+        await asyncio.sleep(PROOF_VALIDITY_S + 2 * AGE_CHECK_INTERVAL_S)
+        replica._adopt_leader_status(Replication(last_success_ns=replica._clock_ns() - age_s * 10**9))
+        replica._update_trouble()
         assert bool(trouble_of(both.west[1])) is is_stale
 
 
 @pytest.mark.ci
 def test_a_server_that_has_just_started_waits_for_a_proof_only_briefly_and_not_after_a_failure() -> None:
     age = CopyAge(100.0)
-    assert (age.is_stale(100.0), age.is_stale(100.0 + FIRST_PROOF_S), age.age_s(100.0)) == (False, True, None)
-    age.failed(101.0)
+    assert (age.is_stale(100.0), age.is_stale(100.0 + FIRST_PROOF_GRACE_S), age.age_s(100.0)) == (False, True, None)
+    age.record_failure(101.0)
     assert age.is_stale(101.0)
-    age.proven(102.0)
-    age.failed(103.0)
-    age.proven(50.0)
-    assert (age.is_stale(101.0 + FRESH_S), age.is_stale(102.0 + FRESH_S)) == (False, True)
+    age.record_proof(102.0)
+    age.record_failure(103.0)
+    age.record_proof(50.0)
+    assert (age.is_stale(101.0 + PROOF_VALIDITY_S), age.is_stale(102.0 + PROOF_VALIDITY_S)) == (False, True)
 
 
 @pytest.mark.parametrize("fault", ["lose_leader", pytest.param("lose_log", marks=pytest.mark.ci)])
@@ -137,7 +137,7 @@ async def test_an_outage_is_logged_once_although_each_server_fails_in_other_word
         await asyncio.sleep(1.0)
         replica = both.west[0].role.replica
         for address in ("10.0.0.1", "10.0.0.2", "10.0.0.1"):
-            replica._failed(Unavailable(f"{address} refuses the connection"))
-        replica._failed(PermissionDenied("ACL not found"))
+            replica._on_failure(Unavailable(f"{address} refuses the connection"))
+        replica._on_failure(PermissionDenied("ACL not found"))
         reasons = [record.reason for record in caplog.records if record.message == "access control cannot be copied"]
         assert reasons == ["10.0.0.1 refuses the connection", "ACL not found"]

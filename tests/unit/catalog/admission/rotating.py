@@ -30,7 +30,7 @@ FIRST = ClusterSecrets(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     monkeypatch.setattr(keeper, "POLL_INTERVAL_S", 0.01)
-    monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
+    monkeypatch.setattr(admissions, "RETRY_DELAY_S", 0.01)
     world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, cluster_secrets=lambda: FIRST))
     Servers(world, IDENTITY.name)
     await world.show_issuer()

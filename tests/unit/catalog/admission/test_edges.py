@@ -10,7 +10,7 @@ import pytest
 from rostra.catalog.acl import servicer
 from rostra.catalog.admission import leases
 from rostra.catalog.admission.edges import check_terms
-from rostra.catalog.admission.roll_call import NEW_LEADER_S
+from rostra.catalog.admission.member_sweep import NEW_LEADER_GRACE_S
 from rostra.catalog.cluster.admitted import is_stranger
 from rostra.common.model.access import AdmitNode, Invitation, Link, Membership, NoteMember, Policy, SetAccess, Token
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
@@ -77,7 +77,7 @@ async def test_a_report_keeps_the_mark_and_no_change_of_secrets_waits_for_a_repl
     async with cluster() as world:
         record, store = await admit_replica(world), world.role.driver.state.store
         changes = store.access.tokens.member_changes
-        await world.role.reports.take("dns", record.secret_id, Membership(key=b"key", fetches_keys=True), is_signed=True)
+        await world.role.reports.accept("dns", record.secret_id, Membership(key=b"key", fetches_keys=True), is_signed=True)
         assert token_of(world, "dns").is_edge
         assert store.access.tokens.member_changes == changes, "the leader need not compare all members"
         assert is_stranger(store, member("dns"))
@@ -89,10 +89,10 @@ async def test_a_report_keeps_the_mark_and_no_change_of_secrets_waits_for_a_repl
 @pytest.mark.ci
 @in_virtual_time
 async def test_a_new_leader_gives_silent_replicas_time_to_report(monkeypatch):
-    monkeypatch.setattr(leases, "KEPT_S", 0.0)
+    monkeypatch.setattr(leases, "RECORD_RETENTION_S", 0.0)
     async with cluster() as world:
         await admit_replica(world)
-        await asyncio.sleep(NEW_LEADER_S)
+        await asyncio.sleep(NEW_LEADER_GRACE_S)
         assert token_of(world, "dns") is not None
         await asyncio.sleep(125)
         assert token_of(world, "dns") is None

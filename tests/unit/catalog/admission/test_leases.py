@@ -56,7 +56,7 @@ def records(world: World) -> set[str]:
 @in_virtual_time
 @pytest.mark.ci
 async def test_the_record_of_a_server_ends_a_while_after_its_lease_whoever_leads(engine: type[Raft], monkeypatch) -> None:
-    monkeypatch.setattr("rostra.catalog.admission.leases.KEPT_S", KEPT_S)
+    monkeypatch.setattr("rostra.catalog.admission.leases.RECORD_RETENTION_S", KEPT_S)
     async with cluster() as world:
         servers = engine(world, "n1", "gone", "returned", "runs")
         for name in ("gone", "returned", "runs", "client"):

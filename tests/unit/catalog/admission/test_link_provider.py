@@ -21,9 +21,9 @@ from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.catalog.admission import leases
-from rostra.catalog.admission.edges import SILENT_NS
+from rostra.catalog.admission.edges import SILENT_AFTER_NS
 from rostra.catalog.admission.holders import access_holders
-from rostra.catalog.admission.roll_call import NEW_LEADER_S
+from rostra.catalog.admission.member_sweep import NEW_LEADER_GRACE_S
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.access.levels import Level, Resource
 from rostra.common.admission.invitation import read_invitation, read_link_invitation
@@ -77,7 +77,7 @@ async def admit(world, invitation=None, key=b"key"):
 
 
 async def report(world, key=b"key", **more):
-    await world.role.reports.take("link-east", "", Membership(key=key), is_signed=True, **more)
+    await world.role.reports.accept("link-east", "", Membership(key=key), is_signed=True, **more)
 
 
 async def states(world):
@@ -278,7 +278,7 @@ async def test_frequent_reports_cost_one_write_and_no_backup(world):
     without_link = tokens.credentials_digest
     record = await admit(world, invitation)
     with_link = tokens.credentials_digest
-    old = replace(record.membership, renewed_ns=time.time_ns() - SILENT_NS)
+    old = replace(record.membership, renewed_ns=time.time_ns() - SILENT_AFTER_NS)
     await world.role.writes.write(NoteMember(record.accessor_id, record.create_index, old))
     await report(world, is_quiet=True)
     assert await states(world) == [("east", "silent")]
@@ -292,11 +292,11 @@ async def test_frequent_reports_cost_one_write_and_no_backup(world):
 @pytest.mark.ci
 @in_virtual_time
 async def test_a_silent_link_never_expires_and_is_neither_replica_nor_node(monkeypatch):
-    monkeypatch.setattr(leases, "KEPT_S", 0.0)
+    monkeypatch.setattr(leases, "RECORD_RETENTION_S", 0.0)
     async with cluster() as world:
         await world.role.writes.write(AdmitNode(link_record("east"), ""))
         await world.role.writes.write(Registration(Node("link-east", HOST)))
-        await asyncio.sleep(NEW_LEADER_S + 125)
+        await asyncio.sleep(NEW_LEADER_GRACE_S + 125)
         assert [(each.name, each.state) for each in await world.access.admitted_nodes() if each.is_link] == [("link-east", "silent")]
         assert not await world.access.admitted_nodes(only_edges=True)
         assert [each.name for each in await world.role.secrets.followers()] == ["n1"]

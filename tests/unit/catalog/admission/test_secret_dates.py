@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import astuple, replace
 
-from rostra.catalog.store.access_tables import ONLY
+from rostra.catalog.store.access_tables import SINGLETON_KEY
 from rostra.common.model.access import SetSecrets
 from rostra.common.model.admission import ClusterSecrets, SecretDates
 
@@ -17,7 +17,7 @@ def dates_after(book: Book, at_s: int, **changes: object) -> list[int]:
     """In seconds: the first secrets, the gossip key, the authority and the backup key. They have passed through a snapshot."""
     book.later_s, old = at_s, book.state.store.access.cluster_secrets or FIRST
     book.ok(SetSecrets(replace(old, epoch=old.epoch + 1, **changes)))
-    return [each // 10**9 for each in astuple(load(save(book.state)).store.access.secrets.get(ONLY).dates)]
+    return [each // 10**9 for each in astuple(load(save(book.state)).store.access.secrets.get(SINGLETON_KEY).dates)]
 
 
 def test_each_secret_has_the_date_from_which_it_is_used() -> None:
@@ -33,5 +33,5 @@ def test_after_a_snapshot_without_dates_only_a_changed_secret_has_one() -> None:
     book = Book()
     dates_after(book, 1)
     secrets = book.state.store.access.secrets
-    secrets.set(ONLY, replace(secrets.get(ONLY), dates=SecretDates()))
+    secrets.set(SINGLETON_KEY, replace(secrets.get(SINGLETON_KEY), dates=SecretDates()))
     assert dates_after(book, 2, authority="next") == [0, 0, 2, 0]

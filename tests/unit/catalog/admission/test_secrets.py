@@ -31,7 +31,7 @@ def shown() -> list[float | None]:
 
 @pytest.mark.ci
 async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(keeper, "STUCK_S", 0.0)
+    monkeypatch.setattr(keeper, "STUCK_AFTER_S", 0.0)
     secret, client = await admitted(world, "web"), SecretsClient(world.channel)
     await client.start_rotation(SecretKind.AUTHORITY)
     again = await client.start_rotation(SecretKind.AUTHORITY)
@@ -45,7 +45,7 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
         assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
         assert "web" in [each.name for each in status.followers if not each.has_keys]
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
-            await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
+            await reports(world).accept(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
     await world.until(lambda: not troubles.present())
     assert shown() == [5, 0]
     assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
@@ -55,9 +55,9 @@ async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_se
     secret, other = await admitted(world, "web"), await admitted(world, "db")
     for name, token in (("web", other), ("web", ""), ("nobody", secret)):
         with pytest.raises(PermissionDenied, match="no member"):
-            await reports(world).take(name, token, Membership(), is_signed=True)
+            await reports(world).accept(name, token, Membership(), is_signed=True)
     for _ in range(2):
-        assert (await reports(world).take("WEB", secret, Membership(is_server=True), is_signed=True))[0].is_server is False
+        assert (await reports(world).accept("WEB", secret, Membership(is_server=True), is_signed=True))[0].is_server is False
 
 
 async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
@@ -66,7 +66,7 @@ async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
     world.gossip.change(replace(member(IDENTITY.name, server=True), address="10.0.0.9"))
     await world.until(lambda: any(each.address == "10.0.0.9" for each in world.role.members.members.values()))
     cases = [("10.0.0.7", "10.1.1.1"), ("10.0.0.8", "10.1.1.1"), ("10.0.0.8", "10.0.0.8"), ("10.0.0.9", "10.0.0.9"), ("bad", "::ffff")]
-    assert [reports(world).own_address("web", *each) for each in cases] == ["10.0.0.7", "10.1.1.1", "10.0.0.8", "", "::ffff"]
+    assert [reports(world).certificate_address("web", *each) for each in cases] == ["10.0.0.7", "10.1.1.1", "10.0.0.8", "", "::ffff"]
 
 
 async def test_voters_are_waited_for_also_when_they_are_off_and_clients_are_not(world: World) -> None:
@@ -124,7 +124,7 @@ def test_single_steps_never_cut_off_a_member() -> None:
 
 async def test_a_log_that_was_put_back_gets_the_secrets_of_the_files_in_an_epoch_that_no_node_has(world: World) -> None:
     on_disk = replace(FIRST, gossip_keys=(NEWER,), epoch=6)
-    world.role.secrets.settings = replace(world.role.secrets.settings, on_disk=lambda: on_disk)
+    world.role.secrets.settings = replace(world.role.secrets.settings, read_files=lambda: on_disk)
     await world.role.secrets.write(reports(world).secrets())  # the log is at epoch 2
     await world.until(lambda: world.gossip.tags.get("epoch") == "7")
     assert reports(world).secrets() == replace(on_disk, epoch=7)

@@ -293,7 +293,7 @@ async def test_a_node_with_instances_has_no_timer():
     async with leading() as world:
         await world.register("a")
         await asyncio.sleep(30)
-        assert world.role.agentless._timers.queue.next_end is None
+        assert world.role.agentless._timers.queue.next_deadline is None
 
 
 async def test_each_heartbeat_needs_its_own_token_and_a_stranger_cannot_slow_the_clock():

@@ -18,7 +18,7 @@ from rostra.catalog.audit import audit_file
 from rostra.catalog.audit.audit_file import AuditFile, AuditSettings
 from rostra.catalog.audit.lines import Change, Writer, changes, encode_line
 from rostra.catalog.authorization.access_control import AccessSettings
-from rostra.catalog.core.request_ids import shown_id
+from rostra.catalog.core.request_ids import audit_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.common.access.rules import read_rules
 from rostra.common.model.access import (
@@ -131,7 +131,7 @@ async def test_each_write_on_a_stream_is_recorded_once(world: World) -> None:
     denied = KeyOperation(KeyVerb.SET, b"other", b"v")
     await written(world, (SET, SECRET), (denied, SECRET), (denied, ""), (denied, "no such token"))
     await world.until(lambda: len(recorded(world)) == 4)
-    numbers = {shown_id(bytes([number]) * 16): f"0{number}" for number in range(1, 5)}
+    numbers = {audit_id(bytes([number]) * 16): f"0{number}" for number in range(1, 5)}
     lines = {numbers[line["id"]]: line for line in recorded(world)}
     assert [lines[each]["auth"]["accessor_id"] for each in ("01", "02", "03", "04")] == [ID, ID, ANONYMOUS_TOKEN, "unknown"]
     assert lines["01"]["response"] == {"outcome": "applied", "index": world.role.driver.state.applied_index}
@@ -244,7 +244,7 @@ async def test_a_file_that_cannot_be_opened_prevents_the_start(tmp_path: Path) -
 async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(audit_file, "TRY_AGAIN_S", 0.01)
+    monkeypatch.setattr(audit_file, "RETRY_INTERVAL_S", 0.01)
     monkeypatch.setattr(audit_file, "MAX_QUEUE_BYTES", 10)
     path = tmp_path / "audit.json"
     path.symlink_to("/dev/full")

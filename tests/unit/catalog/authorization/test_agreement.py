@@ -10,7 +10,7 @@ import pytest
 from grpc import aio
 
 from rostra.catalog.authorization import agreement
-from rostra.catalog.authorization.agreement import ServerAgreement, Surroundings
+from rostra.catalog.authorization.agreement import AgreementHooks, ServerAgreement
 from rostra.common.access.modes import NODE_TAG, AccessMode
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.identity import Identity
@@ -63,7 +63,7 @@ class Cluster:
         self.has_records = self.leads = False
         self.refusal = ""
         self.successors: list[str] = []
-        around = Surroundings(
+        around = AgreementHooks(
             has_records=lambda: self.has_records, node_enforces=lambda: False, is_leader=lambda: self.leads, close=self._close
         )
         self.agreement = ServerAgreement(Identity("a", "a", "dc1"), cast(Any, self), self._connect, around)

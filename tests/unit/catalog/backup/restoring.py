@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import Backup, PartMaker, packed
+from rostra.catalog.backup.backup import Backup, PartMaker, compress_frames
 from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.model.catalog import RestorePart
@@ -20,9 +20,11 @@ def parts_of(data: bytes, restore_id: bytes = b"r" * 16, applied_index: int = 0)
     reader = SnapshotReader()
     maker = PartMaker(reader, restore_id)
     records = reader.read(data[start : start + 500] for start in range(0, len(data), 500))
-    parts = [*(frames for record in records for frames in maker.add(record)), *maker.rest()]
+    parts = [*(frames for record in records for frames in maker.add(record)), *maker.remaining_parts()]
     first = maker.first_part(applied_index)
-    return [replace(first, number=number, frames=packed(frames), last=number == len(parts) - 1) for number, frames in enumerate(parts)]
+    return [
+        replace(first, number=number, frames=compress_frames(frames), last=number == len(parts) - 1) for number, frames in enumerate(parts)
+    ]
 
 
 def restore(book: Book, data: bytes) -> None:

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import Backup
-from rostra.catalog.backup.restore_upload import Admitting, restore
+from rostra.catalog.backup.restore_upload import AdmissionContext, restore
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.common.backup.records import Restored
 from rostra.common.model.access import (
@@ -106,7 +106,7 @@ class Cluster(Book):
         async def has_secrets() -> None:
             pass
 
-        admitting = self.first and Admitting(RestoreTerms(self.id, **terms), self.first, has_secrets)
+        admitting = self.first and AdmissionContext(RestoreTerms(self.id, **terms), self.first, has_secrets)
         *_, restored = [step async for step in restore(chunks(), lambda: self.state, propose, admitting, own_cluster=self.id, names=names)]
         assert isinstance(restored, Restored)
         return restored

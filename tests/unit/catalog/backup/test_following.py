@@ -82,7 +82,7 @@ async def test_the_verdict_warns_from_a_change_until_the_newest_file_has_it(serv
 
 
 async def test_a_report_and_an_ordinary_token_cause_no_backup(server):
-    await reports(server.world).take("web", server.web_secret, Membership(address="10.0.0.9", epoch=1, fetches_keys=True), is_signed=True)
+    await reports(server.world).accept("web", server.web_secret, Membership(address="10.0.0.9", epoch=1, fetches_keys=True), is_signed=True)
     await server.parts.writes.write(new_token())
     assert not server.schedule.is_due()
     assert (await server.verdict()).state == "passing"
@@ -140,7 +140,7 @@ async def test_changes_are_collected_for_ten_times_the_duration_of_a_save(server
     class Clock:
         """Stands for the module ``time``, and for the pauses of the schedule."""
 
-        now_s = time.monotonic() + schedule.LEAST_PAUSE_S
+        now_s = time.monotonic() + schedule.MIN_PAUSE_S
 
         def monotonic(self):
             return self.now_s

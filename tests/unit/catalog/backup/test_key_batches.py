@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.backup import restore_upload
-from rostra.catalog.backup.backup import BATCH_BYTES, PART_BYTES, packed, without_batches
+from rostra.catalog.backup.backup import BATCH_BYTES, PART_BYTES, compress_frames, without_batches
 from rostra.common.backup.frames import encode_frame, to_batch
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.commands import encode_command
@@ -94,6 +94,6 @@ async def test_the_level_of_the_parts(own_cluster: str, ancestors: tuple[str, ..
 )
 def test_a_bad_batch_changes_nothing(frame: command_pb2.StateFrame, has_key_batches: bool, says: str) -> None:
     book = with_keys(3)
-    part = RestorePart(b"r" * 16, 0, packed(encode_frame(frame)), last=True, has_coordinates=True, has_key_batches=has_key_batches)
+    part = RestorePart(b"r" * 16, 0, compress_frames(encode_frame(frame)), last=True, has_coordinates=True, has_key_batches=has_key_batches)
     assert says in str(book.do(part).outcome.error)
     assert (len(book.state.store.keys), book.state.staging) == (3, None)

@@ -11,7 +11,7 @@ import pytest
 
 from rostra.catalog.backup import schedule
 from rostra.catalog.backup.destinations import DirectoryDestination, is_gone
-from rostra.catalog.backup.lost_cluster import Past, lost_backup
+from rostra.catalog.backup.lost_cluster import Ancestry, lost_backup
 from rostra.common.backup.destinations import Stored
 from rostra.common.backup.schedule import OUTDATED
 from rostra.common.model.cluster_ids import as_renamed
@@ -59,17 +59,17 @@ def refuse(*_):
 @pytest.mark.parametrize(
     ("names", "past", "expected"),
     [
-        ([backup(NEW, 3), "friday.snap", backup(LOST, 2) + ".kept"], Past(), None),
-        ([backup(LOST, 2, "dc2"), backup(LOST, 2, "dc1-east")], Past(), None),
-        ([backup(OLD, 1), backup(LOST, 2), backup(LOST, 3), backup(NEW, 4)], Past(), backup(LOST, 3)),
-        ([backup(OLD, 1), backup(LOST, 2)], Past([f"{LOST}-0000"]), None),
-        ([backup(OLD, 1), backup(LOST, 2)], Past([OLD]), None),
-        ([backup(OLD, 1), backup(LOST, 2)], Past(in_secrets=[f"{LOST}-0000"]), None),
-        ([backup(OLD, 1), backup(LOST, 2)], Past(in_secrets=[OLD]), backup(LOST, 2)),
-        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Past(), backup(LOST, 2)),
-        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Past([EMPTY]), backup(LOST, 2)),
-        ([backup(EMPTY, 3), note(EMPTY)], Past(), backup(EMPTY, 3)),
-        ([backup(EMPTY, 3), note(EMPTY)], Past([EMPTY]), None),
+        ([backup(NEW, 3), "friday.snap", backup(LOST, 2) + ".kept"], Ancestry(), None),
+        ([backup(LOST, 2, "dc2"), backup(LOST, 2, "dc1-east")], Ancestry(), None),
+        ([backup(OLD, 1), backup(LOST, 2), backup(LOST, 3), backup(NEW, 4)], Ancestry(), backup(LOST, 3)),
+        ([backup(OLD, 1), backup(LOST, 2)], Ancestry([f"{LOST}-0000"]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Ancestry([OLD]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Ancestry(in_secrets=[f"{LOST}-0000"]), None),
+        ([backup(OLD, 1), backup(LOST, 2)], Ancestry(in_secrets=[OLD]), backup(LOST, 2)),
+        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Ancestry(), backup(LOST, 2)),
+        ([backup(LOST, 2), backup(EMPTY, 3), note(EMPTY)], Ancestry([EMPTY]), backup(LOST, 2)),
+        ([backup(EMPTY, 3), note(EMPTY)], Ancestry(), backup(EMPTY, 3)),
+        ([backup(EMPTY, 3), note(EMPTY)], Ancestry([EMPTY]), None),
     ],
 )
 def test_which_backup_waits_for_its_restore(names, past, expected):
@@ -79,8 +79,8 @@ def test_which_backup_waits_for_its_restore(names, past, expected):
 
 def test_a_log_that_was_only_renamed_has_not_begun_empty():
     files, cluster = [Stored(backup(LOST, 2), 1, 0)], f"{NEW}-0000-4000-8000-000000000001"
-    assert lost_backup(files, "dc1", cluster, Past(), 2e9) is not None
-    assert lost_backup(files, "dc1", as_renamed(cluster), Past(), 2e9) is None
+    assert lost_backup(files, "dc1", cluster, Ancestry(), 2e9) is not None
+    assert lost_backup(files, "dc1", as_renamed(cluster), Ancestry(), 2e9) is None
 
 
 async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_restore(server, near):
@@ -179,9 +179,9 @@ async def test_a_server_without_the_right_to_list_saves_only_once_more(server, m
 async def test_a_place_that_hangs_is_failing(server, monkeypatch):
     await server.after(0)
     responses = threading.Event()
-    shown, show = asyncio.Event(), server.schedule._show
-    monkeypatch.setattr(server.schedule, "_show", lambda report: (show(report), shown.set()))
-    monkeypatch.setattr(schedule, "SILENT_S", 0)
+    shown, show = asyncio.Event(), server.schedule._set_report
+    monkeypatch.setattr(server.schedule, "_set_report", lambda report: (show(report), shown.set()))
+    monkeypatch.setattr(schedule, "POLL_TIMEOUT_S", 0)
     monkeypatch.setattr(DirectoryDestination, "files", lambda *_: responses.wait() and [])
     look = asyncio.create_task(server.schedule.poll())
     try:

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from rostra.catalog.core.restore import PATIENCE_NS
+from rostra.catalog.core.restore import PART_TIMEOUT_NS
 from rostra.catalog.core.state import CatalogState
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
@@ -126,7 +126,7 @@ def test_a_restore_that_does_not_go_on_is_forgotten() -> None:
     parts = parts_of(file_of(big().state))
     book.ok(parts[0])
     index = book.state.applied_index + 1
-    book.state.skip(index, 1, book.state.time_ns + PATIENCE_NS + 1)
+    book.state.skip(index, 1, book.state.time_ns + PART_TIMEOUT_NS + 1)
     assert book.state.staging is None
     applied = book.state.apply(index + 1, 1, book.state.time_ns, parts[1])
     assert isinstance(applied.outcome.error, Conflict)

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.catalog.backup.restore_upload import _is_recovery, restore
 from rostra.catalog.core import restore_virtual
-from rostra.catalog.core.restore_trust import Origin
+from rostra.catalog.core.restore_trust import BackupOrigin
 from rostra.catalog.core.snapshot import empty_state
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.commands import encode_command
@@ -132,12 +132,12 @@ async def test_concurrent_changes_are_kept_also_by_a_server_that_restarts(seed, 
     ("cluster", "index", "origin", "own", "expected"),
     [
         pytest.param("own", 5, None, "own", False, id="own backup"),
-        pytest.param("own", 500, Origin.THIS, "own", True, id="storage rollback"),
+        pytest.param("own", 500, BackupOrigin.THIS, "own", True, id="storage rollback"),
         pytest.param("other", 5, None, "own", True, id="open cluster"),
         pytest.param("ancestor", 5, None, "own", False, id="long after a recovery"),
-        pytest.param("other", 5, Origin.LOST, "own", True, id="same CA"),
-        pytest.param("other", 5, Origin.OTHER, "own", False, id="staging"),
-        pytest.param("ancestor", 5, Origin.THIS, "", True, id="repeated -init-from"),
+        pytest.param("other", 5, BackupOrigin.LOST, "own", True, id="same CA"),
+        pytest.param("other", 5, BackupOrigin.OTHER, "own", False, id="staging"),
+        pytest.param("ancestor", 5, BackupOrigin.THIS, "", True, id="repeated -init-from"),
     ],
 )
 def test_only_a_recovery_trusts_the_instances_of_the_file(cluster, index, origin, own, expected):

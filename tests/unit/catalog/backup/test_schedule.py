@@ -9,8 +9,8 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.catalog.backup.retention import DAY_S, newest_first, surplus
-from rostra.catalog.backup.sealing import sealing
+from rostra.catalog.backup.retention import DAY_S, files_to_delete, newest_first
+from rostra.catalog.backup.sealing import choose_sealing
 from rostra.common.backup.destinations import Stored
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import BackupReport, report_in
@@ -113,8 +113,8 @@ async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_on
 )
 async def test_a_server_that_seals_gives_its_secrets_to_no_plain_file(server, own, of_cluster, used):
     parts = replace(server.parts, seal_to=own, heritage=lambda: replace(CLUSTER_SECRETS, seal_to=of_cluster))
-    assert sealing(parts, may_seal=True) == (used, replace(CLUSTER_SECRETS, seal_to=used))
-    assert sealing(parts, may_seal=False) == ("", None if used else CLUSTER_SECRETS)
+    assert choose_sealing(parts, may_seal=True) == (used, replace(CLUSTER_SECRETS, seal_to=used))
+    assert choose_sealing(parts, may_seal=False) == ("", None if used else CLUSTER_SECRETS)
 
 
 async def test_a_new_setting_makes_a_backup_at_once(server):
@@ -197,7 +197,7 @@ async def test_room_is_left_only_on_the_disk_of_the_log(server, monkeypatch, is_
 def kept_after(times, files=()):
     for now in times:
         files = newest_first([*files, Stored(str(now), 1, now)], now)
-        files = [each for each in files if each not in surplus(files, 24, 7, HOUR)]
+        files = [each for each in files if each not in files_to_delete(files, 24, 7, HOUR)]
     return files
 
 

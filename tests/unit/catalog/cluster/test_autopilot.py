@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.autopilot import Change, ChangeKind, Departures, Situation, Store, due_changes, servers_by_id
+from rostra.catalog.cluster.autopilot import ChangeKind, ClusterFacts, Departures, MemberKey, MembershipChange, due_changes, servers_by_id
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.consensus import Configuration, RaftMember
@@ -17,7 +17,7 @@ from .servers import ALL, SETTINGS, THREE, raft, server
 NOW = 1000.0
 
 
-def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
+def decide(seen: ClusterFacts, settings: AutopilotConfiguration) -> MembershipChange | None:
     return next(due_changes(seen, settings), None)
 
 
@@ -25,14 +25,14 @@ def decided(
     members: Collection[RaftMember],
     servers: Collection[Member],
     *,
-    stable: Mapping[Store, float] | None = None,
+    stable: Mapping[MemberKey, float] | None = None,
     leaving: Collection[str] = (),
     settled: bool = True,
     overdue: Collection[str] = (),
     settings: AutopilotConfiguration = SETTINGS,
-) -> Change | None:
+) -> MembershipChange | None:
     configuration = Configuration(7, "cluster", list(members), leader_id="1")
-    seen = Situation(configuration, {each.tags["id"]: each for each in servers}, stable or {}, leaving, settled, 100, NOW, overdue)
+    seen = ClusterFacts(configuration, {each.tags["id"]: each for each in servers}, stable or {}, leaving, settled, 100, NOW, overdue)
     return decide(seen, settings)
 
 
@@ -63,7 +63,7 @@ def test_a_server_of_another_cluster_does_not_count() -> None:
 
 def test_of_several_servers_at_new_addresses_the_leader_is_followed_first() -> None:
     moved = {name: server(name, address=f"10.0.1.{name}") for name in "123"}
-    change = decide(Situation(Configuration(7, "own", THREE, leader_id="3"), moved, {}, (), True, 100, NOW), SETTINGS)
+    change = decide(ClusterFacts(Configuration(7, "own", THREE, leader_id="3"), moved, {}, (), True, 100, NOW), SETTINGS)
     assert change is not None
     assert (change.kind, change.member.node_id) == (ChangeKind.MOVE, "3")
 
@@ -160,7 +160,7 @@ def test_who_does_not_lead_any_more_decides_nothing() -> None:
 def test_members_of_another_engine_are_left_alone() -> None:
     configuration = Configuration(7, "cluster", [raft("1"), raft("2", contact_ms=LOST)], leader_id="1", engine="etcd")
     servers = {each.tags["id"]: each for each in (server("1"), server("2", MemberStatus.LEFT), server("3"))}
-    assert decide(Situation(configuration, servers, {}, (), True, 100, NOW), SETTINGS) is None
+    assert decide(ClusterFacts(configuration, servers, {}, (), True, 100, NOW), SETTINGS) is None
 
 
 def test_a_new_address_is_followed_and_the_vote_stays() -> None:

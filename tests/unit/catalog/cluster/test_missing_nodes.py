@@ -142,7 +142,7 @@ async def test_nodes_that_left_but_may_not_be_removed_are_critical(near: World) 
 
 async def hang(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await world.until(lambda: world.role.members.is_current)
-    monkeypatch.setattr(member_tracker, "RESPONSE_S", 0.05)
+    monkeypatch.setattr(member_tracker, "GOSSIP_TIMEOUT_S", 0.05)
     world.gossip.hangs = True
     await world.until(lambda: not world.role.members.is_current)
 

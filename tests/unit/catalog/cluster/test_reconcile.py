@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile
+from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, departures_first, reconcile
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.sessions import CreateSession, Session
@@ -188,7 +188,7 @@ def test_the_end_of_a_member_does_not_count_against_a_node_that_one_in_another_c
 
 def test_the_failure_of_the_old_name_does_not_bring_it_back() -> None:
     book = settled_book(member("old"))
-    for change in ends_first(decide(book, member("new"), member("old", MemberStatus.FAILED))):
+    for change in departures_first(decide(book, member("new"), member("old", MemberStatus.FAILED))):
         book.ok(change.command)
     assert book.node("old") is None
     assert book.check("new", "serfHealth").status is HealthStatus.PASSING

@@ -74,7 +74,7 @@ async def test_a_namesake_in_another_case_neither_removes_a_dead_node_nor_hides_
 async def test_an_unverified_member_removes_only_a_dead_node(near, monkeypatch):
     """In a secure cluster, a node may die at a new address before it has registered that address."""
     monkeypatch.setattr(absences, "REJOIN_S", 600.0)
-    near.role.members.believes = lambda each: each.name == "s"
+    near.role.members.is_trusted = lambda each: each.name == "s"
     await near.client.register(registration("a", node_id=ID_1, checks=CRITICAL))
     await near.client.register(registration("b", node_id=ID_2, checks=alive()))
     for name, node_id in CLIENTS.items():

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.catalog.cluster.server_links import CHECK_S, RESPONSE_S, ServerLinks
+from rostra.catalog.cluster.server_links import CHECK_INTERVAL_S, RESPONSE_TIMEOUT_S, ServerLinks
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.common.rpc.handlers import Handlers
@@ -41,7 +41,7 @@ async def test_only_a_link_that_requests_need_is_a_hindrance(cut, unreached, hin
 
     links = ServerLinks(IDENTITY, SimpleNamespace(get_configuration=get_configuration), connect)
     task = asyncio.create_task(links.run())
-    await asyncio.sleep(CHECK_S + RESPONSE_S)
+    await asyncio.sleep(CHECK_INTERVAL_S + RESPONSE_TIMEOUT_S)
     await stop(task)
     assert links.unreached() == unreached
-    assert links.hindrance(Contact(known_leader=True, last_contact_ms=0, leader_address="leader")) == hindrance
+    assert links.connectivity_problem(Contact(known_leader=True, last_contact_ms=0, leader_address="leader")) == hindrance

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from rostra.catalog.console.kept_rows import HealthRows
+from rostra.catalog.console.row_cache import HealthRows
 from rostra.catalog.console.rows import NodeRow, ServiceRow
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import HealthStatus

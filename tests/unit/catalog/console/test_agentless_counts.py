@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.agentless.settings import AgentlessSettings
 from rostra.catalog.console.agentless import count_agentless
-from rostra.catalog.console.unrun import UnrunChecks
+from rostra.catalog.console.unrun_checks import UnrunChecks
 from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import EXTERNAL_NODE, Deregistration, Registration, maintenance_check_id

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from rostra.catalog.console.overview import GONE_MS, MAX_NAMES, MAX_PROBLEMS, Overview, Problems, gone_services, well_since_ms
-from rostra.catalog.store.standing import State
+from rostra.catalog.console.overview import GONE_MS, MAX_NAMES, MAX_PROBLEMS, Overview, Problems, gone_services, healthy_since_ms
+from rostra.catalog.store.health_summary import State
 from rostra.common.access.caller import unrestricted
 from rostra.common.model.catalog import HealthStatus
 
@@ -29,20 +29,20 @@ def names(found: Overview) -> list[str]:
 
 def test_without_a_problem_it_says_since_when_all_is_well() -> None:
     fleet = Fleet()
-    assert not overview(fleet).is_well, "there is nothing"
+    assert not overview(fleet).is_healthy, "there is nothing"
     fleet.instance("a", at=5)
     found = overview(fleet)
-    assert (found.is_well, found.services, found.nodes) == (True, {State.PASSING: 1}, {State.PASSING: 1})
-    assert well_since_ms(fleet.state.changes, unrestricted(), 9000) == 5000, "since the server remembers"
+    assert (found.is_healthy, found.services, found.nodes) == (True, {State.PASSING: 1}, {State.PASSING: 1})
+    assert healthy_since_ms(fleet.state.changes, unrestricted(), 9000) == 5000, "since the server remembers"
     fleet.instance("a", WARNING, at=6)
-    assert not overview(fleet).is_well
+    assert not overview(fleet).is_healthy
     fleet.instance("a", at=7)
     fleet.instance("b", CRITICAL, at=8)
     fleet.later_s = 9
     fleet.deregister("b")
     fleet.instance("c", at=10)
-    assert overview(fleet).is_well
-    assert well_since_ms(fleet.state.changes, unrestricted(), 20_000) == 9000, "since the last fault was removed"
+    assert overview(fleet).is_healthy
+    assert healthy_since_ms(fleet.state.changes, unrestricted(), 20_000) == 9000, "since the last fault was removed"
 
 
 def test_the_worst_is_first() -> None:

@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from rostra.catalog.console.kept_rows import KEEP_S, MAX_KEPT, HealthRows, KeptRows
 from rostra.catalog.console.messages import target_of
+from rostra.catalog.console.row_cache import IDLE_TIMEOUT_S, MAX_VISIBLE_SETS, HealthRows, RowCache
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.standing import State, reason_of
+from rostra.catalog.store.health_summary import State, reason_of
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
@@ -171,19 +171,19 @@ async def test_another_state_replaces_all_rows() -> None:
 
 
 async def test_rows_that_nobody_asks_for_are_freed() -> None:
-    kept = KeptRows(CatalogState, dict)
+    kept = RowCache(CatalogState, dict)
     rows = kept.of(unrestricted(), 0.0)
     assert kept.of(unrestricted(), 100.0) is rows
-    kept.sweep(100.0 + KEEP_S - 1)
+    kept.sweep(100.0 + IDLE_TIMEOUT_S - 1)
     assert len(kept) == 1
-    kept.sweep(100.0 + KEEP_S)
+    kept.sweep(100.0 + IDLE_TIMEOUT_S)
     assert len(kept) == 0
-    for number in range(MAX_KEPT + 3):
+    for number in range(MAX_VISIBLE_SETS + 3):
         permissions = Permissions(
             [Policy("p", [Rule(Resource.SERVICE, f"s{number}", False, Level.READ)])], datacenter="", default=Level.DENY
         )
         kept.of(Caller("", permissions), 0.0)
-    assert len(kept) == MAX_KEPT
+    assert len(kept) == MAX_VISIBLE_SETS
 
 
 def test_a_target_says_what_is_checked_and_how_often() -> None:

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from rostra.catalog.console.window import MAX_ROWS, Selection, Window
-from rostra.catalog.store.standing import State
+from rostra.catalog.store.health_summary import State
 from rostra.errors import BadRequest
 
 

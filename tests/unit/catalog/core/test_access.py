@@ -145,7 +145,7 @@ def test_a_configured_management_token_is_made_once_and_closes_the_bootstrap() -
 
 async def test_lists_are_filtered_and_have_no_secrets(book: Book) -> None:
     async def found(kind: AccessKind, **filters: str) -> list[str]:
-        records, _ = await list_page(book.state.store.access, kind, Filters(**filters).test(kind))
+        records, _ = await list_page(book.state.store.access, kind, Filters(**filters).predicate(kind))
         assert not any(record.token.secret_id for record in records)
         return [record.token.accessor_id or record.role.id for record in records]
 

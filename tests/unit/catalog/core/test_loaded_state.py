@@ -1,6 +1,6 @@
 """A server that has loaded a snapshot behaves like one that has applied the log."""
 
-from rostra.catalog.store.standing import State
+from rostra.catalog.store.health_summary import State
 from rostra.common.model.catalog import HealthStatus
 from rostra.errors import Conflict
 

@@ -9,10 +9,10 @@ import pytest
 
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.discovery import forms, record_lists
-from rostra.catalog.discovery.repeated import RepeatedLists
+from rostra.catalog.discovery.repeated_lists import RepeatedLists
 from rostra.catalog.store import topic_walks
 from rostra.catalog.topics import listing, publisher
-from rostra.catalog.topics.publications import KEEP_S
+from rostra.catalog.topics.publications import IDLE_TIMEOUT_S
 from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import ReportingCaller
 from rostra.common.loop import time_slices
@@ -149,7 +149,7 @@ async def test_only_repeated_reads_of_existing_lists_use_memory_and_only_for_a_w
     before = publications.size
     await ask(world, "ListNodes")
     assert publications.size > before
-    for seconds in (0, KEEP_S):
+    for seconds in (0, IDLE_TIMEOUT_S):
         publications.sweep(time.monotonic() + seconds)
     assert publications.size == before
 

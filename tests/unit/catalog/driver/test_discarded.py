@@ -10,7 +10,7 @@ from itertools import pairwise
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.backup.backup import packed
+from rostra.catalog.backup.backup import compress_frames
 from rostra.catalog.driver.discarded import OBJECTS_PER_STEP, Discarded
 from rostra.catalog.store.store import Store
 from rostra.common.loop import time_slices
@@ -22,7 +22,7 @@ from ..helpers import Book, save
 pytestmark = pytest.mark.ci
 
 NODES = 1000
-FIRST = RestorePart(b"r" * 16, 0, packed(b""), last=False)
+FIRST = RestorePart(b"r" * 16, 0, compress_frames(b""), last=False)
 
 
 @pytest.fixture(autouse=True)

@@ -17,10 +17,10 @@ async def test_it_is_closed_until_consensus_follows_a_leader_again(near: World) 
 
     await read()
     for leadership in (Leadership(has_diverged=True), Leadership()):  # consensus may restart with the same log
-        near.role.leadership._take(leadership)
+        near.role.leadership._on_report(leadership)
         near.role._follow_divergence()
         assert not near.role.ready
         with pytest.raises(NoLeader, match="empty data directory"):
             await read()
-    near.role.leadership._take(Leadership(term=2, leader="other"))
+    near.role.leadership._on_report(Leadership(term=2, leader="other"))
     await read()

@@ -78,7 +78,7 @@ async def test_the_driver_counts_the_size_of_entries(near, monkeypatch):
 @in_virtual_time
 async def test_a_snapshot_does_not_wait_for_the_pause():
     async with pausing() as attached:
-        attached.handover.want(1)
+        attached.handover.request_snapshot(1)
         await skip(0)
         assert attached.snapshots == [1]
 
@@ -86,7 +86,7 @@ async def test_a_snapshot_does_not_wait_for_the_pause():
 @in_virtual_time
 async def test_a_snapshot_follows_the_entry_that_it_needs_immediately():
     async with pausing() as attached:
-        attached.handover.want(3)
+        attached.handover.request_snapshot(3)
         await attached.apply()
         await attached.apply()
         assert attached.snapshots == [3]

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rostra.catalog.driver.read_rounds import catching_up
+from rostra.catalog.driver.read_rounds import catching_up_message
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
 from rostra.errors import NoLeader
@@ -74,7 +74,7 @@ async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(ne
     view = (await hub.read([NODES], Consistency.DEFAULT)).views[0]
     state, loads = near.role.driver.state, view.loads
     await lose_consensus(near)
-    near.role.stream_servicer.end_watches(NoLeader())
+    near.role.stream_servicer.close_watches(NoLeader())
     near.consensus.down = False
     near.consensus.do(registration("next"))
     assert await names(hub) == ["kept", "lost-1", "lost-2", "next"]
@@ -95,7 +95,7 @@ async def test_a_catalog_without_its_consensus_says_so(near: World, hub: Hub) ->
 
 @pytest.mark.ci
 def test_a_server_without_a_state_counts_no_entries() -> None:
-    assert catching_up(0, 6 * 10**12) == "the server is still catching up with the leader: it has not loaded the state yet"
+    assert catching_up_message(0, 6 * 10**12) == "the server is still catching up with the leader: it has not loaded the state yet"
 
 
 @pytest.mark.ci

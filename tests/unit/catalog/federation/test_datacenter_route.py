@@ -11,7 +11,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.acl.replica import TROUBLE
-from rostra.catalog.acl.replication_servicer import CONFIRM_S
+from rostra.catalog.acl.replication_servicer import LEADER_TIMEOUT_S
 from rostra.catalog.federation import datacenter_route
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.common.model.catalog import Node, Registration
@@ -64,7 +64,7 @@ def older_primary(monkeypatch):
     wait = FreshReads.wait
 
     async def only_at_first(self, consistency, timeout_s=None):
-        if timeout_s != CONFIRM_S:
+        if timeout_s != LEADER_TIMEOUT_S:
             await wait(self, consistency, timeout_s)
 
     monkeypatch.setattr(FreshReads, "wait", only_at_first)
@@ -74,10 +74,10 @@ def older_primary(monkeypatch):
 async def unused_route(both):
     route = datacenter_route.DatacenterRoute(both.west[0].identity, "east", lambda at: both._connect(at, "east"), random.Random(1))
     route.is_kept = True
-    route.take([each.address for each in both.east])
+    route.set_servers([each.address for each in both.east])
     task = asyncio.create_task(route.run())
     try:
-        await route.opened()
+        await route.wait_until_open()
         yield route
     finally:
         await stop(task)
@@ -271,7 +271,7 @@ async def test_an_idle_route_keeps_a_good_server_and_leaves_a_bad_one_soon_after
         await asyncio.sleep(after_s)
         if fault:
             getattr(first, fault)()
-        async with route.chosen() as (connection, _):
+        async with route.choose_server() as (connection, _):
             assert connection.upstream.address == first.address
             await asyncio.sleep(WITHIN_S)
         assert (route.server == first.address) == (fault is None)

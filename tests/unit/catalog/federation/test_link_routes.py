@@ -54,7 +54,7 @@ class Linked:
         return SimpleNamespace(name="east", id=link_id, datacenter="east", servers=(self.provider.address,), **session)
 
     async def update(self) -> None:
-        self.router.take_links([self.link], lambda link, address: InProcessChannel(self.provider.listener))
+        self.router.set_links([self.link], lambda link, address: InProcessChannel(self.provider.listener))
         await asyncio.sleep(10)
 
     async def read(self, consistency=Consistency.DEFAULT):
@@ -117,7 +117,7 @@ async def test_a_refusal_ends_a_request_that_waits_for_its_permissions() -> None
         waiting = asyncio.create_task(west.views.reach("east").callers.permissions("root"))
         await asyncio.sleep(0.5)
         west.link.state = LinkState.REFUSED
-        west.router.take_links([west.link], lambda link, address: pytest.fail("a refused link must not connect"))
+        west.router.set_links([west.link], lambda link, address: pytest.fail("a refused link must not connect"))
         with pytest.raises(NoPath, match="refused by its provider"):
             await asyncio.wait_for(waiting, 0.5)
 

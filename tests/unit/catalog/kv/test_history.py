@@ -186,7 +186,7 @@ def test_a_large_removal_joins_the_versions_that_are_there() -> None:
 
 def test_the_oldest_versions_leave_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "MAX_BYTES", 100_000)
-    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 2)
+    monkeypatch.setattr(key_history, "CHUNKS_PER_SWEEP", 2)
     book = enabled()
     for number in range(1500):
         put(book, b"c/%d" % (number * 7 % 500), b"%d" % number)
@@ -231,8 +231,8 @@ def random_command(rng: random.Random) -> Any:
 @pytest.mark.parametrize("seed", range(6))
 def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "MAX_BYTES", limit := (3000, 8000, 10**6)[seed % 3])
-    monkeypatch.setattr(key_history, "FEW", seed % 2)
-    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", seed // 3)
+    monkeypatch.setattr(key_history, "BULK_REMOVAL_THRESHOLD", seed % 2)
+    monkeypatch.setattr(key_history, "CHUNKS_PER_SWEEP", seed // 3)
     rng, book, twin, states, answered = random.Random(seed), enabled(keep=5), enabled(keep=5), {}, 0
     for each in (book, twin) if seed < 4 else ():
         each.ok(HistoryChange(ENABLE, b"d", 2))
@@ -311,8 +311,8 @@ def test_no_command_takes_a_step_for_each_version(command: Any, monkeypatch: pyt
     book.ok(HistoryChange(ENABLE, b"d", 2))
     for number in range(count):
         put(book, b"c/%d/%d" % (number % 4, number), b"")
-    monkeypatch.setattr(key_history, "MAX_BYTES", count * key_history.OVERHEAD - 1)
-    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 0)
+    monkeypatch.setattr(key_history, "MAX_BYTES", count * key_history.CHANGE_OVERHEAD_BYTES - 1)
+    monkeypatch.setattr(key_history, "CHUNKS_PER_SWEEP", 0)
     with counted_lines() as lines:
         book.ok(command)
     assert lines() < count
@@ -320,7 +320,7 @@ def test_no_command_takes_a_step_for_each_version(command: Any, monkeypatch: pyt
 
 
 def test_disabling_keeps_the_keys_of_another_prefix_that_were_removed_with_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_history, "FEW", 0)
+    monkeypatch.setattr(key_history, "BULK_REMOVAL_THRESHOLD", 0)
     book = enabled()
     book.state.store.history.put(PastChange(sort_key_of(b"d/early", 1), None, Stamp(1), 1))
     book.ok(HistoryChange(ENABLE, b"d/", 2))
@@ -334,8 +334,8 @@ def test_disabling_keeps_the_keys_of_another_prefix_that_were_removed_with_its_o
 
 
 def test_a_full_history_drops_only_its_oldest_changes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_history, "MAX_BYTES", 8 * (key_history.OVERHEAD + len(b"c/0")))
-    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 0)
+    monkeypatch.setattr(key_history, "MAX_BYTES", 8 * (key_history.CHANGE_OVERHEAD_BYTES + len(b"c/0")))
+    monkeypatch.setattr(key_history, "CHUNKS_PER_SWEEP", 0)
     book = enabled()
     book.ok(HistoryChange(ENABLE, b"d/", 2))
     indexes = [put(book, b"c/%d" % number, b"") for number in range(8)]
@@ -344,7 +344,7 @@ def test_a_full_history_drops_only_its_oldest_changes(monkeypatch: pytest.Monkey
 
 
 def test_keys_that_were_removed_together_keep_their_versions_when_one_returns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(key_history, "FEW", 0)
+    monkeypatch.setattr(key_history, "BULK_REMOVAL_THRESHOLD", 0)
     book = enabled()
     put(book, b"c/a", b"a")
     put(book, b"c/b", b"b")

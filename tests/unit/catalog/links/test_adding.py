@@ -20,7 +20,7 @@ from rostra.agent.admission.link_session import send_to_any
 from rostra.agent.tls.authority import make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
 from rostra.catalog.authorization.access_control import AccessSettings
-from rostra.catalog.backup.mark import recovery_mark
+from rostra.catalog.backup.recovery_mark import recovery_mark
 from rostra.catalog.links.outgoing import OutgoingLinks
 from rostra.catalog.links.reader import LinkReader
 from rostra.common.admission.invitation import LinkInvite
@@ -153,7 +153,7 @@ async def test_bad_input_is_refused_before_the_provider_is_asked(reader, provide
     ):
         with pytest.raises(BadRequest, match=reason):
             await reader.add(*arguments)
-    monkeypatch.setattr(parts.access, "_reports", True)
+    monkeypatch.setattr(parts.access, "_report_only", True)
     with pytest.raises(Conflict, match="report mode"):
         await reader.add(text)
     assert (provider.requests, await reader.list()) == ([], [])

@@ -87,7 +87,7 @@ class Linked:
 
 @pytest.fixture
 async def linked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Linked]:
-    monkeypatch.setattr(watch_filter, "CATCH_UP_S", 60)
+    monkeypatch.setattr(watch_filter, "CATCH_UP_TIMEOUT_S", 60)
     async with AsyncExitStack() as stack:
         reader, provider = [await guarded.start(guarded.settings(tmp_path)) for _ in range(2)]
         stack.push_async_callback(stop, reader.task)
@@ -246,7 +246,7 @@ async def test_a_refused_token_fails_only_its_own_request_on_a_stream(linked: Li
 
 @pytest.mark.ci
 async def test_an_unknown_token_does_not_block_a_stream_without_a_leader(linked: Linked, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watch_filter, "CATCH_UP_S", 0.01)
+    monkeypatch.setattr(watch_filter, "CATCH_UP_TIMEOUT_S", 0.01)
     monkeypatch.setattr(linked.reader.role.access, "_catch_up", asyncio.Event().wait)
     call = await watch(linked.channel, subscribe(1, ID), subscribe(2, MANAGEMENT))
     assert (await next_of(call, "ended")).error.kind == "NoLeader"
@@ -308,7 +308,7 @@ async def test_a_closed_channel_fails_its_streams_instead_of_ending_them(linked:
 
 @pytest.mark.ci
 async def test_a_refusal_never_comes_between_fragments(linked: Linked, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.catalog.streams.messages.MAX_WHOLE_BYTES", 1)
+    monkeypatch.setattr("rostra.catalog.streams.messages.MAX_UNFRAGMENTED_BYTES", 1)
     monkeypatch.setattr("rostra.catalog.streams.messages.FRAGMENT_BYTES", 1)
     call = await watch(linked.channel, subscribe(1, MANAGEMENT))
     await next_of(call, "fragment")

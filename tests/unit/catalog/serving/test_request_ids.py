@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.catalog.acl.first_token import REPEAT_NS
+from rostra.catalog.acl.first_token import REPEAT_WINDOW_NS
 from rostra.catalog.core.request_ids import subject_of
 from rostra.catalog.core.results import CommandOutcome, Results
 from rostra.common.model.access import AuthMethod, BeginAccess, BindingRule, SetAccess, Token
@@ -173,9 +173,9 @@ async def test_a_clone_is_made_once(world: World) -> None:
 
 async def test_a_repeated_bootstrap_returns_its_token_for_a_short_time(world: World) -> None:
     first = await call(world, "BootstrapAcl")
-    world.role.acl_servicer._clock_ns = lambda: world.role.driver.state.time_ns + REPEAT_NS
+    world.role.acl_servicer._clock_ns = lambda: world.role.driver.state.time_ns + REPEAT_WINDOW_NS
     assert await call(world, "BootstrapAcl") == first
-    world.role.acl_servicer._clock_ns = lambda: world.role.driver.state.time_ns + REPEAT_NS + 1
+    world.role.acl_servicer._clock_ns = lambda: world.role.driver.state.time_ns + REPEAT_WINDOW_NS + 1
     with pytest.raises(PermissionDenied, match="no longer allowed"):
         await call(world, "BootstrapAcl")
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from rostra.catalog.serving.transaction_reads import visible_result, without_clues
+from rostra.catalog.serving.transaction_reads import visible_result, without_hidden_reads
 from rostra.common.access import Caller, Level, Permissions, Policy, read_rules
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.hiding import may_hide_results
@@ -23,7 +23,7 @@ def reader_of(target):
 
 @pytest.mark.parametrize(("target", "kept"), [('service "web"', [GET_CHECK, GET_SERVICE]), ('node "n1"', [GET_CHECK]), ('node "n2"', [])])
 def test_a_read_is_dropped_only_if_it_can_find_nothing_visible(target, kept):
-    assert [each for each in (GET_CHECK, GET_SERVICE) if without_clues(each, reader_of(target)) == each] == kept
+    assert [each for each in (GET_CHECK, GET_SERVICE) if without_hidden_reads(each, reader_of(target)) == each] == kept
 
 
 def test_the_check_of_a_node_is_as_visible_as_the_node():

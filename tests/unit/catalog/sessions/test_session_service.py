@@ -71,10 +71,10 @@ async def test_a_session_waits_for_the_check_of_a_new_member(world: World, node:
     world.gossip.change(member("New"))
     await world.until(lambda: "New" in world.role.members.members)
     wanted = Session("", node, node_checks=(SERF_HEALTH,))
-    monkeypatch.setattr(servicer, "NEW_MEMBER_S", 0.01)
+    monkeypatch.setattr(servicer, "NEW_MEMBER_WAIT_S", 0.01)
     with pytest.raises(BadRequest, match="Missing node"):
         await world.sessions.create(wanted)
-    monkeypatch.setattr(servicer, "NEW_MEMBER_S", 600.0)
+    monkeypatch.setattr(servicer, "NEW_MEMBER_WAIT_S", 600.0)
     creation = asyncio.create_task(world.sessions.create(wanted))
     with pytest.raises(BadRequest, match="Missing node"):
         await world.sessions.create(Session("", "no-member"))
@@ -152,7 +152,7 @@ async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
     near.consensus.lead(1, here=True)
     await near.client.register(registration("a"))
     await near.sessions.create(session(ttl=TTL))
-    await near.until(lambda: near.role.session_expiry._timers.next_end is not None)
+    await near.until(lambda: near.role.session_expiry._timers.next_deadline is not None)
     await pass_time(17)
     if cause == "the process stands still":
         with stopped_clock() as move:
@@ -206,18 +206,18 @@ async def test_a_session_whose_expiry_is_being_written_is_not_renewed(near: Worl
 async def test_only_the_leader_ends_sessions(near: World) -> None:
     await near.client.register(registration("a"))
     await near.sessions.create(session(ttl=TTL))
-    assert near.role.session_expiry._timers.next_end is None
+    assert near.role.session_expiry._timers.next_deadline is None
     near.consensus.lead(1, here=True)
-    await near.until(lambda: near.role.session_expiry._timers.next_end is not None)
+    await near.until(lambda: near.role.session_expiry._timers.next_deadline is not None)
 
 
 async def test_a_new_leader_gives_every_session_its_whole_time_again(ready: World) -> None:
     await ready.sessions.create(session(ttl=TTL))
     timers = ready.role.session_expiry._timers
-    await ready.until(lambda: timers.next_end is not None)
-    before = timers.next_end
+    await ready.until(lambda: timers.next_deadline is not None)
+    before = timers.next_deadline
     ready.consensus.lead(2, here=True)
-    await ready.until(lambda: (timers.next_end or 0.0) > before)
+    await ready.until(lambda: (timers.next_deadline or 0.0) > before)
 
 
 async def test_a_blocking_list_waits_for_the_next_change(ready: World) -> None:

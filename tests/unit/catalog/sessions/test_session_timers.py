@@ -40,7 +40,7 @@ def test_a_session_ends_after_twice_its_time_to_live() -> None:
     timers = SessionTimers()
     one = session(1)
     timers.follow(table(one), 100.0)
-    assert timers.next_end == 120.0
+    assert timers.next_deadline == 120.0
     assert timers.due(119.99) == []
     assert timers.due(120.0) == [one.id]
     assert timers.due(200.0) == []
@@ -50,7 +50,7 @@ def test_a_session_ends_after_twice_its_time_to_live() -> None:
 def test_a_session_without_time_to_live_never_ends(ttl: str) -> None:
     timers = SessionTimers()
     timers.follow(table(session(1, ttl)), 0.0)
-    assert timers.next_end is None
+    assert timers.next_deadline is None
     assert timers.renew(session(1, ttl), 5.0) is None
     assert timers.due(1e9) == []
 
@@ -84,7 +84,7 @@ def test_after_a_restart_all_sessions_have_their_whole_time_again() -> None:
     timers = SessionTimers()
     timers.follow(table(session(1)), 0.0)
     timers.restart()
-    assert timers.next_end is None
+    assert timers.next_deadline is None
     timers.follow(table(session(1)), 15.0)
     assert timers.due(34.9) == []
     assert timers.due(35.0) == [session(1).id]

@@ -12,7 +12,7 @@ from rostra.catalog.backup.backup import Backup
 from rostra.catalog.console.change_lists import ChangeList
 from rostra.catalog.console.history import ServiceHistory
 from rostra.catalog.store import changes as rings
-from rostra.catalog.store.standing import State, standing_of
+from rostra.catalog.store.health_summary import State, summarize_health
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level
 from rostra.common.access.permissions import Permissions, Policy
@@ -211,7 +211,7 @@ def test_the_rings_are_bounded_and_say_how_far_back_they_reach(monkeypatch: pyte
     book = filled()
     assert changes(book, kind=CHECK).reaches_ms == 1
     assert len(book.state.changes.effects) == 3
-    monkeypatch.setattr(rings, "MAX_PARTS", 0)
+    monkeypatch.setattr(rings, "MAX_MOVE_FIELDS", 0)
     book.later_s = 40.0
     book.register("b", service=service("db"))
     assert changes(book, kind=CHECK).reaches_ms == 20_001
@@ -292,4 +292,4 @@ def test_the_history_is_what_was_so_at_each_time(requests: list[Any]) -> None:
 
 
 def present(book: Book, name: str) -> dict[str, int]:
-    return dict(Counter(standing_of(instance.checks).state.name.lower() for instance in book.state.store.instances(name)))
+    return dict(Counter(summarize_health(instance.checks).state.name.lower() for instance in book.state.store.instances(name)))

@@ -52,7 +52,7 @@ def test_it_holds_what_a_dictionary_holds(seed) -> None:
                 removed = table.remove(first, last)
                 assert list(removed) == under(model, first, last)
                 if number:
-                    table.put_back(removed)
+                    table.insert_range(removed)
                 for record in () if number else removed:
                     del model[record.key]
             case 2:

@@ -63,7 +63,7 @@ class DnsClient:
         return await self.ask(ip_address(address).reverse_pointer, "PTR")
 
     async def reconnect(self):
-        self.role.stream_servicer.end_watches(NotReady("gone"))
+        self.role.stream_servicer.close_watches(NotReady("gone"))
         await asyncio.sleep(5)
 
     async def cut(self):

@@ -132,7 +132,7 @@ async def test_long_names_have_a_limit_that_short_ones_do_not(near: World, monke
 
 
 async def test_topics_that_were_left_do_not_pile_up(guarded: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(token_topics, "MAX_NEW", 10)
+    monkeypatch.setattr(token_topics, "MAX_NEW_PUBLISHERS", 10)
     publications, tokens = guarded.role.driver.publications, guarded.role.stream_servicer._tokens
     publications._max_bytes = publications._trim_at = 10 * 1024
     tokens._trim_at = 10

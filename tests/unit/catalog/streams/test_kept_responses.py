@@ -34,7 +34,7 @@ async def write(both, *commands):
 async def cut(agent, server=None):
     """Returns the servers that the agent had."""
     upstreams, agent.upstreams = agent.upstreams, []
-    (server or agent.server).role.stream_servicer.end_watches(NotReady("gone"))
+    (server or agent.server).role.stream_servicer.close_watches(NotReady("gone"))
     await until(lambda: not agent.hub.upstream)
     return upstreams
 
@@ -88,7 +88,7 @@ async def test_a_server_confirms_the_answers_that_it_has_not_given(event):
         agent.upstreams = upstreams
         await agent.catch_up()
         await asyncio.sleep(1.0)
-        assert len(driver.publications.kept) == 1
+        assert len(driver.publications.kept_responses) == 1
         await cut(agent)
         assert await answers(agent, "db", "web") == [FAILS, ON_A]
 
@@ -98,7 +98,7 @@ async def test_a_server_confirms_the_answers_that_it_has_not_given(event):
 async def test_after_a_move_an_answer_does_not_count_before_it_is_confirmed(monkeypatch):
     async with catalogs() as both, agent_at(both, "client") as agent:
         await answers(agent, "web")
-        monkeypatch.setattr(agent.server.role.stream_servicer, "_keep", lambda *_: None)
+        monkeypatch.setattr(agent.server.role.stream_servicer, "_handle_keep", lambda *_: None)
         agent.upstreams = await cut(agent)
         await agent.catch_up()
         await cut(agent)
@@ -126,7 +126,7 @@ async def test_a_server_says_what_it_forgets_and_random_names_displace_nothing(m
         await answers(agent, "db", "web", "random", "random")
         await cut(agent)
         assert await answers(agent, "db", "web") == [FAILS, ON_A]
-        assert len(agent.server.role.driver.publications.kept) == 0
+        assert len(agent.server.role.driver.publications.kept_responses) == 0
 
 
 @pytest.mark.ci
@@ -159,6 +159,6 @@ async def test_a_server_that_lags_confirms_a_name_that_it_lacks_and_tells_only_a
     async with catalogs() as both:
         notices, role = [], both.east[0].role
         index = role.driver.state.applied_index + 1
-        role.stream_servicer.one_shot_reads.confirm(kept_responses.Keeper(notices.append), 7, DB, index)
+        role.stream_servicer.one_shot_reads.confirm(kept_responses.ClientCache(notices.append), 7, DB, index)
         await write(both, primary("a", "10.0.0.1"), *CHANGES["moved"])
         assert notices == [KeptNotice(7, is_confirmed=True), KeptNotice(7, index + 1)]

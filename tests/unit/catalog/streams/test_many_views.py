@@ -109,7 +109,7 @@ async def test_an_older_server_is_asked_for_the_larger_topic(leader: World, add_
         stream.batches = False
 
     monkeypatch.setattr(WatchStream, "_accept", of_older_server)
-    leader.role.stream_servicer.end_watches(Busy("restart"))
+    leader.role.stream_servicer.close_watches(Busy("restart"))
     await until(lambda: hub.stats()["views"]["reconnects"] == "1")
     await leader.role.writes.write(op("set", b"app/y"))
     assert keys((await woken).views[0]) == ["app/x", "app/y"]

@@ -74,7 +74,7 @@ class Bench:
     async def cut(self) -> None:
         """Takes the server away, some time ago."""
         self.upstreams = []
-        self.world.role.stream_servicer.end_watches(NotReady("gone"))
+        self.world.role.stream_servicer.close_watches(NotReady("gone"))
         await until(lambda: not self.hub.upstream)
         self.hub._failover_driver.lost_at -= 10
 

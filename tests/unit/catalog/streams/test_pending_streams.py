@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from rostra.catalog.streams import pending_streams
-from rostra.catalog.streams.pending_streams import LONGEST_GAP_S, STEP_S, PendingStreams
+from rostra.catalog.streams.pending_streams import MAX_GAP_S, PAUSE_S, PendingStreams
 from rostra.errors import Busy
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
@@ -24,16 +24,16 @@ async def test_a_lone_pending_stream_does_not_wait_and_others_enter_in_their_ord
     line = PendingStreams()
     for _ in range(2):
         waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(5)))
-        assert waited_s == pytest.approx([STEP_S * place for place in range(5)])
-        await asyncio.sleep(2 * STEP_S)
+        assert waited_s == pytest.approx([PAUSE_S * place for place in range(5)])
+        await asyncio.sleep(2 * PAUSE_S)
 
 
 @in_virtual_time
 async def test_a_busy_server_lets_few_in_but_not_none() -> None:
     line = PendingStreams()
-    with slow_turns(2 * STEP_S):
+    with slow_turns(2 * PAUSE_S):
         waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(11)))
-    assert 10 * LONGEST_GAP_S <= waited_s[-1] <= 15 * LONGEST_GAP_S
+    assert 10 * MAX_GAP_S <= waited_s[-1] <= 15 * MAX_GAP_S
 
 
 @in_virtual_time
@@ -47,4 +47,4 @@ async def test_a_full_line_refuses_and_those_who_give_up_make_room(monkeypatch: 
     for task in waiting:
         task.cancel()
     await asyncio.wait(waiting)
-    assert await entered_after_s(line) == pytest.approx(STEP_S)
+    assert await entered_after_s(line) == pytest.approx(PAUSE_S)

@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from rostra.catalog.streams import reports as module
-from rostra.catalog.streams.reports import IDLE_RATE, MOST_ENTRIES, Listener, Reports
+from rostra.catalog.streams.reports import IDLE_REPORTS_PER_S, MAX_ENTRIES_BETWEEN_REPORTS, ReportRecipient, ReportScheduler
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.messages import Pace
 from rostra.common.role_clients.streams import BidiStream
@@ -23,23 +23,24 @@ from ..fake_consensus_servicer import IDENTITY
 WELL = Contact(known_leader=True)
 
 
-def listening(reports: Reports, longest_ms: int) -> tuple[Listener, list[Contact]]:
+def listening(reports: ReportScheduler, longest_ms: int) -> tuple[ReportRecipient, list[Contact]]:
     told: list[Contact] = []
-    listener = Listener(told.append)
+    listener = ReportRecipient(told.append)
     reports.add(listener, WELL)
-    reports.pace(listener, longest_ms, lambda: WELL)
+    reports.set_max_interval(listener, longest_ms, lambda: WELL)
     return listener, told
 
 
-def with_idle(count: int) -> Reports:
-    reports = Reports()
+def with_idle(count: int) -> ReportScheduler:
+    reports = ReportScheduler()
     for _ in range(count):
         listening(reports, 10_000)
     return reports
 
 
 @pytest.mark.parametrize(
-    ("idle", "longest_ms", "interval_s"), [(0, 10_000, 4), (6 * IDLE_RATE - 1, 10_000, 6), (0, 1000, 1), (999, 10_000, 10), (999, 0, 1)]
+    ("idle", "longest_ms", "interval_s"),
+    [(0, 10_000, 4), (6 * IDLE_REPORTS_PER_S - 1, 10_000, 6), (0, 1000, 1), (999, 10_000, 10), (999, 0, 1)],
 )
 def test_each_report_comes_when_it_was_announced(idle: int, longest_ms: int, interval_s: int) -> None:
     reports = with_idle(idle)
@@ -59,11 +60,11 @@ def test_an_idle_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wake
     reports.report_due(WELL, 1.0)
     told.clear()
     reports.report_all(Contact())
-    reports.report_due(Contact(applied_index=MOST_ENTRIES - 1), 2.0)
-    reports.report_due(Contact(applied_index=MOST_ENTRIES), 3.0)
-    reports.pace(listener, 0, lambda: WELL)
+    reports.report_due(Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS - 1), 2.0)
+    reports.report_due(Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS), 3.0)
+    reports.set_max_interval(listener, 0, lambda: WELL)
     reports.report_due(WELL, 4.0)
-    assert told == [Contact(next_within_ms=10_000), Contact(applied_index=MOST_ENTRIES, next_within_ms=10_000), WELL, WELL]
+    assert told == [Contact(next_within_ms=10_000), Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS, next_within_ms=10_000), WELL, WELL]
 
 
 @pytest.mark.parametrize("fault", [Contact(known_leader=True, last_contact_ms=2001), Contact(known_leader=True, hindrance="catching up")])
@@ -76,7 +77,7 @@ def test_an_idle_stream_that_was_told_of_a_fault_hears_of_its_end_within_a_secon
 
 
 async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "IDLE_RATE", 1)
+    monkeypatch.setattr(module, "IDLE_REPORTS_PER_S", 1)
     servicer = world.role.stream_servicer
     for _ in range(9):
         listening(servicer.reports, 10_000)
@@ -90,7 +91,7 @@ async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypa
 
 async def test_an_agent_of_version_0_2_gets_every_report_beside_idle_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its opening has only a Hello, and it never sends a pace."""
-    monkeypatch.setattr(module, "IDLE_RATE", 1)
+    monkeypatch.setattr(module, "IDLE_REPORTS_PER_S", 1)
     monkeypatch.setattr(world.role.stream_servicer, "send_due_reports", lambda: None)  # the role's own report would replace an unsent one
     reports = world.role.stream_servicer.reports
     (_, rare), *_ = (listening(reports, 10_000) for _ in range(9))

@@ -86,7 +86,7 @@ async def test_an_address_may_have_very_many_instances():
 async def test_unknown_addresses_leave_nothing_at_the_server_and_a_repeated_one_is_answered_locally():
     async with dns_client() as client:
         assert set(await asyncio.gather(*(client.reverse(f"10.7.0.{number}") for number in range(200)))) == {"REFUSED"}
-        assert (client.subscribed, len(client.role.driver.publications.kept)) == ({"NODES"}, 0)
+        assert (client.subscribed, len(client.role.driver.publications.kept_responses)) == ({"NODES"}, 0)
         client.requests()
         for number in range(10):
             assert await client.reverse(ADDRESS) == "REFUSED"

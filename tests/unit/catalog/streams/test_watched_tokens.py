@@ -112,7 +112,7 @@ async def test_no_barrier_passes_a_change_of_permissions(world: World, hub: Hub,
 async def test_a_new_stream_ends_only_the_permissions_that_changed_meanwhile(world: World, hub: Hub) -> None:
     tokens = await members(world, 3)
     found = await permissions_of(hub, tokens)
-    world.role.stream_servicer.end_watches(Resync("the test ends the stream"))
+    world.role.stream_servicer.close_watches(Resync("the test ends the stream"))
     await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, tokens[0].accessor_id))
     await world.role.writes.write(SetAccess(replace(tokens[1], roles=())))
     await world.until(lambda: not found[0].is_current and not found[1].is_current)
@@ -129,7 +129,7 @@ async def test_a_token_with_a_long_policy_is_found(world: World, hub: Hub) -> No
 
 
 async def test_a_stream_hears_only_of_its_own_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(messages, "MAX_WHOLE_BYTES", 10)  # as with policies that are larger than a message
+    monkeypatch.setattr(messages, "MAX_UNFRAGMENTED_BYTES", 10)  # as with policies that are larger than a message
     monkeypatch.setattr(messages, "FRAGMENT_BYTES", 50)
     first, second, third = await members(world, 3)
     async with world.streams.watch() as watch:

@@ -114,7 +114,7 @@ async def test_so_does_the_new_value_of_an_elected_candidate(world):
 @pytest.mark.parametrize("has_room", [True, False])
 async def test_held_writes_share_rounds_and_keep_their_order(world, monkeypatch, has_room):
     if not has_room:
-        monkeypatch.setattr(backlog, "MAX_BYTES", 3 * backlog.TASK_BYTES)
+        monkeypatch.setattr(backlog, "MAX_BYTES", 3 * backlog.TASK_OVERHEAD_BYTES)
     log = world.consensus
     log.deaf = True
     log.rounds.clear()

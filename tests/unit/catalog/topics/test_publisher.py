@@ -369,7 +369,7 @@ def test_snapshots_of_keys_pause_until_they_are_confirmed_and_others_pass() -> N
         return [send for sends in iter(session.turn, []) for send in sends if isinstance(send, SendPart)]
 
     in_flight = parts()
-    session.confirm(999)
+    session.handle_receipt(999)
     session.subscribe(9, publisher("a"))
     session.respond_to_barrier(1, 1)
     assert [type(send) for send in session.turn()] == [SendReached, SendPart]
@@ -379,6 +379,6 @@ def test_snapshots_of_keys_pause_until_they_are_confirmed_and_others_pass() -> N
         assert size < WINDOW_BYTES + MAX_PART_BYTES
         total += size
         for send in in_flight:
-            session.confirm(send.receipt)
+            session.handle_receipt(send.receipt)
         in_flight = parts()
     assert total == 8 * 20 * len(value)

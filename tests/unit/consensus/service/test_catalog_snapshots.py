@@ -93,7 +93,7 @@ async def test_the_parts_of_a_dead_restore_are_dropped_and_no_start_loads_them_a
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("rostra.catalog.driver.handover.PULSE_S", 0.02)
-    monkeypatch.setattr("rostra.catalog.cluster.leader_loop.FIRST_LIST_S", 0.0)
+    monkeypatch.setattr("rostra.catalog.cluster.leader_loop.FIRST_LIST_TIMEOUT_S", 0.0)
     async with running(tmp_path) as node:
         await node.catalog.writes.write(RestorePart(bytes(16), 0, zlib.compress(b""), last=False))
     async with running(tmp_path) as node:

@@ -173,7 +173,7 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
 async def test_the_first_read_at_a_server_needs_no_view(near, monkeypatch, path, query):
     selected, select = [], Selector.pages
     monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
-    monkeypatch.setattr(large, "FEW", 5)
+    monkeypatch.setattr(large, "LARGE_THRESHOLD", 5)
     first = await near.get(path, query)
     assert near.hub.stats()["views"]["topics"] == "0"
     assert len(selected) == 1
@@ -186,7 +186,7 @@ def very_large(monkeypatch):
     """Makes every list very large, and returns the selections that the catalog has run."""
     selected, select = [], Selector.pages
     monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
-    monkeypatch.setattr(large, "FEW", 5)
+    monkeypatch.setattr(large, "LARGE_THRESHOLD", 5)
     monkeypatch.setattr(topic_lists, "SMALL", 5)
     monkeypatch.setattr("rostra.common.role_clients.topic_lists.SMALL", 5)
     return selected
@@ -298,7 +298,7 @@ async def test_a_blocking_query_waits_for_a_change_or_its_time(catalog, tight, p
 
 @pytest.mark.ci
 async def test_a_watcher_that_is_always_behind_is_slowed_down_by_the_size_of_the_list(world, monkeypatch):
-    monkeypatch.setattr(large, "PAUSE_S", 100.0)
+    monkeypatch.setattr(large, "MIN_WAIT_PER_RECORD_S", 100.0)
     world.hub.apply_all([instance(1), instance(2)])
     waiting = asyncio.create_task(TopicListClient(world.hub.channel).list(Selection(NODES), ReadOptions(wait_index=1)))
     await skip(100)

@@ -35,7 +35,8 @@ def known_names(document: dict[str, Any]) -> list[str]:
 @pytest.mark.small_tables
 @pytest.mark.parametrize("seed", range(4))
 async def test_no_body_makes_it_fail(world: World, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.catalog.sessions.servicer.NEW_MEMBER_S", 0.0)  # each session would wait for a node that nobody registers
+    # each session would wait for a node that nobody registers
+    monkeypatch.setattr("rostra.catalog.sessions.servicer.NEW_MEMBER_WAIT_S", 0.0)
     rng = random.Random(seed)
     names = known_names(msgspec.json.decode((await world.get("/v1/openapi.json")).body))
     connection = await world.connect()

@@ -33,7 +33,7 @@ class Target(NamedTuple):
         return f"{'https' if self.is_tls else 'http'}://{self.authority}"
 
     @property
-    def shown(self) -> str:
+    def display_url(self) -> str:
         """The URL for messages. The query is omitted, because it can contain a secret."""
         return self.origin + self.path.partition("?")[0]
 
@@ -61,18 +61,20 @@ def check_url(url: str) -> Target:
     return Target(host, port or (443 if is_tls else 80), path, is_tls)
 
 
-def check_next(previous: Target, url: str) -> Target:
+def check_next_url(previous: Target, url: str) -> Target:
     """Parses a URL from the response of ``previous``. Raises ``BadRequest`` if it is invalid, or downgrades from HTTPS to HTTP."""
     target = check_url(url)
     if previous.is_tls and not target.is_tls:
-        raise BadRequest(f"{previous.shown} leads to {target.shown}, which is not encrypted")
+        raise BadRequest(f"{previous.display_url} leads to {target.display_url}, which is not encrypted")
     return target
 
 
 def refuse_exposed(target: Target) -> None:
     """Raises ``BadRequest`` for a target that ``is_exposed``."""
     if target.is_exposed:
-        raise BadRequest(f"{target.shown} is not encrypted: use https. Plain http is permitted only for localhost and loopback addresses")
+        raise BadRequest(
+            f"{target.display_url} is not encrypted: use https. Plain http is permitted only for localhost and loopback addresses"
+        )
 
 
 def _is_loopback(host: str) -> bool:

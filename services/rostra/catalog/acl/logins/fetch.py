@@ -13,7 +13,7 @@ from urllib.parse import urljoin, urlsplit
 
 from msgspec import DecodeError, Struct, json
 
-from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
+from rostra.catalog.acl.logins.addresses import Target, check_next_url, refuse_exposed
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.net.client_tls import client_context
 from rostra.common.net.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange
@@ -34,7 +34,7 @@ _PROXY_FAILURES: Final = (403, 407, 502, 503, 504)
 """The statuses that a proxy returns, for plain HTTP, if it cannot reach a host."""
 
 
-class Page(Struct, frozen=True):
+class FetchedPage(Struct, frozen=True):
     """The HTTP response from ``target``."""
 
     target: Target
@@ -70,17 +70,17 @@ async def fetch(
     scheme: str = "Bearer",
     body: bytes | None = None,
     body_type: str = "application/json",
-    admit: Callable[[Target], None] = refuse_exposed,
-) -> Page:
+    check_target: Callable[[Target], None] = refuse_exposed,
+) -> FetchedPage:
     """Sends a GET, or a POST with ``body``, follows redirects, and returns the response. Raises ``Unavailable``.
 
-    ``authorities`` has the trusted CAs in PEM; if it is empty, the system's are used. ``admit`` is called before each request, and raises
-    ``BadRequest`` to prevent it. ``token`` and ``body`` are sent only to the origin of ``target``. If the proxy cannot reach the host, the
-    request is sent directly.
+    ``authorities`` has the trusted CAs in PEM; if it is empty, the system's are used. ``check_target`` is called before each request, and
+    raises ``BadRequest`` to prevent it. ``token`` and ``body`` are sent only to the origin of ``target``. If the proxy cannot reach the
+    host, the request is sent directly.
     """
     through = ""
 
-    async def send(target: Target, *, is_direct: bool) -> Page:
+    async def send(target: Target, *, is_direct: bool) -> FetchedPage:
         nonlocal through
         route = HttpRoute(urlsplit(target.origin), is_direct=is_direct)
         through = route.through or through
@@ -90,14 +90,14 @@ async def fetch(
             raise ProxyError(f"{page.status_text}{route.through}")
         return page
 
-    async def send_with_fallback(target: Target) -> Page:
+    async def send_with_fallback(target: Target) -> FetchedPage:
         nonlocal through
         through = ""
         try:
             return await send(target, is_direct=False)
         except ProxyError as error:
             advice = "list an internal host in NO_PROXY"
-            log.warning("the proxy failed, connecting directly", extra={"url": target.shown, "error": str(error), "advice": advice})
+            log.warning("the proxy failed, connecting directly", extra={"url": target.display_url, "error": str(error), "advice": advice})
             through = f" directly, and {error}"
             try:
                 return await send(target, is_direct=True)
@@ -107,20 +107,22 @@ async def fetch(
     try:
         async with asyncio.timeout(TIMEOUT_S):
             for _ in range(MAX_REDIRECTS + 1):
-                admit(target)
+                check_target(target)
                 page = await send_with_fallback(target)
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
-                target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
+                target = check_next_url(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
-                    raise Unavailable(f"{page.target.shown} redirects to {target.origin}, but credentials go only to the configured host")
+                    raise Unavailable(
+                        f"{page.target.display_url} redirects to {target.origin}, but credentials go only to the configured host"
+                    )
     except TimeoutError:
-        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s{through}") from None
+        raise Unavailable(f"{target.display_url} did not answer within {TIMEOUT_S:g} s{through}") from None
     except BadRequest as error:
         raise Unavailable(str(error)) from None
     except (OSError, ValueError, ExchangeError, ProxyError) as error:
-        raise Unavailable(f"{target.shown} cannot be read: {error or type(error).__name__}") from None
-    raise Unavailable(f"{target.shown} was not reached within {MAX_REDIRECTS} redirects")
+        raise Unavailable(f"{target.display_url} cannot be read: {error or type(error).__name__}") from None
+    raise Unavailable(f"{target.display_url} was not reached within {MAX_REDIRECTS} redirects")
 
 
 @lru_cache(maxsize=32)
@@ -138,7 +140,7 @@ def _request(route: HttpRoute, target: Target, authorization: str, body: bytes |
     return route.request("GET" if body is None else "POST", target.path, headers.items(), body or b"")
 
 
-async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | None, request: bytes) -> Page:
+async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | None, request: bytes) -> FetchedPage:
     response = Response(Tail(MAX_BYTES))
     try:
         await exchange(await route.open(context), request, response, limit=MAX_BYTES)
@@ -149,4 +151,4 @@ async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | 
     if not response.is_complete:
         raise ExchangeError("the body is malformed, or the connection was closed too early")
     headers = response.headers
-    return Page(target, response.status, response.tail.data, headers.get("location", ""), headers.get("www-authenticate", ""))
+    return FetchedPage(target, response.status, response.tail.data, headers.get("location", ""), headers.get("www-authenticate", ""))

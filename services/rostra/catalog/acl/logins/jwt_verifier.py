@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from rostra.catalog.acl.logins.key_sets import FetchedKeys
 from rostra.catalog.acl.logins.keys import Key, read_public_key
 from rostra.catalog.acl.logins.settings import JwtSettings
-from rostra.catalog.acl.logins.web_tokens import Claims, check_claims, key_id_of, names_in, read_claims
+from rostra.catalog.acl.logins.web_tokens import Claims, check_claims, identity_from_claims, key_id_of, read_claims
 from rostra.common.filters.logins import Identity
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
@@ -24,11 +24,13 @@ class JwtVerifier:
         self._from_provider = from_provider
         self._settings = settings
         self._clock = clock
-        self._given = [read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)]
+        self._configured_keys = [
+            read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)
+        ]
         self.fetched = FetchedKeys(settings, clock, requires_https=requires_https)
 
     async def prepare(self) -> Sequence[str]:
-        if self._given:
+        if self._configured_keys:
             return ()
         name = "JWKSURL" if self._settings.keys_url else "OIDCDiscoveryURL"
         try:
@@ -37,7 +39,7 @@ class JwtVerifier:
             raise BadRequest(f"Invalid Auth Method: error checking {name}: {error}", field=f"Config.{name}") from None
 
     async def verify(self, token: str) -> Identity:
-        return names_in(await self.claims(token), self._settings)
+        return identity_from_claims(await self.claims(token), self._settings)
 
     async def claims(self, token: str) -> Claims:
         """Validates the token, and returns its claims."""
@@ -51,13 +53,13 @@ class JwtVerifier:
     async def signed_claims(self, token: str) -> Claims:
         """Returns the token's claims after checking only its signature."""
         key_id = key_id_of(token)
-        if self._given:
-            return await self._read(token, self._given)
-        keys = await self.fetched.known(key_id)
+        if self._configured_keys:
+            return await self._read(token, self._configured_keys)
+        keys = await self.fetched.candidates(key_id)
         try:
             return await self._read(token, keys)
         except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
-            renewed = await self.fetched.renewed(key_id, immediately=self._from_provider)
+            renewed = await self.fetched.refreshed_candidates(key_id, immediately=self._from_provider)
             unreadable = self.fetched.unreadable(key_id)
             if renewed == keys and not unreadable:
                 raise

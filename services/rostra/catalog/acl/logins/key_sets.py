@@ -7,19 +7,19 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from rostra.catalog.acl.logins.addresses import Target, check_next, check_url
-from rostra.catalog.acl.logins.fetch import Page, fetch
+from rostra.catalog.acl.logins.addresses import Target, check_next_url, check_url
+from rostra.catalog.acl.logins.fetch import FetchedPage, fetch
 from rostra.catalog.acl.logins.keys import Key, KeySet, read_key_set
 from rostra.catalog.acl.logins.settings import MAX_KEYS, JwtSettings
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 log = logging.getLogger("rostra.catalog")
 
-FRESH_S: Final = 300.0
+REFRESH_AFTER_S: Final = 300.0
 """Keys are fetched again after this time, so that withdrawn ones stop working."""
-KEPT_S: Final = 3600.0
+MAX_AGE_S: Final = 3600.0
 """How long cached keys stay in use if they cannot be fetched again."""
-PAUSE_S: Final = 10.0
+MIN_FETCH_INTERVAL_S: Final = 10.0
 """The shortest time between two fetches caused by tokens that no known key has signed. Anybody can send such tokens."""
 NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: configure it to sign with a key pair, not with HS256"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can modify this traffic can log in"
@@ -36,20 +36,20 @@ class FetchedKeys:
         self._clock = clock
         self._requires_https = requires_https
         self._key_set = KeySet()
-        self._description: dict[str, Any] = {}
+        self._discovery_document: dict[str, Any] = {}
         self._fetched_at = self._tried_at = float("-inf")
         self._problem = ""
         self._renewal: asyncio.Task[None] | None = None
         self._exposed = ""
         """The first origin that was contacted without encryption."""
 
-    async def known(self, key_id: str) -> Sequence[Key]:
+    async def candidates(self, key_id: str) -> Sequence[Key]:
         """Returns the keys that may have signed a token with this key ID. While one login refreshes them, the others use the cached
         ones."""
         await self._keep_fresh()
         return self._with_id(key_id)
 
-    async def renewed(self, key_id: str, *, immediately: bool = False) -> Sequence[Key]:
+    async def refreshed_candidates(self, key_id: str, *, immediately: bool = False) -> Sequence[Key]:
         """Fetches the keys again, and returns those that match the key ID. Raises ``Unavailable`` if no keys are recent enough.
 
         The fetch is skipped if there has just been one, unless ``immediately`` is set.
@@ -66,29 +66,30 @@ class FetchedKeys:
             return ""
         return f'the key "{key_id[:200]}" of the provider cannot be read: {reasons[key_id]}'
 
-    async def description(self) -> dict[str, Any]:
+    async def discovery_document(self) -> dict[str, Any]:
         """Returns the provider's discovery document, which is fetched together with the keys."""
         await self._keep_fresh()
-        return self._description
+        return self._discovery_document
 
     async def _keep_fresh(self) -> None:
-        if self._age_s() > (FRESH_S if self._renewal is None else KEPT_S):
+        if self._age_s() > (REFRESH_AFTER_S if self._renewal is None else MAX_AGE_S):
             await self._fetch_again()
 
     async def _fetch_again(self, *, immediately: bool = False) -> None:
-        if self._renewal is None and (immediately or abs(self._clock() - self._tried_at) > PAUSE_S):  # the clock can be set back
+        # the clock can be set back
+        if self._renewal is None and (immediately or abs(self._clock() - self._tried_at) > MIN_FETCH_INTERVAL_S):
             # A separate task, bounded by its request timeouts. Otherwise a client could prevent every fetch by disconnecting.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
         if self._renewal is not None:
             await asyncio.shield(self._renewal)
-        if self._age_s() > KEPT_S:
+        if self._age_s() > MAX_AGE_S:
             raise Unavailable(f"the keys of the auth method cannot be fetched: {self._problem}")
 
     async def fetch(self) -> Sequence[str]:
         """Fetches the keys now. Returns warnings. Raises ``Unavailable``."""
         settings = self._settings
         target = await self._discover(settings.discovery_url) if settings.discovery_url else check_url(settings.keys_url)
-        document = _document(await fetch(target, settings.authorities, admit=self._admit))
+        document = _document(await fetch(target, settings.authorities, check_target=self._check_target))
         self._key_set = await asyncio.to_thread(read_key_set, document)
         self._fetched_at = self._tried_at = self._clock()
         warnings = [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
@@ -109,23 +110,23 @@ class FetchedKeys:
         """Fetches the discovery document, and returns the URL of the keys (OpenID Connect Discovery 1.0, section 4)."""
         try:
             target = check_url(f"{issuer.rstrip('/')}/.well-known/openid-configuration")
-            page = await fetch(target, self._settings.authorities, admit=self._admit)
+            page = await fetch(target, self._settings.authorities, check_target=self._check_target)
             document = _document(page)
             if (named := document.get("issuer")) != issuer:
                 raise Unavailable(f'issuer did not match the issuer returned by provider, expected "{issuer}" got "{str(named)[:200]}"')
-            self._description = document
-            return check_next(page.target, str(document.get("jwks_uri")))
+            self._discovery_document = document
+            return check_next_url(page.target, str(document.get("jwks_uri")))
         except BadRequest as error:
             raise Unavailable(f"the provider names no usable URL of its keys (jwks_uri): {error}") from None
 
-    def _admit(self, target: Target) -> None:
+    def _check_target(self, target: Target) -> None:
         if not target.is_exposed:
             return
         if self._requires_https:
-            raise BadRequest(f"{target.shown} is not encrypted, and acl.require_https_for_jwks is set")
+            raise BadRequest(f"{target.display_url} is not encrypted, and acl.require_https_for_jwks is set")
         if not self._exposed:
             self._exposed = target.origin
-            log.warning(EXPOSED, extra={"url": target.shown})
+            log.warning(EXPOSED, extra={"url": target.display_url})
 
     def _with_id(self, key_id: str) -> Sequence[Key]:
         keys = [key for key in self._key_set.keys if not key_id or key.id in ("", key_id)]
@@ -137,8 +138,8 @@ class FetchedKeys:
         return abs(self._clock() - self._fetched_at)  # the clock can be set back
 
 
-def _document(page: Page) -> dict[str, Any]:
+def _document(page: FetchedPage) -> dict[str, Any]:
     try:
         return page.json()
     except Unavailable as error:
-        raise Unavailable(f"{error} (GET {page.target.shown})") from None
+        raise Unavailable(f"{error} (GET {page.target.display_url})") from None

@@ -16,16 +16,16 @@ from cryptography import x509
 from msgspec import DecodeError, json
 
 from rostra.catalog.acl.logins.addresses import check_url
-from rostra.catalog.acl.logins.fetch import Page, fetch
+from rostra.catalog.acl.logins.fetch import FetchedPage, fetch
 from rostra.catalog.acl.logins.settings import KubernetesSettings, read_kubernetes_settings
 from rostra.catalog.acl.logins.web_tokens import key_id_of
 from rostra.common.filters.logins import Identity
 from rostra.common.listener.failed_logins import FailureLimit
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
-MAX_FAILURES: Final = 200
+FAILURE_BURST: Final = 200
 FAILURES_PER_S: Final = 50.0
-"""The rate limit for failed reviews per auth method, across all addresses, after a burst of ``MAX_FAILURES``."""
+"""The rate limit for failed reviews per auth method, across all addresses, after a burst of ``FAILURE_BURST``."""
 MAX_REASON: Final = 500
 """The most characters of an API server's message that are passed on."""
 
@@ -49,7 +49,7 @@ class KubernetesVerifier:
         except (jwt.InvalidTokenError, UnicodeError, RecursionError) as error:
             problem = f"Config.ServiceAccountJWT is not a valid JWT: {error}"
             raise BadRequest(f"Invalid Auth Method: {problem}", field="Config.ServiceAccountJWT") from None
-        self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many failed logins through this auth method")
+        self._failures = FailureLimit(FAILURE_BURST, FAILURES_PER_S, "too many failed logins through this auth method")
 
     async def prepare(self) -> Sequence[str]:
         """Does nothing, as in Consul, because the API server may start later."""
@@ -83,29 +83,29 @@ class KubernetesVerifier:
         page = await self._request("/apis/authentication.k8s.io/v1/tokenreviews", json.encode(review))
         status = _object(self._content(page, token), "status")
         if status.get("error"):
-            raise PermissionDenied(f"lookup failed: {self._shown(status['error'], token)}")
+            raise PermissionDenied(f"lookup failed: {self._sanitized(status['error'], token)}")
         if status.get("authenticated") is not True:
             raise PermissionDenied("lookup failed: service account jwt not valid")
         return _object(status, "user")
 
-    async def _request(self, path: str, body: bytes | None = None) -> Page:
+    async def _request(self, path: str, body: bytes | None = None) -> FetchedPage:
         settings = self._settings
         return await fetch(check_url(settings.host + path), settings.authorities, token=settings.token, body=body)
 
-    def _content(self, page: Page, token: str) -> Mapping[str, Any]:
+    def _content(self, page: FetchedPage, token: str) -> Mapping[str, Any]:
         try:
             return page.json()
         except Unavailable as error:
-            reason = f": {self._shown(message, token)}" if (message := _message(page)) else ""
+            reason = f": {self._sanitized(message, token)}" if (message := _message(page)) else ""
             raise Unavailable(f"the API server of Kubernetes did not verify the login: {error}{reason}") from None
 
-    def _shown(self, text: object, token: str) -> str:
+    def _sanitized(self, text: object, token: str) -> str:
         """Returns a message of the API server as one short line without credentials, for the client and the log."""
         hidden = str(text).replace(self._settings.token, "<hidden>").replace(token, "<hidden>")
         return " ".join(hidden[:MAX_REASON].split())
 
 
-def _message(page: Page) -> str:
+def _message(page: FetchedPage) -> str:
     """Returns the reason in a ``Status`` object, such as a permission that the reviewer lacks. Empty for any other response."""
     try:
         status = json.decode(page.body, type=dict[str, Any])

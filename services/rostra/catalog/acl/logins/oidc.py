@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
-from rostra.catalog.acl.logins.oidc_errors import shown
+from rostra.catalog.acl.logins.oidc_errors import one_line
 from rostra.catalog.acl.logins.oidc_requests import ProviderRequests, UserInfoRefused, new_deadline
 from rostra.catalog.acl.logins.oidc_state import VALID_S, State, StateKey, base64url
 from rostra.catalog.acl.logins.settings import OidcSettings
-from rostra.catalog.acl.logins.web_tokens import Claims, Unreadable, lacking_claims, names_in
+from rostra.catalog.acl.logins.web_tokens import Claims, Unreadable, identity_from_claims, missing_claims
 from rostra.common.filters.logins import Identity
 from rostra.common.model.access import OidcCallback
 from rostra.common.model.access_rules import as_token_name
@@ -88,7 +88,7 @@ class OidcVerifier:
         }
         return f"{target.origin}{target.path}{'&' if '?' in target.path else '?'}{urlencode(query, quote_via=quote)}"
 
-    async def finish(self, method: str, callback: OidcCallback) -> Person:
+    async def finish_login(self, method: str, callback: OidcCallback) -> Person:
         """Exchanges the callback's code for an ID token, and returns the person. Only the provider knows if the code was already used.
 
         Raises ``PermissionDenied`` if the login is invalid, and ``Unavailable`` if the provider fails.
@@ -96,7 +96,7 @@ class OidcVerifier:
         state, deadline = self._key.read(callback.state, method, callback.client_nonce, self._clock()), new_deadline()
         if state.redirect_uri not in self._settings.redirect_uris:
             raise PermissionDenied("the redirect URI is no longer in AllowedRedirectURIs")
-        description = await self._provider.description(deadline)
+        description = await self._provider.discovery_document(deadline)
         self._check_callback(callback, announces_issuer=description.get("authorization_response_iss_parameter_supported") is True)
         form = {"grant_type": "authorization_code", "code": callback.code, "redirect_uri": state.redirect_uri}
         tokens = await self._provider.tokens({**form, "code_verifier": self._key.derive("verifier", state.random)}, deadline)
@@ -111,9 +111,9 @@ class OidcVerifier:
         """Validates the callback, so that one provider's code is never sent to another (RFC 9207, section 2.4)."""
         issuer = self._settings.id_tokens.discovery_url
         if callback.iss and callback.iss != issuer:
-            raise PermissionDenied(f'Iss is "{shown(callback.iss)}", but the login began with the provider "{issuer}"')
+            raise PermissionDenied(f'Iss is "{one_line(callback.iss)}", but the login began with the provider "{issuer}"')
         if callback.error:
-            raise PermissionDenied(f"the provider answered {shown(callback.error)} to the authorization request")
+            raise PermissionDenied(f"the provider answered {one_line(callback.error)} to the authorization request")
         if callback.iss == "" and announces_issuer:
             raise PermissionDenied(f'Iss is empty, but the provider "{issuer}" always sends it')
         if not callback.code:
@@ -138,7 +138,7 @@ class OidcVerifier:
         is down, a login that lacks mapped claims fails, because its token could otherwise lack permissions for hours.
         """
         own = {name: value for name, value in claims.items() if value is not None}
-        lacking = lacking_claims(own, self._settings.id_tokens)
+        lacking = missing_claims(own, self._settings.id_tokens)
         if not lacking and ("email" not in own or "email_verified" in own):
             return own
         try:
@@ -165,7 +165,7 @@ class OidcVerifier:
         is_verified = str(verified).lower() == "true"
         is_readable = is_verified or verified is None or not email
         return Person(
-            identity=names_in(claims if is_readable else claims | {"email": UNVERIFIED}, settings),
+            identity=identity_from_claims(claims if is_readable else claims | {"email": UNVERIFIED}, settings),
             name=as_token_name(email if is_verified and email and isinstance(email, str) else str(claims["sub"])),
             account=f"{settings.discovery_url}#{claims['sub']}",
             claim_names=[each[:64] for each in sorted(claims)[:MAX_CLAIM_NAMES] if not isinstance(claims[each], Unreadable)],

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
-from rostra.catalog.acl.logins.addresses import Target, check_next, check_url, refuse_exposed
+from rostra.catalog.acl.logins.addresses import Target, check_next_url, check_url, refuse_exposed
 from rostra.catalog.acl.logins.fetch import fetch
 from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
 from rostra.catalog.acl.logins.oidc_errors import refusal_in
@@ -26,7 +26,7 @@ POST: Final = "client_secret_post"
 WRONG_CODE: Final = ("invalid_grant", "invalid_code")
 """The error codes for a bad authorization code. The second is used by the provider Glewlwyd."""
 WRONG_CLIENT: Final = ("invalid_client", "unauthorized_client")
-LASTING: Final = frozenset(range(400, 500)) - {408, 429}
+PERMANENT_STATUSES: Final = frozenset(range(400, 500)) - {408, 429}
 """The statuses for which a retry would not help."""
 _JWT: Final = re.compile(rb"[\w=-]+\.[\w=.-]+")
 
@@ -42,7 +42,7 @@ class ProviderRequests:
         self._settings = settings
         self._id_tokens = id_tokens
         self._issuer = settings.id_tokens.discovery_url
-        self._last_way = ""
+        self._last_auth_method = ""
         """The client authentication method that the provider last accepted."""
 
     @asynccontextmanager
@@ -57,13 +57,13 @@ class ProviderRequests:
         except Unavailable as error:
             raise type(error)(f"{failed}: {error}") from None
 
-    async def description(self, deadline: float) -> dict[str, Any]:
+    async def discovery_document(self, deadline: float) -> dict[str, Any]:
         async with self.timed_request("discovery", deadline):
-            return await self._id_tokens.fetched.description()
+            return await self._id_tokens.fetched.discovery_document()
 
     async def endpoint(self, name: str) -> Target:
         try:
-            target = check_next(check_url(self._issuer), str((await self._id_tokens.fetched.description()).get(name)))
+            target = check_next_url(check_url(self._issuer), str((await self._id_tokens.fetched.discovery_document()).get(name)))
             refuse_exposed(target)
         except BadRequest as error:
             raise Unavailable(f"the provider names no usable {name}: {error}") from None
@@ -75,26 +75,26 @@ class ProviderRequests:
         Tries both ways to send the client secret (section 2.3.1), because a provider lists those of all its clients, but accepts only one
         from each.
         """
-        listed = (await self.description(deadline)).get("token_endpoint_auth_methods_supported")
-        first = self._last_way or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)
+        listed = (await self.discovery_document(deadline)).get("token_endpoint_auth_methods_supported")
+        first = self._last_auth_method or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)
         client_id, secret, authorities = self._settings.client_id, self._settings.client_secret, self._settings.id_tokens.authorities
         basic = b64encode(f"{quote(client_id, safe='')}:{quote(secret, safe='')}".encode()).decode()
         responses = []
         async with self.timed_request("token", deadline):
             target = await self.endpoint("token_endpoint")
-            for way in (BASIC, POST) if first == BASIC else (POST, BASIC):
-                header, fields = (basic, form) if way == BASIC else ("", {**form, "client_id": client_id, "client_secret": secret})
+            for auth_method in (BASIC, POST) if first == BASIC else (POST, BASIC):
+                header, fields = (basic, form) if auth_method == BASIC else ("", {**form, "client_id": client_id, "client_secret": secret})
                 page = await fetch(target, authorities, token=header, scheme="Basic", body=urlencode(fields).encode(), body_type=FORM)
                 if page.is_success and isinstance((tokens := page.json()).get("id_token"), str):
-                    self._last_way = way
+                    self._last_auth_method = auth_method
                     return tokens
                 refusal = refusal_in(page, secret, basic, form["code_verifier"])
-                responses.append(f"{refusal.text} ({way})")
+                responses.append(f"{refusal.text} ({auth_method})")
                 if refusal.code in WRONG_CODE:
-                    self._last_way = way  # if the other method has used up the code, at least the next login works
+                    self._last_auth_method = auth_method  # if the other method has used up the code, at least the next login works
                     problem = "the provider refuses the Code: it is wrong, was used before, or has expired"
                     raise PermissionDenied(f"{problem}: token request: {'; '.join(responses)}")
-                if page.status not in LASTING and refusal.code not in WRONG_CLIENT:
+                if page.status not in PERMANENT_STATUSES and refusal.code not in WRONG_CLIENT:
                     break
             problem = "it refuses OIDCClientID or OIDCClientSecret" if refusal.code in WRONG_CLIENT else "it sent no ID token"
             raise Unavailable(f"{problem}: {'; '.join(responses)}")
@@ -104,7 +104,7 @@ class ProviderRequests:
         async with self.timed_request("UserInfo", deadline):
             page = await fetch(await self.endpoint("userinfo_endpoint"), self._settings.id_tokens.authorities, token=access_token)
             if not page.is_success:
-                raise (UserInfoRefused if page.status in LASTING else Unavailable)(refusal_in(page, access_token).text)
+                raise (UserInfoRefused if page.status in PERMANENT_STATUSES else Unavailable)(refusal_in(page, access_token).text)
             if not _JWT.fullmatch(body := page.body.strip()):
                 return page.json()
             try:

@@ -22,9 +22,9 @@ from rostra.errors import BadRequest, PermissionDenied, Unavailable, UnknownToke
 
 log = logging.getLogger("rostra.catalog")
 
-MAX_FAILURES: Final = 100
+FAILURE_BURST: Final = 100
 FAILURES_PER_S: Final = 20.0
-"""The rate limit for failed logins from one address, after a burst of ``MAX_FAILURES``. An agent also limits each of its clients."""
+"""The rate limit for failed logins from one address, after a burst of ``FAILURE_BURST``. An agent also limits each of its clients."""
 OIDC_TTL_NS: Final = 8 * 3600 * 10**9
 """How long a person's token is valid without ``MaxTokenTTL``: a working day. People rarely log out."""
 
@@ -39,7 +39,7 @@ class Logins:
         self._driver = driver
         self._datacenter = datacenter
         self._verifiers = Verifiers(clock, requires_https=requires_https)
-        self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
+        self._failures = FailureLimit(FAILURE_BURST, FAILURES_PER_S)
 
     async def check(self, method: AuthMethod) -> Sequence[str]:
         """Validates an auth method before it is written, including against the systems that it names. Returns warnings."""
@@ -67,19 +67,24 @@ class Logins:
         metrics.OIDC_STARTED.labels(method.name).inc()
         return url
 
-    async def finish(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
+    async def finish_login(self, name: str, callback: OidcCallback, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
         """Like ``verify``, but for the provider's callback. Also returns the ``meta`` with which the login was started."""
         async with self._attempt(name, callback, source) as method:
             try:
-                person = await self._oidc(method).finish(method.name, callback)
+                person = await self._oidc(method).finish_login(method.name, callback)
             except (PermissionDenied, Unavailable) as error:
                 log.warning("login failed", extra={"method": method.name, "error": str(error)})
                 raise
             try:
                 links = await self._bind(method, person.identity)
             except PermissionDenied as error:
-                whose = {"method": method.name, "person": person.name, "account": person.account, "claims": " ".join(person.claim_names)}
-                log.warning("login refused by the binding rules", extra={**whose, "error": str(error)})
+                log_fields = {
+                    "method": method.name,
+                    "person": person.name,
+                    "account": person.account,
+                    "claims": " ".join(person.claim_names),
+                }
+                log.warning("login refused by the binding rules", extra={**log_fields, "error": str(error)})
                 raise
         method = replace(method, max_token_ttl_ns=method.max_token_ttl_ns or OIDC_TTL_NS)
         return method, replace(links, name=links.name or person.name, account=person.account), person.meta

@@ -66,14 +66,14 @@ def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
     """Parses the configuration of a ``jwt`` method. ``access_rules`` has already checked which keys are present."""
     for authority, url in (("JWKSCACert", "JWKSURL"), ("OIDCDiscoveryCACert", "OIDCDiscoveryURL")):
         if config.get(authority) and not config.get(url):
-            raise _refuse(authority, f"'{authority}' should not be set unless '{url}' is set")
+            raise _invalid(authority, f"'{authority}' should not be set unless '{url}' is set")
     keys = _texts(config, "JWTValidationPubKeys")
     if len(keys) > MAX_KEYS:
-        raise _refuse("JWTValidationPubKeys", f"JWTValidationPubKeys has more than {MAX_KEYS} keys")
+        raise _invalid("JWTValidationPubKeys", f"JWTValidationPubKeys has more than {MAX_KEYS} keys")
     algorithms = _texts(config, "JWTSupportedAlgs")
     for algorithm in algorithms:
         if algorithm not in ALGORITHMS:
-            raise _refuse("JWTSupportedAlgs", f"Invalid supported algorithm: {algorithm}")
+            raise _invalid("JWTSupportedAlgs", f"Invalid supported algorithm: {algorithm}")
     return JwtSettings(
         public_keys=keys,
         keys_url=_url(config, "JWKSURL"),
@@ -95,7 +95,7 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
     id_tokens, client_id, redirect_uris = read_jwt_settings(config), _text(config, "OIDCClientID"), _texts(config, "AllowedRedirectURIs")
     _check(id_tokens.discovery_url, "OIDCDiscoveryURL", has_secrets=True)
     if not config.get("OIDCClientSecret"):  # a restored method was never checked, and anybody could sign its states
-        raise _refuse("OIDCClientSecret", "Config.OIDCClientSecret is required")
+        raise _invalid("OIDCClientSecret", "Config.OIDCClientSecret is required")
     for uri in redirect_uris:
         _check(uri, "AllowedRedirectURIs")
     return OidcSettings(
@@ -118,13 +118,13 @@ def read_kubernetes_settings(config: Mapping[str, Any]) -> KubernetesSettings:
     return KubernetesSettings(host=host, authorities=_text(config, "CACert"), token=token)
 
 
-def _refuse(name: str, problem: str) -> BadRequest:
+def _invalid(name: str, problem: str) -> BadRequest:
     return BadRequest(f"Invalid Auth Method: {problem}", field=f"Config.{name}")
 
 
 def _mistyped(name: str, expected: str, value: object) -> BadRequest:
     problem = f"error decoding config: 1 error(s) decoding:\n\n* '{name}' expected {expected}, got '{_KINDS.get(type(value), 'null')}'"
-    return _refuse(name, problem)
+    return _invalid(name, problem)
 
 
 _KINDS: Final = {str: "string", int: "float64", float: "float64", bool: "bool", list: "slice", dict: "map"}
@@ -161,7 +161,7 @@ def _mappings(config: Mapping[str, Any], name: str) -> Mapping[str, str]:
     seen: set[str] = set()
     for target in value.values():
         if target in seen:
-            raise _refuse(name, f'{name} contains multiple mappings for key "{target}"')
+            raise _invalid(name, f'{name} contains multiple mappings for key "{target}"')
         seen.add(target)
     return value
 
@@ -173,7 +173,7 @@ def _leeway(config: Mapping[str, Any], name: str, default_s: float) -> float:
         try:
             value = parse_duration(value) * 1e9
         except ValueError:
-            raise _refuse(name, f'{name} is no duration like "10s": {value}') from None
+            raise _invalid(name, f'{name} is no duration like "10s": {value}') from None
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise _mistyped(name, "a duration", value)
     return max(0.0, value / 1e9) if value else default_s
@@ -192,4 +192,4 @@ def _check(url: str, name: str, *, has_secrets: bool = False) -> None:
         if has_secrets:
             refuse_exposed(target)
     except BadRequest as error:
-        raise _refuse(name, f"error checking {name}: {error}") from None
+        raise _invalid(name, f"error checking {name}: {error}") from None

@@ -36,22 +36,22 @@ class Verifiers:
     def __init__(self, clock: Callable[[], float], *, requires_https: bool = False) -> None:
         self._requires_https = requires_https
         self._clock = clock
-        self._kept: OrderedDict[tuple[str, str], Verifier] = OrderedDict()
+        self._cache: OrderedDict[tuple[str, str], Verifier] = OrderedDict()
 
     def of(self, method: AuthMethod) -> Verifier:
         """Returns the verifier for the method's settings. Raises ``BadRequest`` if they are invalid."""
         key = (method.type, method.config)
-        if key not in self._kept:
+        if key not in self._cache:
             config = config_of(method)
             if method.type == "jwt":
-                self._kept[key] = JwtVerifier(read_jwt_settings(config), self._clock, requires_https=self._requires_https)
+                self._cache[key] = JwtVerifier(read_jwt_settings(config), self._clock, requires_https=self._requires_https)
             elif method.type == "oidc":
                 settings = read_oidc_settings(config)
                 id_tokens = JwtVerifier(settings.id_tokens, self._clock, requires_https=True, from_provider=True)
-                self._kept[key] = OidcVerifier(settings, id_tokens, self._clock)
+                self._cache[key] = OidcVerifier(settings, id_tokens, self._clock)
             else:
-                self._kept[key] = KubernetesVerifier(config)
-        self._kept.move_to_end(key)
-        while len(self._kept) > MAX_VERIFIERS:
-            self._kept.popitem(last=False)
-        return self._kept[key]
+                self._cache[key] = KubernetesVerifier(config)
+        self._cache.move_to_end(key)
+        while len(self._cache) > MAX_VERIFIERS:
+            self._cache.popitem(last=False)
+        return self._cache[key]

@@ -22,7 +22,7 @@ from rostra.errors import PermissionDenied
 
 MAX_LENGTH: Final = 262_144
 """The maximum length of a token: enough for 1,000 groups with names of 190 characters."""
-LONGEST_S: Final = 2**53
+MAX_TIMESTAMP_S: Final = 2**53
 """Larger values are not valid times."""
 NO_KEY: Final = "no known key successfully validated the token signature"
 _INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
@@ -73,12 +73,12 @@ def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_e
         raise _refuse("aud claim does not match any bound audience")
 
 
-def names_in(claims: Claims, settings: JwtSettings) -> Identity:
+def identity_from_claims(claims: Claims, settings: JwtSettings) -> Identity:
     """Returns the mapped claims as an identity, in the form that ``rostra.common.filters.logins`` describes."""
     return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
-def lacking_claims(claims: Claims, settings: JwtSettings) -> list[str]:
+def missing_claims(claims: Claims, settings: JwtSettings) -> list[str]:
     """Returns the names of the top-level claims that a mapping refers to, but that are absent."""
     return sorted({name for path in (*settings.claims, *settings.list_claims) if claims.get(name := _parts(path)[0]) is None})
 
@@ -122,12 +122,12 @@ def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expi
         raise PermissionDenied("no issue time, notbefore, or expiration time encoded in token")
     if needs_expiration and not expires:
         raise _refuse("the token has no expiration time (exp)")
-    ends = expires or max(not_before, issued) + settings.expiration_leeway_s
-    starts = not_before or issued or expires - settings.not_before_leeway_s
+    valid_until = expires or max(not_before, issued) + settings.expiration_leeway_s
+    valid_from = not_before or issued or expires - settings.not_before_leeway_s
     skew_s = settings.clock_skew_s
-    if now_s + skew_s < starts:
+    if now_s + skew_s < valid_from:
         raise _refuse("validation failed, token not valid yet (nbf)")
-    if now_s - skew_s > ends:
+    if now_s - skew_s > valid_until:
         raise _refuse("validation failed, token is expired (exp)")
     if now_s + skew_s < issued:
         raise _refuse("validation failed, token issued in the future (iat)")
@@ -137,7 +137,7 @@ def _time(claims: Claims, name: str) -> float:
     value = claims.get(name)
     if value is None:
         return 0.0
-    if isinstance(value, bool) or not isinstance(value, int | float) or not abs(value) < LONGEST_S:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not abs(value) < MAX_TIMESTAMP_S:
         raise _refuse(f"{name} is no time")
     return float(value)
 

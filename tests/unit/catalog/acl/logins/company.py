@@ -56,7 +56,7 @@ class Company:
         return self.answer(await self.server().start_login("company", BACK, "mine", {"a": "b"}), **claims)["state"]
 
     async def finish(self, state: str, **changes: Any) -> Person:
-        return await self.server(**changes).finish("company", OidcCallback(state, "code", "mine"))
+        return await self.server(**changes).finish_login("company", OidcCallback(state, "code", "mine"))
 
     def asked(self, path: str) -> list[tuple[str, dict[str, str]]]:
         """The head and the form of each request for a path."""

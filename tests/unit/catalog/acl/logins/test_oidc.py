@@ -62,7 +62,7 @@ async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(c
         ("company", "", "mine", "Code"),
     ):
         with pytest.raises(PermissionDenied, match=problem):
-            await company.server().finish(method, OidcCallback(state, code, nonce))
+            await company.server().finish_login(method, OidcCallback(state, code, nonce))
     company.now_s += VALID_S + 1
     with pytest.raises(PermissionDenied, match=r"has expired.*the clocks of the servers differ"):
         await company.finish(state)
@@ -151,7 +151,7 @@ async def test_all_requests_of_a_login_share_one_time_limit(company: Company, mo
     company.pages["/token"] = b""
     monkeypatch.setattr(oidc_requests, "TIMEOUT_S", 0.05)
     with pytest.raises(Unavailable, match=f"{company.url} failed: no answer within"):
-        await server.finish("company", OidcCallback(state, "code", "mine"))
+        await server.finish_login("company", OidcCallback(state, "code", "mine"))
 
 
 async def test_strangers_cannot_make_a_server_flood_a_provider_that_is_down(company: Company) -> None:
@@ -161,7 +161,7 @@ async def test_strangers_cannot_make_a_server_flood_a_provider_that_is_down(comp
         with pytest.raises(Unavailable, match=company.url):
             await server.start_login("company", BACK, "", {})
     company.describe()
-    company.now_s += key_sets.PAUSE_S + 1
+    company.now_s += key_sets.MIN_FETCH_INTERVAL_S + 1
     for _ in range(5):
         await server.start_login("company", BACK, "", {})
     assert len(company.asked(DISCOVERY)) == 2
@@ -187,13 +187,13 @@ async def test_a_code_leaves_only_for_its_issuer(company: Company, is_announced:
     server, state = company.server(), await company.begin()
     for iss in ("https://other.example", f"{company.url}/", company.url.upper(), *([""] if is_announced else [])):
         with pytest.raises(PermissionDenied, match=r"^Iss is"):
-            await server.finish("company", OidcCallback(state, "code", "mine", iss))
+            await server.finish_login("company", OidcCallback(state, "code", "mine", iss))
     for iss, problem in (("other", "^Iss is"), (company.url, "answered invalid_scope to the authorization request")):
         with pytest.raises(PermissionDenied, match=problem):
-            await server.finish("company", OidcCallback(state, "code", "mine", iss, "invalid_scope"))
+            await server.finish_login("company", OidcCallback(state, "code", "mine", iss, "invalid_scope"))
     assert company.asked("/token") == []
     for right in (company.url, None, *([] if is_announced else [""])):
-        assert (await server.finish("company", OidcCallback(state, "code", "mine", right))).account == f"{company.url}#7"
+        assert (await server.finish_login("company", OidcCallback(state, "code", "mine", right))).account == f"{company.url}#7"
 
 
 async def test_signed_user_info_needs_the_providers_key_and_this_client(company: Company) -> None:

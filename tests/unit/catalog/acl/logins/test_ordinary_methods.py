@@ -44,4 +44,4 @@ async def test_a_sign_on_works_right_after_the_provider_has_changed_its_key() ->
         await server.prepare()
         company.pages["/keys"] = key_set(two=STRANGER)
         query = company.answer(await server.start_login("company", BACK, "mine", {}), STRANGER)
-        assert (await server.finish("company", OidcCallback(query["state"], "code", "mine"))).name == "7"
+        assert (await server.finish_login("company", OidcCallback(query["state"], "code", "mine"))).name == "7"

@@ -64,7 +64,7 @@ async def test_keys_are_fetched_once_and_again_for_an_unknown_id_at_a_limited_ra
     renewed = signed(claims, STRANGER, headers={"kid": "two"})
     with pytest.raises(PermissionDenied, match="no known key"):
         await verifier.verify(renewed)
-    clock.now_s += key_sets.PAUSE_S + 1
+    clock.now_s += key_sets.MIN_FETCH_INTERVAL_S + 1
     await verifier.verify(renewed)
     for _ in range(5):
         with pytest.raises(PermissionDenied, match="no known key"):
@@ -107,9 +107,9 @@ async def test_keys_stay_in_use_for_a_while_if_the_provider_is_down(provider: Pr
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
     await verifier.prepare()
     provider.pages["/keys"] = (500, "")
-    clock.now_s += key_sets.FRESH_S + 1
+    clock.now_s += key_sets.REFRESH_AFTER_S + 1
     await verifier.verify(signed({"iat": clock.now_s}))
-    clock.now_s += key_sets.KEPT_S
+    clock.now_s += key_sets.MAX_AGE_S
     for _ in range(2):
         with pytest.raises(Unavailable):
             await verifier.verify(signed({"iat": clock.now_s}))
@@ -121,7 +121,7 @@ async def test_a_slow_provider_delays_only_the_login_that_asks_it(provider: Prov
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
     await verifier.prepare()
     provider.release.clear()
-    clock.now_s += key_sets.FRESH_S + 1
+    clock.now_s += key_sets.REFRESH_AFTER_S + 1
     provider.asked.clear()
     first = asyncio.create_task(verifier.verify(signed({"iat": clock.now_s})))
     await provider.asked.wait()
@@ -149,7 +149,7 @@ async def test_a_new_key_under_the_same_id_is_fetched_at_a_limited_rate(provider
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
     await verifier.prepare()
     provider.pages["/keys"] = key_set(one=STRANGER)
-    clock.now_s += key_sets.PAUSE_S + 1
+    clock.now_s += key_sets.MIN_FETCH_INTERVAL_S + 1
     await asyncio.gather(*(verifier.verify(signed(key=STRANGER, headers=headers)) for _ in range(5)))
     for _ in range(5):
         with pytest.raises(PermissionDenied, match="no known key"):
@@ -377,7 +377,7 @@ async def test_the_credentials_of_the_reviewer_follow_redirects_only_within_the_
 async def test_strangers_cause_only_so_many_reviews(
     provider: Provider, clock: Clock, monkeypatch: pytest.MonkeyPatch, response: Any
 ) -> None:
-    monkeypatch.setattr(kubernetes, "MAX_FAILURES", 3)
+    monkeypatch.setattr(kubernetes, "FAILURE_BURST", 3)
     monkeypatch.setattr(kubernetes, "FAILURES_PER_S", 1e-6)
     monkeypatch.setattr(failed_logins, "MAX_WAIT_S", 0.01)
     verifier = reviewer(provider, clock, signed())

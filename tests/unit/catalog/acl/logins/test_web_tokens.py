@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 
 from rostra.catalog.acl.logins.keys import Key, read_key_set
 from rostra.catalog.acl.logins.settings import JwtSettings
-from rostra.catalog.acl.logins.web_tokens import MAX_LENGTH, check_claims, key_id_of, names_in, read_claims
+from rostra.catalog.acl.logins.web_tokens import MAX_LENGTH, check_claims, identity_from_claims, key_id_of, read_claims
 from rostra.common.filters.selectors import UnknownValue
 from rostra.errors import PermissionDenied
 
@@ -112,7 +112,7 @@ def test_claims_of_any_type_are_accepted_or_refused(claims: dict[str, object]) -
     with contextlib.suppress(PermissionDenied):
         check_claims(json.loads(json.dumps(claims)), settings, 1e9)
     try:
-        identity = names_in(claims, settings)
+        identity = identity_from_claims(claims, settings)
     except PermissionDenied:
         return
     assert all(isinstance(identity["value"][name], str) for name in identity["value"])
@@ -129,7 +129,7 @@ NESTED = {"g": ["a", {"b": [7]}], "a/b": {"m~n": "escaped", "~1": "once"}, "": {
     ],
 )  # fmt: skip
 def test_a_pointer_follows_objects_and_lists(pointer: str, value: str | None) -> None:
-    identity = names_in(NESTED, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"}))
+    identity = identity_from_claims(NESTED, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"}))
     assert identity == ({"value": {}, "list": {}} if value is None else {"value": {"x": value}, "list": {"x": (value,)}})
 
 
@@ -137,7 +137,9 @@ def test_a_pointer_follows_objects_and_lists(pointer: str, value: str | None) ->
     "pointer", ["/s/0", "/g/0/x", "/g/b", "/g/-", "/g/-1", "/g/00", "/g/+0", "/g/", "/g/" + "9" * 5000, "far", "/far/0"]
 )
 def test_a_claim_that_cannot_be_followed_is_not_absent(pointer: str) -> None:
-    identity = names_in({**NESTED, "_claim_names": {"far": "src1"}}, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"}))
+    identity = identity_from_claims(
+        {**NESTED, "_claim_names": {"far": "src1"}}, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"})
+    )
     for part in identity.values():
         with pytest.raises(UnknownValue, match="cannot be read"):
             part.get("x")

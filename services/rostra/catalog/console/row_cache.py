@@ -16,10 +16,10 @@ from typing import Final, Generic, TypeVar
 
 from msgspec import Struct
 
+from rostra.catalog.console.check_summary import BATCH_SIZE, CheckSummary
 from rostra.catalog.console.rows import NodeRow, ServiceRow, ServiceTally, node_row
-from rostra.catalog.console.sums import BATCH_SIZE, Sums
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.standing import Standing, standing_of
+from rostra.catalog.store.health_summary import HealthSummary, summarize_health
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, visible_set
 from rostra.common.access.caller import Caller
@@ -30,15 +30,15 @@ from rostra.common.model.members import Member
 from rostra.common.model.topics import Topic, TopicKind
 
 _NODE: Final = itemgetter(0)
-KEEP_S: Final = 180.0
+IDLE_TIMEOUT_S: Final = 180.0
 """How long rows are kept after the last request for them."""
-MAX_KEPT: Final = 16
+MAX_VISIBLE_SETS: Final = 16
 """Maximum number of visible sets whose rows are cached. The least recently used is evicted."""
 
 Row = TypeVar("Row", ServiceRow, NodeRow)
 
 
-class _Kept(Struct, Generic[Row], frozen=True, gc=False):
+class _CachedRow(Struct, Generic[Row], frozen=True, gc=False):
     """A row and the applied index, ``as_of``, from before it was computed. The row is valid until its topic changes after that index."""
 
     topic: Topic
@@ -56,53 +56,53 @@ class HealthRows:
         self._sees_all = not visible_set(caller, CATALOG)
         self._lock = asyncio.Lock()
         self._store: Store | None = None
-        self._services: dict[str, _Kept[ServiceRow]] = {}
-        self._nodes: dict[str, _Kept[NodeRow]] = {}
-        self._sums: Sums | None = None
+        self._services: dict[str, _CachedRow[ServiceRow]] = {}
+        self._nodes: dict[str, _CachedRow[NodeRow]] = {}
+        self._summary: CheckSummary | None = None
         """Precomputed data for the first list of services. If that request is cancelled halfway, the next one reuses it."""
-        self._standings: dict[str, Standing | None] = {}
+        self._standings: dict[str, HealthSummary | None] = {}
         """The health of each node that the current computation has visited. None if the caller may not see the node."""
 
     async def services(self) -> list[ServiceRow]:
         """Returns the services, in no particular order. Names that differ only in case are one service, as for DNS."""
         async with self._lock:
-            state, time_slice, present = self._start_pass(), TimeSlice(), {}
+            state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of = state.applied_index, state.topics.of
             if self._sees_all and not self._services:
-                self._sums = await Sums.of(state, time_slice)
-            sums = self._sums
+                self._summary = await CheckSummary.of(state, time_slice)
+            summary = self._summary
             for number, name in enumerate(list(state.store.name_uses)):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
                     await time_slice.next()
                 key = fold(name)
-                kept = self._services.get(key)
-                if kept is None or index_of(kept.topic) > kept.as_of:
+                cached = self._services.get(key)
+                if cached is None or index_of(cached.topic) > cached.as_of:
                     topic = Topic(TopicKind.SERVICE, key)
-                    is_summed = sums is not None and index_of(topic) <= sums.as_of
-                    row = await self._service(state.store, name, sums if is_summed else None, time_slice)
-                    kept = self._services[key] = _Kept(topic, as_of, row)
-                present[key] = kept
-            self._services, self._sums = present, None
-            return [kept.row for kept in present.values() if kept.row is not None]
+                    is_summarized = summary is not None and index_of(topic) <= summary.as_of
+                    row = await self._service(state.store, name, summary if is_summarized else None, time_slice)
+                    cached = self._services[key] = _CachedRow(topic, as_of, row)
+                current[key] = cached
+            self._services, self._summary = current, None
+            return [cached.row for cached in current.values() if cached.row is not None]
 
     async def nodes(self) -> list[NodeRow]:
         """Returns the nodes, in no particular order."""
         async with self._lock:
-            state, time_slice, present = self._start_pass(), TimeSlice(), {}
+            state, time_slice, current = self._start_pass(), TimeSlice(), {}
             as_of, index_of, members = state.applied_index, state.topics.of, self._members()
             for number, key in enumerate(state.store.nodes.keys()):
                 if number % CHECK_EVERY == 0 and time_slice.is_over():
                     await time_slice.next()
-                node, kept = state.store.nodes.get(key), self._nodes.get(key)
+                node, cached = state.store.nodes.get(key), self._nodes.get(key)
                 if node is None:
                     continue
                 member = members.get(node.name)
                 version = "" if member is None else member.tags.get("build", "")
-                if kept is None or index_of(kept.topic) > kept.as_of or (kept.row is not None and kept.row.version != version):
-                    kept = self._nodes[key] = _Kept(Topic(TopicKind.NODE, key), as_of, self._node(state.store, key, node, version))
-                present[key] = kept
-            self._nodes = present
-            return [kept.row for kept in present.values() if kept.row is not None]
+                if cached is None or index_of(cached.topic) > cached.as_of or (cached.row is not None and cached.row.version != version):
+                    cached = self._nodes[key] = _CachedRow(Topic(TopicKind.NODE, key), as_of, self._node(state.store, key, node, version))
+                current[key] = cached
+            self._nodes = current
+            return [cached.row for cached in current.values() if cached.row is not None]
 
     def services_on(self, node: str) -> list[Service]:
         """Returns the visible services on the node with this lowercase name."""
@@ -122,12 +122,12 @@ class HealthRows:
             self._store = state.store
             self._services.clear()
             self._nodes.clear()
-            self._sums = None
+            self._summary = None
         self._standings = {}
         return state
 
-    async def _service(self, store: Store, name: str, sums: Sums | None, time_slice: TimeSlice) -> ServiceRow | None:
-        if sums is not None and (row := await self._summed_service(store, name, sums, time_slice)) is not None:
+    async def _service(self, store: Store, name: str, summary: CheckSummary | None, time_slice: TimeSlice) -> ServiceRow | None:
+        if summary is not None and (row := await self._service_from_summary(store, name, summary, time_slice)) is not None:
             return row
         tally, standings = ServiceTally(), self._standings
         for number, (key, service, checks) in enumerate(store.services_named(fold(name))):
@@ -138,7 +138,7 @@ class HealthRows:
                 tally.add(service, node, checks)
         return tally.row(name)
 
-    async def _summed_service(self, store: Store, name: str, sums: Sums, time_slice: TimeSlice) -> ServiceRow | None:
+    async def _service_from_summary(self, store: Store, name: str, summary: CheckSummary, time_slice: TimeSlice) -> ServiceRow | None:
         """Returns the same row as ``_service``, but reads only the instances that are not passing.
 
         Returns None if the instances spell the service's name differently, because the store counts the tags of each spelling separately.
@@ -147,17 +147,17 @@ class HealthRows:
         keys = store.instance_keys(key)
         if use is None or use.instances != len(keys):
             return None
-        tally, unwell, latest_ns = ServiceTally(), sums.unwell.get(key, ()), sums.service_ns.get(key, 0)
+        tally, unhealthy, latest_ns = ServiceTally(), summary.unhealthy.get(key, ()), summary.service_ns.get(key, 0)
         for start in range(0, len(keys), BATCH_SIZE):
             if time_slice.is_over():
                 await time_slice.next()
-            latest_ns = max(latest_ns, *map(sums.node_ns.__getitem__, map(_NODE, keys[start : start + BATCH_SIZE])))
-        for each in unwell:
+            latest_ns = max(latest_ns, *map(summary.node_ns.__getitem__, map(_NODE, keys[start : start + BATCH_SIZE])))
+        for each in unhealthy:
             service, node = store.services.get(each), self._standing(store, each[0])
             if service is not None and node is not None:
                 tally.add(service, node, store.checks_of(*each))
-        if len(keys) > len(unwell):
-            tally.add_passing(len(keys) - len(unwell), latest_ns)
+        if len(keys) > len(unhealthy):
+            tally.add_passing(len(keys) - len(unhealthy), latest_ns)
         return tally.row(name, use.tags.copy())
 
     def _node(self, store: Store, key: str, node: Node, version: str) -> NodeRow | None:
@@ -165,22 +165,22 @@ class HealthRows:
             return None
         return node_row(
             node,
-            standing_of(store.checks_of(key, "")),
+            summarize_health(store.checks_of(key, "")),
             serf_health=store.checks.get((key, fold(SERF_HEALTH))),
             is_server=(key, CONSUL_SERVICE) in store.services,
             version=version,
         )
 
-    def _standing(self, store: Store, key: str) -> Standing | None:
+    def _standing(self, store: Store, key: str) -> HealthSummary | None:
         """Returns a node's health according to its own checks, or None if the caller may not see the node."""
         if key not in self._standings:
             node = store.nodes.get(key)
             is_seen = node is not None and (self._sees_all or sees_node(self._caller, node.name))
-            self._standings[key] = standing_of(store.checks_of(key, "")) if is_seen else None
+            self._standings[key] = summarize_health(store.checks_of(key, "")) if is_seen else None
         return self._standings[key]
 
 
-class KeptRows:
+class RowCache:
     """The ``HealthRows`` of each recently used visible set."""
 
     def __init__(self, state: Callable[[], CatalogState], members: Callable[[], Mapping[str, Member]]) -> None:
@@ -200,12 +200,12 @@ class KeptRows:
         known = self._rows.pop(name, None)
         rows = HealthRows(self._state, self._members, caller) if known is None else known[0]
         self._rows[name] = (rows, now)
-        while len(self._rows) > MAX_KEPT:
+        while len(self._rows) > MAX_VISIBLE_SETS:
             del self._rows[next(iter(self._rows))]
         return rows
 
     def sweep(self, now: float) -> None:
-        """Frees the rows that have not been requested for ``KEEP_S``."""
+        """Frees the rows that have not been requested for ``IDLE_TIMEOUT_S``."""
         for name, (_, used) in tuple(self._rows.items()):
-            if now - used >= KEEP_S:
+            if now - used >= IDLE_TIMEOUT_S:
                 del self._rows[name]

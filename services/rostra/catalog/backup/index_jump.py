@@ -18,10 +18,10 @@ from rostra.errors import Unsupported
 
 log = logging.getLogger("rostra.catalog")
 
-CAN_FALL: Final = "Indexes and fencing tokens can fall, because the indexes could not be raised"
+INDEXES_CAN_FALL: Final = "Indexes and fencing tokens can fall, because the indexes could not be raised"
 
 
-class Jump(enum.Enum):
+class IndexJump(enum.Enum):
     """When a restore of another cluster's backup raises the log index."""
 
     NEVER = enum.auto()
@@ -34,23 +34,25 @@ class Jump(enum.Enum):
     """
 
 
-async def jump_over(backup: Saved, index: int, jump_to: Callable[[int], Awaitable[int]], jump: Jump, wall_s: float) -> list[str]:
+async def raise_index_above(
+    backup: Saved, index: int, jump_to: Callable[[int], Awaitable[int]], jump: IndexJump, wall_s: float
+) -> list[str]:
     """Raises the cluster's log index, currently ``index``, if necessary. Logs and returns any warnings.
 
     A server with an older version prevents the jump, but not the restore. Other errors from ``jump_to`` propagate.
     """
     target, is_clear = recovery_index(backup, wall_s), is_clear_of(index, backup)
-    if jump is Jump.NEVER or target <= index or (jump is Jump.UNLESS_CLEAR and is_clear):
+    if jump is IndexJump.NEVER or target <= index or (jump is IndexJump.UNLESS_CLEAR and is_clear):
         return []
     if target > MAX_INDEX:
-        warnings = [f"{CAN_FALL}: they would exceed 2^53"]
+        warnings = [f"{INDEXES_CAN_FALL}: they would exceed 2^53"]
     else:
         try:
             reached = await jump_to(target)
         except Unsupported as error:
             # A cluster whose first index was derived from the clock needs no jump.
             is_safe = is_clear and index >= LARGE
-            warnings = [] if is_safe else [f"{CAN_FALL} ({error}). Upgrade or remove that server, and restore again"]
+            warnings = [] if is_safe else [f"{INDEXES_CAN_FALL} ({error}). Upgrade or remove that server, and restore again"]
         else:
             log.info("indexes raised for a restore", extra={"from_index": index, "index": reached})
             warnings = recovery_warnings(backup, wall_s, reached)

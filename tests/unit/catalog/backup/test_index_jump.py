@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from rostra.catalog.backup.backup import Backup, packed
-from rostra.catalog.backup.jump import Jump
+from rostra.catalog.backup.backup import Backup, compress_frames
+from rostra.catalog.backup.index_jump import IndexJump
 from rostra.catalog.backup.restore_upload import restore
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.commands import encode_command
@@ -32,7 +32,7 @@ def file_at(index, cluster="lost", age_s=0):
     return b"".join(Backup(state, cluster, "dc1", in_consuls_format=True, saved_at=int(time.time()) - age_s).file())
 
 
-async def restored(book, file, jump=Jump.BY_AGE, error_of_jump=None):
+async def restored(book, file, jump=IndexJump.BY_AGE, error_of_jump=None):
     async def chunks():
         yield file
 
@@ -71,13 +71,13 @@ async def test_a_watcher_from_before_the_jump_is_not_of_another_log():
 @pytest.mark.parametrize(
     ("index", "cluster", "jump", "skips"),
     [
-        (9000, "own", Jump.BY_AGE, False),
-        (10, "own", Jump.BY_AGE, True),
-        (9000, "lost", Jump.BY_AGE, True),
-        (10**12, "lost", Jump.BY_AGE, False),
-        (10, "lost", Jump.NEVER, False),
-        (MARGIN, "lost", Jump.UNLESS_CLEAR, False),
-        (10, "lost", Jump.UNLESS_CLEAR, True),
+        (9000, "own", IndexJump.BY_AGE, False),
+        (10, "own", IndexJump.BY_AGE, True),
+        (9000, "lost", IndexJump.BY_AGE, True),
+        (10**12, "lost", IndexJump.BY_AGE, False),
+        (10, "lost", IndexJump.NEVER, False),
+        (MARGIN, "lost", IndexJump.UNLESS_CLEAR, False),
+        (10, "lost", IndexJump.UNLESS_CLEAR, True),
     ],
 )
 async def test_indexes_jump_only_if_another_log_may_be_ahead(index, cluster, jump, skips):
@@ -116,7 +116,7 @@ async def test_nothing_is_restored_if_the_outcome_of_the_jump_is_unknown():
 
 
 async def test_reads_snapshots_and_attachments_use_log_indexes_after_a_jump(world):
-    world.consensus.do(RestorePart(bytes(16), 0, packed(b""), last=False, lowest_index=MARGIN))
+    world.consensus.do(RestorePart(bytes(16), 0, compress_frames(b""), last=False, lowest_index=MARGIN))
     assert await world.client.register(registration("a")) == MARGIN + 1
     state = world.role.driver.state
     world.consensus.want_snapshot()
@@ -134,7 +134,7 @@ async def test_reads_snapshots_and_attachments_use_log_indexes_after_a_jump(worl
 @pytest.mark.parametrize("knows_at_once", [False, True])
 async def test_barriers_have_the_indexes_that_clients_see(world, knows_at_once):
     world.consensus.knows_at_once = knows_at_once
-    world.consensus.do(RestorePart(bytes(16), 0, packed(b""), last=False, lowest_index=MARGIN))
+    world.consensus.do(RestorePart(bytes(16), 0, compress_frames(b""), last=False, lowest_index=MARGIN))
     hub = Hub(FixedUpstreams([Upstream("here", world.channel)]), IDENTITY, hold_s=60.0)
     task = asyncio.create_task(hub.run())
     try:

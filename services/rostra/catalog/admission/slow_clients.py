@@ -11,13 +11,13 @@ from typing import Final
 
 from rostra.common.role_clients.secrets import Follower
 
-PATIENCE_S: Final = 60.0
+BASE_WAIT_S: Final = 60.0
 """The time that a step waits for a client: four times the longest pause after a failed report."""
 PER_FOLLOWER_S: Final = 0.03
 """The extra wait per follower. Clients spread their reports by 0.01 s per member, and pause for up to twice that after a failure."""
 
 
-class Patience:
+class SlowClients:
     """The leader's list of the clients that it skips. Times are in seconds on a monotonic clock.
 
     A client of version 0.3 adopts a new CA only when it renews its certificate, which takes up to ``renewal_s``.
@@ -31,24 +31,24 @@ class Patience:
         self._since: dict[str, float] = {}
         """When the current step first waited for each client. The time stays while the client is away, so that returning gains nothing."""
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Clears the state. Called while this server is not the leader."""
         self.skipped.clear()
         self._since.clear()
 
-    def update(self, epoch: int, followers: Sequence[Follower], reported: Callable[[str], int | None], now: float) -> list[str]:
-        """Updates ``skipped``, and returns the newly skipped clients. ``reported`` returns the epoch in a node's record, or None."""
+    def update(self, epoch: int, followers: Sequence[Follower], reported_epoch: Callable[[str], int | None], now: float) -> list[str]:
+        """Updates ``skipped``, and returns the newly skipped clients. ``reported_epoch`` returns the epoch in a node's record, or None."""
         behind = {each.name: each for each in followers if not each.has_all}
         if epoch != self._epoch or any(each.is_server for each in behind.values()):  # clients may fail because of that server
             self._epoch = epoch
             self._since.clear()
-        before, following = self.skipped, {each.name for each in followers} - behind.keys()
+        before, up_to_date = self.skipped, {each.name for each in followers} - behind.keys()
         self.skipped = {
             name: missed
             for name, missed in before.items()
-            if name not in following and (last := reported(name)) is not None and last < missed
+            if name not in up_to_date and (last := reported_epoch(name)) is not None and last < missed
         }
-        limit_s = PATIENCE_S + PER_FOLLOWER_S * len(followers)
+        limit_s = BASE_WAIT_S + PER_FOLLOWER_S * len(followers)
         for name, each in behind.items():
             waited_s = now - self._since.setdefault(name, now)
             if not each.is_server and waited_s > limit_s + (self._renewal_s if each.is_older and each.has_keys else 0):

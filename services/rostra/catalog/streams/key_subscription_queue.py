@@ -16,7 +16,7 @@ MAX_WAITING: Final = 512
 """The server stops reading a stream whose queue is full. An agent keeps fewer subscriptions than this in flight."""
 
 
-class KeyLine:
+class KeySubscriptionQueue:
     """The queue of one stream. All queues share ``turns``, which limits the number of time slices in each iteration of the event loop."""
 
     def __init__(self, turns: TurnLimit) -> None:

@@ -26,10 +26,10 @@ CHECK_TYPE: Final = "program"
 """The type of an application's checks. It identifies them in lists of checks, which lack the node's metadata."""
 
 
-def program_registration(requested: Registration, before: Registration | None) -> Registration:
+def application_registration(requested: Registration, previous: Registration | None) -> Registration:
     """Validates an application's registration, and returns it as the catalog stores it.
 
-    ``before`` is the previous registration on the same stream. The general limits on registrations are checked when it is proposed.
+    ``previous`` is the previous registration on the same stream. The general limits on registrations are checked when it is proposed.
     """
     node, service = requested.node, requested.service
     if not node.id:
@@ -42,12 +42,12 @@ def program_registration(requested: Registration, before: Registration | None) -
         service=service,
         checks=tuple(_own_check(check, service) for check in requested.checks),
     )
-    if before is not None and _names(registration) != _names(before):
+    if previous is not None and _names(registration) != _names(previous):
         raise BadRequest("node, names and IDs must stay the same on a stream", field="registration")
     return registration
 
 
-def program_session(registration: Registration, grace_s: float) -> Session:
+def application_session(registration: Registration, grace_s: float) -> Session:
     """Returns the session that keeps the application in the catalog.
 
     Each report restarts the TTL, which is the grace period plus one report interval. A connection that breaks just before a report

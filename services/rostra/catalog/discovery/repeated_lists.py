@@ -1,7 +1,7 @@
 """Decides which lists of nodes, instances and checks are cached, and loads their caches.
 
-A list that is read twice within ``KEEP_S`` gets a ``Listing``: its encoded records, which the publisher of its topic keeps up to date. All
-tokens share the publisher of the unfiltered topic, so additional tokens add no work to writes.
+A list that is read twice within ``IDLE_TIMEOUT_S`` gets a ``Listing``: its encoded records, which the publisher of its topic keeps up to
+date. All tokens share the publisher of the unfiltered topic, so additional tokens add no work to writes.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import exists
 from rostra.catalog.store.topic_walks import count_entries, is_large
 from rostra.catalog.topics.listing import ListForm, Listing
-from rostra.catalog.topics.publications import KEEP_S, Publications
+from rostra.catalog.topics.publications import IDLE_TIMEOUT_S, Publications
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.topics import Topic
 
@@ -65,7 +65,7 @@ class RepeatedLists:
 
     def _should_open(self, topic: Topic, form: ListForm) -> bool:
         read_at = self._read_at.get((topic, form))
-        if read_at is None or asyncio.get_running_loop().time() - read_at > KEEP_S:
+        if read_at is None or asyncio.get_running_loop().time() - read_at > IDLE_TIMEOUT_S:
             return False
         return self._publications.has_room_for_listing(count_entries(self._store(), topic))
 
@@ -76,7 +76,7 @@ class RepeatedLists:
         if publisher is not None and not publisher.is_loading:
             while not (is_done := publisher.load_listing(form)) and not time_slice.is_over():
                 pass
-            self._publications.count(topic)
+            self._publications.update_size(topic)
         if is_done:
             del self._loading[topic, form]
         if self._loading:

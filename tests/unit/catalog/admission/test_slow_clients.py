@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.catalog.admission.patience import Patience
+from rostra.catalog.admission.slow_clients import SlowClients
 from rostra.common.role_clients.secrets import Follower
 
 WEB = Follower("web")
@@ -18,7 +18,7 @@ def skips(patience, now, *followers, epoch=2, reported=1):
 
 @pytest.fixture
 def patience():
-    patience = Patience(RENEWAL_S)
+    patience = SlowClients(RENEWAL_S)
     assert skips(patience, 0, WEB) == []
     return patience
 

@@ -33,14 +33,14 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
-TURNS_FOR_LEASES: Final = 60
+LEASE_CHECK_TICKS: Final = 60
 """The servers' leases are compared with their records once in this many intervals."""
-NEW_LEADER_S: Final = 300.0
+NEW_LEADER_GRACE_S: Final = 300.0
 """A new leader lets no replica expire for this long, because none could report while there was no leader."""
 NEVER_NS: Final = 2**63
 
 
-class RollCall:
+class MemberSweep:
     """Removes expired records, deregisters nodes without a record, and reports strangers.
 
     A record expires if a client has not reported for ``lifetime_ns``, a replica is silent, or a server has no lease. This also wakes the
@@ -52,11 +52,11 @@ class RollCall:
         self._members = members
         self._consensus = consensus
         self._lifetime_ns = lifetime_ns
-        self._compared: object = None
-        self._listened: object = None
-        self._next_end_ns = NEVER_NS
+        self._compared_state: object = None
+        self._strangers_state: object = None
+        self._next_expiry_ns = NEVER_NS
         self._names: Set[str] = frozenset()
-        self._ended: Set[str] = frozenset()
+        self._just_removed: Set[str] = frozenset()
         self._strangers: list[str] = []
         self._waits: Absences[str] = Absences()
         self._former = FormerMembers()
@@ -66,11 +66,11 @@ class RollCall:
     async def run(self) -> None:
         """Runs until cancelled."""
         try:
-            for turn in itertools.count(1):
+            for tick in itertools.count(1):
                 await asyncio.sleep(INTERVAL_S)
                 try:
-                    if turn % TURNS_FOR_LEASES == 0:
-                        await self._end_former_members()
+                    if tick % LEASE_CHECK_TICKS == 0:
+                        await self._expire_former_members()
                     await self._sweep()
                 except RostraError as error:
                     log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
@@ -88,15 +88,15 @@ class RollCall:
             troubles.clear("stranger", source=self)
             return
         access = state.store.access
-        present = (leadership.term, state.topics.of(NODES), access.tokens.member_changes, access.cluster_secrets is None)
-        if present != self._compared or self._ended or self._next_end_ns <= state.time_ns:
+        current_state = (leadership.term, state.topics.of(NODES), access.tokens.member_changes, access.cluster_secrets is None)
+        if current_state != self._compared_state or self._just_removed or self._next_expiry_ns <= state.time_ns:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
             self._members.compare_all()
             await self._deregister(leadership.term)
-            await self._end_silent(leadership.term)
-            self._compared = present
+            await self._expire_silent_clients(leadership.term)
+            self._compared_state = current_state
         if self._members.is_current:
-            await self._report_strangers((present, self._members.events))
+            await self._report_strangers((current_state, self._members.events))
 
     async def _deregister(self, term: int) -> None:
         """Deregisters the nodes of agents that have no record.
@@ -106,31 +106,31 @@ class RollCall:
         """
         tokens = self._store.access.tokens
         names = frozenset(name for name, key in tokens.members.items() if (record := tokens.get(key)) and not record.is_link)
-        ended = self._names - names
+        removed = self._names - names
         async for name in in_slices([fold(node.name) for node in self._store.nodes]):
             store = self._store
             if name not in store.access.tokens.members and (
-                name in ended or name in self._ended or (name, fold(SERF_HEALTH)) in store.checks
+                name in removed or name in self._just_removed or (name, fold(SERF_HEALTH)) in store.checks
             ):
                 await self._parts.writes.write(Deregistration(name), only_in_term=term, author=LEADER)
                 log.info("deregistered a node that is not admitted", extra={"node": name})
-        self._names, self._ended = names, ended
+        self._names, self._just_removed = names, removed
 
-    async def _end_silent(self, term: int) -> None:
+    async def _expire_silent_clients(self, term: int) -> None:
         """Removes the records of silent clients, by the log's time. No clock can set that time, and it stops while all servers are down."""
-        next_end_ns = NEVER_NS
+        next_expiry_ns = NEVER_NS
         async for name in in_slices(list(self._store.access.tokens.members)):
             if (record := self._store.access.member(name)) is None:
                 continue
-            if (end_ns := self._end_of(record)) > self._parts.driver.state.time_ns:
-                next_end_ns = min(next_end_ns, end_ns)
+            if (expiry_ns := self._expiry_of(record)) > self._parts.driver.state.time_ns:
+                next_expiry_ns = min(next_expiry_ns, expiry_ns)
                 continue
             await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), only_in_term=term, author=LEADER)
-            metrics.ENDED_MEMBERS.labels("expired").inc()
+            metrics.REMOVED_MEMBERS.labels("expired").inc()
             log.warning("removed a node that has not reported for credential_lifetime", extra={"node": name})
-        self._next_end_ns = next_end_ns
+        self._next_expiry_ns = next_expiry_ns
 
-    async def _end_former_members(self) -> None:
+    async def _expire_former_members(self) -> None:
         """Removes the records of servers without a lease, and of silent replicas.
 
         Every server runs the timers, so that a change of leader does not reset them. The log's time cannot be used, because it advances
@@ -149,7 +149,7 @@ class RollCall:
             return
         if self._term_since[0] != leadership.term:
             self._term_since = leadership.term, now
-        is_new_leader = now - self._term_since[1] < NEW_LEADER_S
+        is_new_leader = now - self._term_since[1] < NEW_LEADER_GRACE_S
         for name in due:
             record = self._store.access.member(name)
             if record is None or record.modify_index != records[name] or (record.is_edge and is_new_leader):
@@ -158,10 +158,10 @@ class RollCall:
             if record.is_edge:
                 log.info("removed a replica that has not reported for an hour", extra={"node": name})
             else:
-                metrics.ENDED_MEMBERS.labels("expired").inc()
+                metrics.REMOVED_MEMBERS.labels("expired").inc()
                 log.info("removed a server that has had no lease for an hour", extra={"node": name})
 
-    def _end_of(self, record: Token) -> int:
+    def _expiry_of(self, record: Token) -> int:
         """Returns when a client's record expires, in the log's time.
 
         The lifetime starts no earlier than when this log got its secrets. Before that no report is recorded, and a record from a backup has
@@ -172,13 +172,13 @@ class RollCall:
             return NEVER_NS
         return max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
 
-    async def _report_strangers(self, present: object) -> None:
+    async def _report_strangers(self, current_state: object) -> None:
         """Reports the strangers as a trouble. A joining node first gets the same grace period as a node that is missing from gossip."""
         members = self._members
-        if present != self._listened:
+        if current_state != self._strangers_state:
             alive = [each for each in members.members.values() if each.status is MemberStatus.ALIVE]
             self._strangers = [each.name async for each in in_slices(alive) if is_stranger(self._store, each)]
-            self._listened = present
+            self._strangers_state = current_state
         now = asyncio.get_running_loop().time()
         overdue = self._waits.tick(self._strangers, now, has_leader=True, gossip_for_s=members.current_for_s)
         if (first := members.members.get(min(overdue, default=""))) is None:

@@ -30,7 +30,7 @@ class State(enum.IntEnum):
     MAINTENANCE = 4
 
 
-class Standing(Struct, frozen=True, gc=False):
+class HealthSummary(Struct, frozen=True, gc=False):
     """A health state with its start time and its cause."""
 
     state: State
@@ -53,20 +53,20 @@ MAINTENANCE: Final = State.MAINTENANCE
 CHECK_PASSING: Final = HealthStatus.PASSING
 _CHECK_WARNING: Final = HealthStatus.WARNING
 
-WITHOUT_CHECKS: Final = Standing(PASSING)
+WITHOUT_CHECKS: Final = HealthSummary(PASSING)
 
 
-def standing_of(checks: Iterable[Check]) -> Standing:
+def summarize_health(checks: Iterable[Check]) -> HealthSummary:
     """Returns the combined health of a node or instance that has these checks."""
     found = WITHOUT_CHECKS
     for check in checks:
         if check.status is CHECK_PASSING and found.state is PASSING and check.status_since_ns <= found.since_ns:
             continue  # the usual case of a second check, without a new object
-        found = worse(found, Standing(state_of(check), check.status_since_ns, check))
+        found = worse(found, HealthSummary(state_of(check), check.status_since_ns, check))
     return found
 
 
-def worse(one: Standing, other: Standing) -> Standing:
+def worse(one: HealthSummary, other: HealthSummary) -> HealthSummary:
     """Returns the combined health of something that depends on both."""
     if one.state is not other.state:
         return one if one.state > other.state else other

@@ -27,7 +27,7 @@ from rostra.common.model.virtual_nodes import LOOPBACK, is_virtual
 from rostra.v1.catalog_stream_pb2 import TrackReplicasResponse
 from rostra.v1.console_pb2 import CountUnrunChecksResponse
 
-MEASURE_S: Final = 10.0
+MEASURE_INTERVAL_S: Final = 10.0
 ESM_SERVICE: Final = "consul-esm"
 
 _UNRUN: Final = Gauge(
@@ -75,7 +75,7 @@ class UnrunChecks:
         if agentless.ListFields():
             response.agentless.CopyFrom(agentless)
         if self._uses_runners or (agentless.instances and not store.has_instances(ESM_SERVICE)):
-            basis = (caller, store.mark, self._uses_runners)
+            basis = (caller, store.change_marker, self._uses_runners)
             if self._scanned[0] != basis:
                 self._scanned = basis, await self._scan(store, caller)
             response.MergeFrom(self._scanned[1])
@@ -105,4 +105,4 @@ class UnrunChecks:
             response = await self.count(unrestricted()) if is_ready() else None
             _UNRUN.set(math.nan if response is None else response.count)
             export_agentless(None if response is None else response.agentless)
-            await next_beat(MEASURE_S)
+            await next_beat(MEASURE_INTERVAL_S)
