@@ -29,7 +29,7 @@ from docs.reference import lists
 from docs.reference.markup import Page, cell, code, table
 from docs.reference.python_api import python_api
 from rostra.agent.node.metrics import UP, UP_DESCRIPTION
-from rostra.cli.described import CommandText, FlagText, commands
+from rostra.cli.command_metadata import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
 from rostra.common.listener.who_may_call import ListenerKind, offered

@@ -14,15 +14,15 @@ from rostra.errors import BadRequest, Unavailable
 
 Row = Mapping[str, Any]
 
-MOST_ROWS: Final = 1000
+PAGE_SIZE: Final = 1000
 """The maximum number of rows in one response."""
 _UNKNOWN_PATH: Final = (404, 501)
-_MOST_TEXT: Final = 200
+_MAX_TEXT_LENGTH: Final = 200
 
 
-def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, continued_by: str) -> Iterator[Mapping[str, Any]]:
-    """Yields all pages of a list. ``continued_by`` names the query parameter that takes the field ``next`` of the previous page."""
-    parameters = {**query, "limit": str(MOST_ROWS)}
+def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, cursor_parameter: str) -> Iterator[Mapping[str, Any]]:
+    """Yields all pages of a list. ``cursor_parameter`` names the query parameter that takes the field ``next`` of the previous page."""
+    parameters = {**query, "limit": str(PAGE_SIZE)}
     while True:
         try:
             response = json.loads(api.request("GET", f"/v1/console/{name}", doing, parameters).body)
@@ -33,10 +33,10 @@ def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, co
         yield response
         if not response["next"]:
             return
-        parameters[continued_by] = str(response["next"])
+        parameters[cursor_parameter] = str(response["next"])
 
 
-def limits(response: Mapping[str, Any]) -> list[str]:
+def caveats(response: Mapping[str, Any]) -> list[str]:
     """Returns the known reasons why a response may be incomplete or outdated. An agent of version 0.2 sends no field ``hidden``."""
     found = []
     if hidden := response.get("hidden"):
@@ -49,10 +49,10 @@ def limits(response: Mapping[str, Any]) -> list[str]:
 def first_line(text: str) -> str:
     """Returns the first line that is not blank, shortened."""
     line = next((line.strip() for line in text.splitlines() if line.strip()), "")
-    return line if len(line) <= _MOST_TEXT else f"{line[: _MOST_TEXT - 1]}…"
+    return line if len(line) <= _MAX_TEXT_LENGTH else f"{line[: _MAX_TEXT_LENGTH - 1]}…"
 
 
-def clock(time_ms: int) -> str:
+def format_time(time_ms: int) -> str:
     """Returns the local time, with the date if it is not today."""
     then, today = time.localtime(time_ms / 1000), time.localtime()
     return time.strftime("%H:%M:%S" if then[:3] == today[:3] else "%Y-%m-%d %H:%M:%S", then)
@@ -71,7 +71,7 @@ def parse_time(text: str) -> datetime:
     return today if today.timestamp() <= now.timestamp() else today - timedelta(days=1)
 
 
-def time_ms(text: str) -> int:
+def parse_since_ms(text: str) -> int:
     """Returns the time of ``-since``, in milliseconds since 1970."""
     try:
         return round(parse_time(text).astimezone().timestamp() * 1000)
@@ -79,7 +79,7 @@ def time_ms(text: str) -> int:
         raise BadRequest(f'rostra changes: -since "{text}" is not a time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
 
 
-def duration(duration_ms: int) -> str:
+def format_duration(duration_ms: int) -> str:
     """Formats a duration in its largest unit."""
     seconds = max(0, duration_ms // 1000)
     for unit, size_s in (("day", 86_400), ("h", 3600), ("min", 60)):

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import print_error, reason_of
 from rostra.common.text.document import SyntaxProblem, read_hcl, read_json
 from rostra.common.text.text_files import decode
 from rostra.config.definitions import read_definitions
@@ -20,7 +20,7 @@ from rostra.config.raw_values import Diagnostics
 from rostra.errors import BadRequest, ConfigError
 
 ACRONYMS = frozenset({"grpc", "http", "id", "tcp", "tls", "ttl", "udp"})
-USERS_KEYS = frozenset({"Header", "Meta", "TaggedAddresses"})
+USER_KEYED_FIELDS = frozenset({"Header", "Meta", "TaggedAddresses"})
 """Fields whose keys are chosen by the user, and must not be converted."""
 
 Registration = dict[str, Any]
@@ -63,24 +63,24 @@ def _services(path: Path, diagnostics: Diagnostics) -> Iterator[Registration]:
     for written, node in read(decode(path.read_bytes())).entries:
         key = written.lower()
         if key in ("check", "checks") and node.value:
-            complain(f"Warning: {path}:{node.line}: checks outside of a service are left out")
+            print_error(f"Warning: {path}:{node.line}: checks outside of a service are left out")
         elif key in ("service", "services"):
             for definition in read_definitions(SETTINGS[key], node, str(path), diagnostics):
-                service: Registration = _camel("", definition)
+                service: Registration = _with_api_keys("", definition)
                 for check in service.get("Checks", ()):
                     if "ID" in check:
                         check["CheckID"] = check.pop("ID")
                 yield service
 
 
-def _camel(name: str, value: Any) -> Any:
+def _with_api_keys(name: str, value: Any) -> Any:
     """Returns the value of the field ``name`` with all keys in the API's spelling. ``Proxy`` is left unchanged, because the user chooses
     some of its keys."""
     if isinstance(value, Mapping) and name != "Proxy":
-        are_users = name in USERS_KEYS
-        names = {key: key if are_users else _api_name(key) for key in value}
-        return {names[key]: _camel("" if are_users else names[key], item) for key, item in value.items()}
-    return [_camel(name, item) for item in value] if isinstance(value, list) else value
+        has_user_keys = name in USER_KEYED_FIELDS
+        names = {key: key if has_user_keys else _api_name(key) for key in value}
+        return {names[key]: _with_api_keys("" if has_user_keys else names[key], item) for key, item in value.items()}
+    return [_with_api_keys(name, item) for item in value] if isinstance(value, list) else value
 
 
 def _api_name(key: str) -> str:

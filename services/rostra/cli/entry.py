@@ -8,7 +8,7 @@ from __future__ import annotations
 import gc
 import sys
 
-OBJECTS_AT_START = 250_000
+STARTUP_GC_THRESHOLD = 250_000
 """More objects than startup allocates. Garbage collections during startup would take a tenth of its time and free almost nothing."""
 SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
 
@@ -20,7 +20,7 @@ def main() -> int:
         from rostra.agent.signals import hold_signals
 
         hold_signals()
-        gc.set_threshold(OBJECTS_AT_START)  # until rostra.common.telemetry.garbage sets it
+        gc.set_threshold(STARTUP_GC_THRESHOLD)  # until rostra.common.telemetry.garbage sets it
     from rostra.cli.main import main as run
 
     return run()

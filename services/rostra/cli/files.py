@@ -25,7 +25,7 @@ def write_new(path: str, data: bytes, mode: int) -> None:
     try:
         with _created(path, mode) as file:
             file.write(data)
-        _sync_name(path)
+        _sync_parent_directory(path)
     except FileExistsError:
         raise Conflict(f"{path} already exists.") from None
     except OSError as error:
@@ -83,7 +83,7 @@ def atomic_file(path: str) -> Iterator[IO[bytes]]:
     except OSError:
         os.unlink(scratch)
         raise
-    _sync_name(path)
+    _sync_parent_directory(path)
 
 
 def write_atomically(path: Path, data: bytes) -> None:
@@ -104,7 +104,7 @@ def _created(path: str, mode: int) -> Iterator[IO[bytes]]:
         undo.pop_all()
 
 
-def _sync_name(path: str) -> None:
+def _sync_parent_directory(path: str) -> None:
     if hasattr(os, "O_DIRECTORY"):  # Windows cannot sync a directory
         with suppress(PermissionError):  # the directory may be writable but not readable
             sync_directory(Path(path).parent)

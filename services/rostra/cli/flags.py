@@ -16,15 +16,15 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import SimpleNamespace
 
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.common.terminal import width
 from rostra.errors import BadRequest
 
 HELP_FLAGS = ("-h", "-help", "--h", "--help")
 WIDTH = 80
 """The width of help that is redirected to a file. On a terminal, help uses the terminal's width."""
-_OWN = "Command options"
-HTTP = "HTTP API options"
+_COMMAND_SECTION = "Command options"
+HTTP_SECTION = "HTTP API options"
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
 """The spellings that Go's ``flag`` package accepts."""
@@ -92,10 +92,10 @@ class Parser:
         self._ends_at_arguments = ends_at_arguments
         self._has_data = has_data
         self._ignores_arguments = command.startswith(_IGNORE_ARGUMENTS)
-        self._take_word: set[str] = set()
+        self._switches_with_value: set[str] = set()
         """The switches whose value may be the next word."""
         self._sections: dict[str, list[Flag]] = {}
-        self._section = _OWN
+        self._section = _COMMAND_SECTION
 
     def section(self, title: str) -> None:
         """Starts a section of the help, which lists the flags that are added from now on."""
@@ -105,7 +105,7 @@ class Parser:
         """Adds a boolean flag. With ``takes_word``, ``true`` or ``false`` may follow as a separate word, because Consul's flag takes a
         value."""
         if takes_word:
-            self._take_word.add(name)
+            self._switches_with_value.add(name)
         self._add(Flag(name, text, default, "", _boolean))
 
     def value(self, name: str, text: str, *, default: str | None = "", metavar: str = "value", choices: Sequence[str] = ()) -> None:
@@ -114,7 +114,7 @@ class Parser:
         self._add(Flag(name, text, default, metavar, choices=choices))
 
     def number(self, name: str, text: str, *, default: int | None = 0) -> None:
-        self._add(Flag(name, text, default, "number", _whole))
+        self._add(Flag(name, text, default, "number", _integer))
 
     def unsigned(self, name: str, text: str, *, default: int | None = 0) -> None:
         """Adds a flag whose value is an unsigned 64-bit integer."""
@@ -139,9 +139,9 @@ class Parser:
         Raises ``HelpRequested`` for ``-h`` anywhere. Raises ``BadRequest`` for an unknown flag, a missing or invalid value, or too many
         arguments.
         """
-        flags, rest = self._divide(arguments)
+        flags, rest = self._separate_flags(arguments)
         if len(rest) > self._arguments_max:
-            raise self._refusal(f"too many arguments (expected {self._arguments_max}, got {len(rest)})")
+            raise self._usage_error(f"too many arguments (expected {self._arguments_max}, got {len(rest)})")
         values = {flag.attribute: flag.default for flag in self.flags.values()}
         for flag, text in flags:
             value, earlier = self._converted(flag, text), values[flag.attribute]
@@ -150,13 +150,13 @@ class Parser:
 
     def _converted(self, flag: Flag, text: str) -> object:
         if flag.choices and text not in flag.choices:
-            raise self._refusal(f"-{flag.name}: invalid choice: {text!r} (choose from {', '.join(map(repr, flag.choices))})")
+            raise self._usage_error(f"-{flag.name}: invalid choice: {text!r} (choose from {', '.join(map(repr, flag.choices))})")
         try:
             return flag.convert(text)
         except ValueError as error:
-            raise self._refusal(f"-{flag.name}: {error}") from None
+            raise self._usage_error(f"-{flag.name}: {error}") from None
 
-    def _divide(self, arguments: Sequence[str]) -> tuple[list[tuple[Flag, str]], list[str]]:
+    def _separate_flags(self, arguments: Sequence[str]) -> tuple[list[tuple[Flag, str]], list[str]]:
         flags: list[tuple[Flag, str]] = []
         rest: list[str] = []
         words = deque(arguments)
@@ -167,14 +167,16 @@ class Parser:
             if word == "--":
                 break
             if word.startswith("-") and word != "-":
-                flags.append(self._one_flag(word, words, may_be_data=self._has_data and bool(rest)))
+                flags.append(self._parse_flag(word, words, may_be_data=self._has_data and bool(rest)))
                 continue
             rest.append(word)
             if self._ends_at_arguments or (len(rest) == 1 and self._flags_end_before(words)):
                 break
         rest += words
         if rest and self._ignores_arguments:
-            complain(f"Warning: {self.prog} takes no arguments, so the last {len(rest)} words of the line are ignored. Is a quote missing?")
+            print_error(
+                f"Warning: {self.prog} takes no arguments, so the last {len(rest)} words of the line are ignored. Is a quote missing?"
+            )
             rest = []
         return flags, rest
 
@@ -185,25 +187,25 @@ class Parser:
         if not self._has_data or len(words) != 1:
             return self._ignores_arguments
         if words[0].startswith("-") and (name := _split(words[0])[0]) in self.flags:
-            complain(f"Warning: the last word looks like the flag -{name}, but is taken as data. Put flags before the arguments.")
+            print_error(f"Warning: the last word looks like the flag -{name}, but is taken as data. Put flags before the arguments.")
         return True
 
-    def _one_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> tuple[Flag, str]:
+    def _parse_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> tuple[Flag, str]:
         name, equals, value = _split(word)
         if name not in self.flags:
             shown = "" if may_be_data or not re.fullmatch(r"\w[\w.-]{0,63}", name) else f": -{name}"
             hint = did_you_mean(name, self.flags, prefix="-") or ("" if shown else " (put -- before data that begins with a dash)")
-            raise self._refusal(f"flag provided but not defined{shown}{hint}")
+            raise self._usage_error(f"flag provided but not defined{shown}{hint}")
         flag = self.flags[name]
         if equals:
             return flag, value
         if not flag.metavar:
-            return flag, words.popleft() if name in self._take_word and words and words[0] in _TRUE + _FALSE else "true"
+            return flag, words.popleft() if name in self._switches_with_value and words and words[0] in _TRUE + _FALSE else "true"
         if not words:
-            raise self._refusal(f"flag needs an argument: -{name}")
+            raise self._usage_error(f"flag needs an argument: -{name}")
         return flag, words.popleft()
 
-    def _refusal(self, message: str) -> BadRequest:
+    def _usage_error(self, message: str) -> BadRequest:
         return BadRequest(f"{self.prog}: {message}; {self.prog} -h lists the flags")
 
     def format_help(self) -> str:
@@ -213,14 +215,14 @@ class Parser:
 
         usage = f"Usage: {self.prog} [options] {self.usage_arguments}".rstrip()
         paragraphs = textwrap.dedent(self.description).strip("\n").split("\n\n")
-        parts = [usage, *map(_folded, paragraphs)]
-        for title, flags in sorted(self._sections.items(), key=lambda section: section[0] != _OWN):
+        parts = [usage, *map(_wrap_paragraph, paragraphs)]
+        for title, flags in sorted(self._sections.items(), key=lambda section: section[0] != _COMMAND_SECTION):
             parts.append(title)
-            parts.extend(_described(flag) for flag in sorted(flags, key=lambda flag: flag.attribute))
+            parts.extend(_flag_help(flag) for flag in sorted(flags, key=lambda flag: flag.attribute))
         return "\n\n".join(parts) + "\n"
 
 
-def _folded(paragraph: str) -> str:
+def _wrap_paragraph(paragraph: str) -> str:
     """Wraps a paragraph of a description. An indented paragraph is an example, and is not wrapped."""
     import textwrap
 
@@ -229,7 +231,7 @@ def _folded(paragraph: str) -> str:
     return textwrap.fill(paragraph, width(WIDTH), initial_indent="  ", subsequent_indent="  ")
 
 
-def _described(flag: Flag) -> str:
+def _flag_help(flag: Flag) -> str:
     import textwrap
 
     name = f"-{flag.name}" + (f"=<{flag.metavar}>" if flag.metavar else "")
@@ -252,7 +254,7 @@ def _boolean(text: str) -> bool:
     return text in _TRUE
 
 
-def _whole(text: str) -> int:
+def _integer(text: str) -> int:
     """Parses an integer as Go does: ``0x10`` is 16, and ``010`` is 8. Unlike Go, it accepts ``080`` as 80."""
     for base in (0, 8, 10):
         with suppress(ValueError):
@@ -262,7 +264,7 @@ def _whole(text: str) -> int:
 
 def _unsigned(text: str) -> int:
     try:
-        number = _whole(text)
+        number = _integer(text)
     except ValueError:
         number = -1
     if not 0 <= number < 2**64:
@@ -288,13 +290,13 @@ def did_you_mean(name: str, known: Iterable[str], *, prefix: str = "") -> str:
     """Returns a hint that names the most similar known name, or an empty string if none is similar."""
     import difflib  # imported lazily, to keep startup fast
 
-    nearest = difflib.get_close_matches(name, list(known), n=1)
-    return f' (did you mean "{prefix}{nearest[0]}"?)' if nearest else ""
+    closest = difflib.get_close_matches(name, list(known), n=1)
+    return f' (did you mean "{prefix}{closest[0]}"?)' if closest else ""
 
 
 def add_http_flags(parser: Parser) -> None:
     """Adds the flags that every command needs to connect to an agent."""
-    parser.section(HTTP)
+    parser.section(HTTP_SECTION)
     parser.value(
         "http-addr",
         "The address of the agent's HTTP API: host:port, http://host:port, https://host:port or unix://path. Also CONSUL_HTTP_ADDR; "
@@ -308,13 +310,13 @@ def add_http_flags(parser: Parser) -> None:
     parser.value("client-cert", "The client certificate to present to the agent. Also CONSUL_CLIENT_CERT.", metavar="path")
     parser.value("client-key", "The private key of the client certificate. Also CONSUL_CLIENT_KEY.", metavar="path")
     parser.value("tls-server-name", "The name to expect in the agent's certificate. Also CONSUL_TLS_SERVER_NAME.", metavar="name")
-    parser.section(_OWN)
+    parser.section(_COMMAND_SECTION)
 
 
 def add_server_flags(parser: Parser) -> None:
     """Adds the connection flags, and the flags of commands that query the servers of a datacenter through an agent."""
     add_http_flags(parser)
-    parser.section(HTTP)
+    parser.section(HTTP_SECTION)
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")
     parser.switch("stale", "Allow any server to respond, not only the leader. Faster, but the data may be stale.")
-    parser.section(_OWN)
+    parser.section(_COMMAND_SECTION)

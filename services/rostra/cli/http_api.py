@@ -16,7 +16,7 @@ from contextlib import contextmanager
 
 from rostra.cli import http_wire
 from rostra.cli.flags import Namespace
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import print_error, reason_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Settings, quote
 from rostra.common.text.text_files import decode
@@ -37,7 +37,7 @@ OVERLOAD_PAUSE_S = 0.25
 """The pause before retrying a write that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
-UNCHECKED = "so the token cannot be checked"
+TOKEN_UNCHECKED_SUFFIX = "so the token cannot be checked"
 """The end of the error message of an agent that has no leader, for example before the first election."""
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""
@@ -54,8 +54,8 @@ class Refused(RostraError):
 
     def __init__(self, doing: str, code: int, body: str) -> None:
         reason = " ".join(body.split())
-        advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(UNCHECKED) else ""
-        super().__init__(f"{_failed(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else "") + advice)
+        advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(TOKEN_UNCHECKED_SUFFIX) else ""
+        super().__init__(f"{_error_prefix(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else "") + advice)
         self.code = code
         self.reason = reason
 
@@ -110,7 +110,7 @@ class Api:
         self._headers = self._settings.headers(token)
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
         self._prints_lists = prints_lists
-        self._read_hinted = False
+        self._has_shown_filter_hint = False
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
         if given.get("stale"):
             self._scope["stale"] = ""
@@ -139,7 +139,7 @@ class Api:
             raise self._not_consul(doing)
         return response
 
-    def set(self, path: str, doing: str, query: Query, body: object) -> bool:
+    def put_conditional(self, path: str, doing: str, query: Query, body: object) -> bool:
         """Sends a conditional PUT, such as a check-and-set. Returns whether the change was made."""
         return self._response_body("PUT", path, doing, query, json.dumps(body).encode()).strip() == b"true"
 
@@ -153,15 +153,15 @@ class Api:
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int | None, query: Query) -> Generator[bytes, None, None]:
         """Streams a PUT body in parts, with a total of ``size`` bytes if known. Yields the response as it arrives, without a timeout."""
-        with self._explained(doing), self._connect(timeout_s=None) as connection:
+        with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
             yield from self._send(connection, "PUT", path, doing, query, http_wire.Upload(parts, size)).parts()
 
     def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes, None, None]:
         """Yields the parts of a streaming response as they arrive, until the agent closes it."""
-        with self._explained(doing), self._connect(timeout_s=None) as connection:
+        with self._translating_errors(doing), self._connect(timeout_s=None) as connection:
             yield from self._send(connection, "GET", path, doing, query).parts()
 
-    def block(
+    def blocking_query(
         self,
         path: str,
         doing: str,
@@ -203,27 +203,27 @@ class Api:
         Raises ``Refused`` for a status that is not in ``accepted``. The agent's warnings go to standard error. With ``hints``, so does a
         hint about the first response that is empty because the token may not read everything.
         """
-        end = time.monotonic() + timeout_s
+        deadline = time.monotonic() + timeout_s
         while True:
             try:
-                with self._explained(doing), self._connect(timeout_s) as connection:
+                with self._translating_errors(doing), self._connect(timeout_s) as connection:
                     response = self._send(connection, method, path, doing, query, body, accepted)
                     reply = ApiResponse(response.status, response.headers, response.read())
                 break
             except Refused as error:
-                if error.reason != OVERLOADED or time.monotonic() >= end:
+                if error.reason != OVERLOADED or time.monotonic() >= deadline:
                     raise
                 time.sleep(OVERLOAD_PAUSE_S)
         if hints and reply.body.strip() in EMPTY:
             self._hint_if_filtered(reply.headers)
         if warning := reply.headers.get("x-rostra-warning"):
-            complain(f"Warning: {warning}")
+            print_error(f"Warning: {warning}")
         return reply
 
     def _hint_if_filtered(self, headers: Mapping[str, str]) -> None:
-        if not self._read_hinted and headers.get(FILTERED_HEADER) == "true":
-            self._read_hinted = True
-            complain(_hint(self._token_source))
+        if not self._has_shown_filter_hint and headers.get(FILTERED_HEADER) == "true":
+            self._has_shown_filter_hint = True
+            print_error(_filtered_hint(self._token_source))
 
     def _connect(self, timeout_s: float | None) -> http_wire.Connection:
         agent = self._agent
@@ -241,7 +241,7 @@ class Api:
         return http_wire.Connection(self._tls.wrap_socket(plain, server_hostname=self._settings.server_name) if self._tls else plain)
 
     def _not_consul(self, doing: str) -> Unavailable:
-        return Unavailable(f"{_failed(doing)}: {self._agent.url} answered with something else: is that Consul's HTTP API?")
+        return Unavailable(f"{_error_prefix(doing)}: {self._agent.url} answered with something else: is that Consul's HTTP API?")
 
     def _response_body(self, method: str, path: str, doing: str, query: Query | None, body: bytes | None = None) -> bytes:
         return self.request(method, path, doing, query, body).body
@@ -266,12 +266,12 @@ class Api:
         return response
 
     @contextmanager
-    def _explained(self, doing: str) -> Iterator[None]:
+    def _translating_errors(self, doing: str) -> Iterator[None]:
         """Converts network errors into ``Unavailable``, with a one-line message that says what to check."""
         try:
             yield
         except OSError as error:
-            failure = f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}"
+            failure = f"{_error_prefix(doing)}: {self._agent.url}: {reason_of(error)}"
             hint = self._https_hint() if isinstance(error, (ConnectionResetError, BrokenPipeError)) else ""
             if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
                 roles = _roles_in(self._data_dir)
@@ -281,7 +281,7 @@ class Api:
                     raise GatewayElsewhere(f"{failure}. {GatewayElsewhere.ADVICE}") from error
             raise Unavailable(f"{failure}; {_advice(error)}{hint}") from error
         except http_wire.NotHttp as error:
-            raise Unavailable(f"{_failed(doing)}: {self._agent.url} does not speak HTTP ({error}){self._https_hint()}") from error
+            raise Unavailable(f"{_error_prefix(doing)}: {self._agent.url} does not speak HTTP ({error}){self._https_hint()}") from error
 
     def _https_hint(self) -> str:
         """Returns a hint to try HTTPS after a plain-text connection failed, because an HTTPS port closes such connections."""
@@ -310,7 +310,7 @@ def _read_token_file(path: str) -> str:
         raise BadRequest(f"{_CONNECTING}: the token file {path} is {error}", field="token-file") from None
 
 
-def _hint(token_source: str) -> str:
+def _filtered_hint(token_source: str) -> str:
     if token_source:
         return f"Results may be hidden: the token from {token_source} may not read all of them."
     return "Results may be hidden: no token was given (-token, CONSUL_HTTP_TOKEN), and the agent's own may not read all of them."
@@ -333,5 +333,5 @@ def _advice(error: OSError) -> str:
     return "check the address (-http-addr, CONSUL_HTTP_ADDR) and the agent's log"
 
 
-def _failed(doing: str) -> str:
+def _error_prefix(doing: str) -> str:
     return doing if doing[:1].isupper() else f"Error {doing}"

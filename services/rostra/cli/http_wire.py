@@ -40,15 +40,15 @@ class Response:
     def parts(self) -> Iterator[bytes]:
         if self._is_chunked:
             while size := _number(_read_line(self._reader).partition(b";")[0], 16):
-                yield from self._exactly(size)
+                yield from self._read_exactly(size)
                 _read_line(self._reader)
         elif self._length is not None:
-            yield from self._exactly(_number(self._length.encode(), 10))
+            yield from self._read_exactly(_number(self._length.encode(), 10))
         else:
             while part := self._reader.read1(PART_SIZE_MAX):
                 yield part
 
-    def _exactly(self, size: int) -> Iterator[bytes]:
+    def _read_exactly(self, size: int) -> Iterator[bytes]:
         while size:
             part = self._reader.read1(min(size, PART_SIZE_MAX))
             if not part:
@@ -115,8 +115,8 @@ def _read_head(reader: BufferedReader) -> tuple[int, dict[str, str]]:
         if not line:
             return status, headers
         name, _, value = line.partition(b":")
-        known, text = name.decode("latin-1").lower(), value.strip().decode("latin-1")
-        headers[known] = f"{headers[known]}, {text}" if known in headers else text  # RFC 9110, section 5.3
+        lowercase_name, text = name.decode("latin-1").lower(), value.strip().decode("latin-1")
+        headers[lowercase_name] = f"{headers[lowercase_name]}, {text}" if lowercase_name in headers else text  # RFC 9110, section 5.3
     raise NotHttp("too many headers")
 
 

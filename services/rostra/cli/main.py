@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import HELP_FLAGS, HelpRequested
-from rostra.cli.output import complain, give_up_output, print_line, print_text
+from rostra.cli.output import discard_pending_output, print_error, print_line, print_text
 from rostra.common.terminal import width
 from rostra.errors import RostraError
 
@@ -203,21 +203,21 @@ def main(argv: Sequence[str] | None = None) -> int:
         code = dispatch(arguments)
         sys.stdout.flush()
     except RostraError as error:
-        complain(str(error))
+        print_error(str(error))
         return exits.FAILED
     except KeyboardInterrupt:
         return exits.INTERRUPTED
     except UnicodeError as error:  # usually an argument or a variable that is not valid UTF-8
-        complain(f"rostra: not UTF-8: {error.object!a}" if isinstance(error, UnicodeEncodeError) else f"rostra: {error}")
+        print_error(f"rostra: not UTF-8: {error.object!a}" if isinstance(error, UnicodeEncodeError) else f"rostra: {error}")
         return exits.FAILED
     except BrokenPipeError:
-        give_up_output()
+        discard_pending_output()
         return exits.BROKEN_PIPE
     except OSError as error:
         if error.filename is None and error.errno not in WRITE_ERRORS:
             raise
-        complain(f"rostra: {error.filename or 'cannot write'}: {error.strerror}")
-        give_up_output()
+        print_error(f"rostra: {error.filename or 'cannot write'}: {error.strerror}")
+        discard_pending_output()
         return exits.FAILED
     return code
 
@@ -239,25 +239,25 @@ def _open_streams() -> None:
 def dispatch(arguments: Sequence[str]) -> int:
     """Finds the command that the first words name, runs it with the remaining words, and returns the exit code."""
     if not arguments:
-        complain(overview())
+        print_error(overview())
         return exits.NO_COMMAND
     first, *rest = arguments
     if first in HELP_FLAGS:
         print_line(overview())
         return exits.OK
     if first in ("-v", "-version", "--version"):
-        return _run_to_its_end("version", rest)
+        return _run_command("version", rest)
     if first == "help":
         return dispatch([*rest, "-h"])
     words = _leading_words(arguments)
     for count in range(len(words), 0, -1):
         if (command := " ".join(words[:count])) in COMMANDS:
-            return _run_to_its_end(command, arguments[count:])
+            return _run_command(command, arguments[count:])
     group = [command for command in COMMANDS if command.startswith(f"{first} ")]
     is_role = not group or (len(words) == 1 and (rest or any(name.startswith("ROSTRA_") and value for name, value in os.environ.items())))
     if first in SERVERS and is_role:
         return _run_server(first, rest, group)
-    return _no_command(words or [first], group, wants_help=any(argument in HELP_FLAGS for argument in arguments))
+    return _report_unknown_command(words or [first], group, wants_help=any(argument in HELP_FLAGS for argument in arguments))
 
 
 def _leading_words(arguments: Sequence[str]) -> list[str]:
@@ -269,7 +269,7 @@ def _leading_words(arguments: Sequence[str]) -> list[str]:
     return words
 
 
-def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
+def _run_command(command: str, arguments: Sequence[str]) -> int:
     if sys.platform == "win32" and command in NOT_ON_WINDOWS:
         raise RostraError(f"rostra {command}: this command does not run on Windows")
     try:
@@ -302,7 +302,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
         advice = "start it in a container, and set CONSUL_HTTP_ADDR to its address"
         raise RostraError(f"rostra {name}: an agent runs only on Linux and macOS; {advice}")
     if group and any(argument in HELP_FLAGS for argument in arguments):
-        print_line(f"{_listed(group, COMMANDS)}\n\nWith flags instead of a subcommand, it runs the {name} service.\n")
+        print_line(f"{_format_commands(group, COMMANDS)}\n\nWith flags instead of a subcommand, it runs the {name} service.\n")
     if name == "up":
         return function_of(name)(arguments) or exits.OK
     module = importlib.import_module("rostra.agent.main")
@@ -310,28 +310,28 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
     return code
 
 
-def _no_command(words: Sequence[str], group: Sequence[str], *, wants_help: bool) -> int:
+def _report_unknown_command(words: Sequence[str], group: Sequence[str], *, wants_help: bool) -> int:
     """Lists the commands of a group, or reports an unknown command. Returns Consul's exit code: 1 within a group, otherwise 127."""
     written = " ".join(words)
-    below = [command for command in group if command.startswith(f"{written} ")]
-    if below:
-        usage = f"Usage: rostra {written} <subcommand> [options]\n\n{_listed(below, COMMANDS)}"
+    subcommands = [command for command in group if command.startswith(f"{written} ")]
+    if subcommands:
+        usage = f"Usage: rostra {written} <subcommand> [options]\n\n{_format_commands(subcommands, COMMANDS)}"
         if written in SERVERS:
             usage += f"\n\nTo run the {written} service, use flags instead of a subcommand; rostra {written} -h lists them:\n\n"
             usage += f"  rostra {written} -dev\n  rostra {written} -data-dir data"
-        (print_line if wants_help else complain)(usage)
+        (print_line if wants_help else print_error)(usage)
         return exits.OK if wants_help else exits.FAILED
     for command in (" ".join(words[:2]), words[0]):
         if command in MISSING:
-            complain(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")
+            print_error(f"rostra {command}: rostra does not have {MISSING[command]}; see docs/reference/differences.md")
             return exits.FAILED if group else exits.NO_COMMAND
     from rostra.cli.suggestions import suggest  # imported lazily, to keep startup fast
 
-    meant = suggest(words, (*COMMANDS, *SERVERS))
-    hint = f' (did you mean "{meant}"?)' if meant else ""
+    suggestion = suggest(words, (*COMMANDS, *SERVERS))
+    hint = f' (did you mean "{suggestion}"?)' if suggestion else ""
     written = written if group else words[0]
     help_of = f"rostra {words[0]} -h" if group else "rostra -h"
-    complain(f'rostra: there is no command "{written}"{hint}; {help_of} lists them')
+    print_error(f'rostra: there is no command "{written}"{hint}; {help_of} lists them')
     return exits.FAILED if group else exits.NO_COMMAND
 
 
@@ -342,23 +342,23 @@ def overview() -> str:
     return "\n\n".join(
         [
             "Usage: rostra [--version] [-h] <command> [options]",
-            _folded("Service discovery and cluster membership. To try it: rostra agent -dev, and in another terminal: rostra members"),
-            f"Servers, which run until they are stopped:\n\n{_listed(SERVERS, SERVERS)}",
-            f"Clients, which connect to a running agent (rostra's or Consul's):\n\n{_listed(clients, clients)}",
-            f"Tools, which need no agent:\n\n{_listed(TOOLS, TOOLS)}",
-            _folded(f"Consul's commands that this version lacks: {', '.join(command for command in MISSING if ' ' not in command)}."),
-            _folded("For help on a command, run rostra <command> -h. Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."),
-            f"Exit codes:\n\n{_listed(codes, codes, gap=1)}",
+            _wrap("Service discovery and cluster membership. To try it: rostra agent -dev, and in another terminal: rostra members"),
+            f"Servers, which run until they are stopped:\n\n{_format_commands(SERVERS, SERVERS)}",
+            f"Clients, which connect to a running agent (rostra's or Consul's):\n\n{_format_commands(clients, clients)}",
+            f"Tools, which need no agent:\n\n{_format_commands(TOOLS, TOOLS)}",
+            _wrap(f"Consul's commands that this version lacks: {', '.join(command for command in MISSING if ' ' not in command)}."),
+            _wrap("For help on a command, run rostra <command> -h. Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."),
+            f"Exit codes:\n\n{_format_commands(codes, codes, gap=1)}",
         ]
     )
 
 
-def _folded(text: str, indent: str = "") -> str:
+def _wrap(text: str, indent: str = "") -> str:
     import textwrap  # imported lazily, to keep startup fast
 
     return textwrap.fill(text, width(WIDTH), subsequent_indent=indent, break_on_hyphens=False)
 
 
-def _listed(commands: Sequence[str] | dict[str, str], texts: dict[str, str], gap: int = 4) -> str:
+def _format_commands(commands: Sequence[str] | dict[str, str], texts: dict[str, str], gap: int = 4) -> str:
     column = max(map(len, commands)) + gap
-    return "\n".join(_folded(f"  {command.ljust(column)}{texts[command]}", " " * (column + 2)) for command in commands)
+    return "\n".join(_wrap(f"  {command.ljust(column)}{texts[command]}", " " * (column + 2)) for command in commands)

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 GAP = "  "
 COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
 
-MANY = 4
-"""``tracked`` shows a progress bar for at least this many items."""
+MIN_ITEMS_FOR_PROGRESS = 4
+"""``with_progress`` shows a progress bar for at least this many items."""
 
 Row = Sequence[str]
 
@@ -76,7 +76,7 @@ def _paint(text: str, colour: str) -> str:
     return f"\x1b[{COLOURS[colour]}m{text}\x1b[0m"
 
 
-def _harmless(text: str) -> str:
+def _escape_controls(text: str) -> str:
     if text.replace("\n", "").replace("\t", "").isprintable():
         return text
     return "".join(character if character in "\n\t" else _printable(character) for character in text)
@@ -89,7 +89,7 @@ def visible(name: str) -> str:
 
 def print_text(text: str) -> None:
     """Prints text that may contain untrusted parts. On a terminal, control characters other than tabs and newlines are escaped."""
-    sys.stdout.write(_harmless(text) if sys.stdout.isatty() else text)
+    sys.stdout.write(_escape_controls(text) if sys.stdout.isatty() else text)
 
 
 def print_line(text: str = "") -> None:
@@ -100,7 +100,7 @@ def print_line(text: str = "") -> None:
 def print_bytes(data: bytes) -> None:
     """Prints stored data or a log, and flushes. On a terminal, control characters and invalid UTF-8 are escaped."""
     sys.stdout.flush()
-    sys.stdout.buffer.write(_harmless(data.decode(errors="backslashreplace")).encode() if sys.stdout.isatty() else data)
+    sys.stdout.buffer.write(_escape_controls(data.decode(errors="backslashreplace")).encode() if sys.stdout.isatty() else data)
     sys.stdout.buffer.flush()
 
 
@@ -109,9 +109,9 @@ def can_prompt() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def is_agreed(prompt: str) -> bool:
+def confirm(prompt: str) -> bool:
     """Prompts the user, and returns True only for "y" or "yes"."""
-    print(f"{_harmless(prompt)} [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"{_escape_controls(prompt)} [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
@@ -123,9 +123,9 @@ def print_json(value: object, *, in_one_line: bool = False) -> None:
     sys.stdout.write(text + "\n")
 
 
-def tracked(items: Sequence[Item], what: str) -> Iterable[Item]:
+def with_progress(items: Sequence[Item], what: str) -> Iterable[Item]:
     """Yields the items. If there are many and standard error is a terminal, shows a progress bar there."""
-    if len(items) < MANY or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
+    if len(items) < MIN_ITEMS_FOR_PROGRESS or not sys.stderr.isatty() or os.environ.get("TERM", "dumb") == "dumb":
         yield from items
         return
     from rich.console import Console
@@ -135,16 +135,16 @@ def tracked(items: Sequence[Item], what: str) -> Iterable[Item]:
         yield from bar.track(items, description=what)
 
 
-def complain(message: str) -> None:
+def print_error(message: str) -> None:
     """Prints a message on standard error, and ignores a failure to write it.
 
     Control characters are escaped on a terminal, because parts of the message may come from the agent.
     """
     with suppress(OSError):
-        print(_harmless(message) if sys.stderr.isatty() else message, file=sys.stderr)
+        print(_escape_controls(message) if sys.stderr.isatty() else message, file=sys.stderr)
 
 
-def give_up_output() -> None:
+def discard_pending_output() -> None:
     """Discards buffered output that cannot be written, so that the interpreter's final flush reports no error."""
     for stream in (sys.stdout, sys.stderr):
         try:

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from difflib import SequenceMatcher
 from typing import Final
 
-SAME_MEANING: Final = (
+SYNONYMS: Final = (
     ("list", "ls", "list-peers", "peers"),
     ("get", "read", "show", "cat", "describe", "inspect", "info", "status", "state", "get-config"),
     ("put", "set", "write", "update", "edit", "set-config"),
@@ -19,7 +19,7 @@ SAME_MEANING: Final = (
     ("restore", "import", "load"),
 )
 """Sets of synonymous verbs. The first one that exists in the command group is suggested."""
-ELSEWHERE: Final = {
+ALIASES: Final = {
     "kv list": "kv get -keys",
     "kv keys": "kv get -keys",
     "keys": "kv get -keys",
@@ -51,7 +51,7 @@ ELSEWHERE: Final = {
     "server": "agent",
 }
 """Likely guesses for a command, each with the command that does that task."""
-SLIP: Final = 0.74
+MIN_SIMILARITY: Final = 0.74
 """The minimum similarity between a word and its misspelling. It allows one wrong letter in four."""
 
 
@@ -61,21 +61,21 @@ def suggest(words: Sequence[str], commands: Collection[str]) -> str:
         before = list(words[:count])
         known = sorted({parts[count] for command in commands if (parts := command.split())[:count] == before and len(parts) > count})
         if word not in known:
-            return _instead(before, word, known)
+            return _replacement(before, word, known)
     return ""
 
 
-def _instead(before: Sequence[str], word: str, known: Sequence[str]) -> str:
-    alike = [each for verbs in SAME_MEANING if word in verbs for each in verbs] if before else []
-    for each in (word, *alike):
+def _replacement(before: Sequence[str], word: str, known: Sequence[str]) -> str:
+    synonyms = [each for verbs in SYNONYMS if word in verbs for each in verbs] if before else []
+    for each in (word, *synonyms):
         command = " ".join((*before, each))
-        if each in known or command in ELSEWHERE:
-            return ELSEWHERE.get(command, command)
-    if alike:
+        if each in known or command in ALIASES:
+            return ALIASES.get(command, command)
+    if synonyms:
         return ""  # the verb is spelled correctly, so a similar spelling would mislead
-    likeness, nearest = max(((_likeness(word, each), each) for each in known), default=(0.0, ""))
-    return " ".join((*before, nearest)) if likeness >= SLIP else ""
+    similarity, closest = max(((_similarity(word, each), each) for each in known), default=(0.0, ""))
+    return " ".join((*before, closest)) if similarity >= MIN_SIMILARITY else ""
 
 
-def _likeness(word: str, other: str) -> float:
+def _similarity(word: str, other: str) -> float:
     return 1.0 if sorted(word) == sorted(other) else SequenceMatcher(None, word, other).ratio()

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from rostra.cli.commands.explain import _about_runs
+from rostra.cli.commands.explain import _runner_notes
 from rostra.common.net.listening import refusal
 from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_persistently
 from tests.support.virtual_time import in_virtual_time
@@ -49,5 +49,5 @@ def test_only_a_port_in_use_names_its_flag():
 
 def test_explain_gives_a_reason_once():
     row = {"checks": [{"name": "up", "not_run": True, "not_run_reason": "no runner"}]}
-    assert _about_runs(row, "critical") == ['no agent runs the check "up" (no runner)']
-    assert _about_runs(row, "critical: no runner") == ['no agent runs the check "up"']
+    assert _runner_notes(row, "critical") == ['no agent runs the check "up" (no runner)']
+    assert _runner_notes(row, "critical: no runner") == ['no agent runs the check "up"']

@@ -12,5 +12,5 @@ from rostra.cli.http_api import Api, ApiResponse
 def test_a_blocking_query_always_limits_its_wait(query, wait):
     api = Api(SimpleNamespace(), {})
     api.request = Mock(return_value=ApiResponse(200, {}, b"[]"))
-    api.block("/v1/kv/a", "reading", 7, query)
+    api.blocking_query("/v1/kv/a", "reading", 7, query)
     assert api.request.call_args.args[3] == {**(query or {}), "index": "7", "wait": wait}

@@ -12,7 +12,7 @@ import pytest
 
 from rostra.cli import exits
 from rostra.cli.commands import changes
-from rostra.cli.commands.changes import line, time_ms
+from rostra.cli.commands.changes import format_change, parse_since_ms
 from rostra.errors import BadRequest
 
 from .conftest import FakeAgent, Rostra
@@ -93,7 +93,7 @@ def test_an_empty_answer_that_is_limited_does_not_say_that_nothing_changed(rostr
     ],
 )
 def test_a_change_is_a_sentence(row: dict[str, Any], text: str) -> None:
-    assert line(row).partition("  ")[2] == text
+    assert format_change(row).partition("  ")[2] == text
 
 
 @pytest.mark.parametrize(
@@ -107,7 +107,7 @@ def test_a_change_is_a_sentence(row: dict[str, Any], text: str) -> None:
     ],
 )
 def test_a_change_says_by_whom(by: dict[str, Any], text: str) -> None:
-    assert line(change(1, by={"accessor": "", "description": "", "removed": False, **by})).endswith(text)
+    assert format_change(change(1, by={"accessor": "", "description": "", "removed": False, **by})).endswith(text)
 
 
 def test_a_node_comes_before_what_is_registered_with_it(rostra: Rostra, agent: FakeAgent) -> None:
@@ -118,8 +118,8 @@ def test_a_node_comes_before_what_is_registered_with_it(rostra: Rostra, agent: F
 
 def test_the_time_has_a_date_if_it_is_not_today() -> None:
     now = time.time()
-    assert line(change(1, time_ms=round(now * 1000))).startswith(time.strftime("%H:%M:%S  ", time.localtime(now)))
-    assert line(change(1, time_ms=round(now * 1000) - 48 * HOUR)).startswith(
+    assert format_change(change(1, time_ms=round(now * 1000))).startswith(time.strftime("%H:%M:%S  ", time.localtime(now)))
+    assert format_change(change(1, time_ms=round(now * 1000) - 48 * HOUR)).startswith(
         time.strftime("%Y-%m-%d %H:%M:%S  ", time.localtime(now - 48 * 3600))
     )
 
@@ -138,13 +138,13 @@ def test_since_takes_a_time_of_day_a_date_or_both() -> None:
     now = datetime.now()
     for then in (now - timedelta(minutes=1), now + timedelta(minutes=1)):
         passed = then if then <= now else then - timedelta(days=1)
-        assert time_ms(f"{then:%H:%M:%S}") == int(passed.timestamp()) * 1000
-    assert time_ms("2026-12-18T14:02:07Z") == 1_797_602_527_000
-    assert time_ms("2026-12-18 14:02") == round(datetime(2026, 12, 18, 14, 2).timestamp() * 1000)
-    assert time_ms("2026-12-18") == round(datetime(2026, 12, 18).timestamp() * 1000)
+        assert parse_since_ms(f"{then:%H:%M:%S}") == int(passed.timestamp()) * 1000
+    assert parse_since_ms("2026-12-18T14:02:07Z") == 1_797_602_527_000
+    assert parse_since_ms("2026-12-18 14:02") == round(datetime(2026, 12, 18, 14, 2).timestamp() * 1000)
+    assert parse_since_ms("2026-12-18") == round(datetime(2026, 12, 18).timestamp() * 1000)
     for text in ("yesterday", "25:00", "2026-13-01", "10m"):
         with pytest.raises(BadRequest, match=text):
-            time_ms(text)
+            parse_since_ms(text)
 
 
 def test_arguments_that_make_no_sense_ask_nobody(rostra: Rostra, agent: FakeAgent) -> None:

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from rostra.cli import exits
+from rostra.cli.command_metadata import commands
 from rostra.cli.commands.completion import SHELLS
-from rostra.cli.described import commands
 from rostra.cli.main import COMMANDS, SERVERS
 
 from .conftest import Rostra

@@ -13,7 +13,7 @@ import pytest
 
 from rostra.cli import exits
 from rostra.cli.main import COMMANDS, MISSING, SERVERS
-from rostra.cli.suggestions import ELSEWHERE, SAME_MEANING, suggest
+from rostra.cli.suggestions import ALIASES, SYNONYMS, suggest
 
 from .conftest import FakeAgent, Rostra
 
@@ -253,8 +253,8 @@ def test_a_suggestion_goes_by_meaning(typed: str, meant: str) -> None:
 
 def test_no_verb_that_reads_leads_to_a_command_that_writes_and_every_suggestion_exists() -> None:
     groups = {tuple(command.split()[:-1]) for command in COMMANDS if " " in command}
-    found = {suggest([*group, verb], COMMANDS) for group in groups for verb in (*SAME_MEANING[0], *SAME_MEANING[1])}
+    found = {suggest([*group, verb], COMMANDS) for group in groups for verb in (*SYNONYMS[0], *SYNONYMS[1])}
     last_words = {command.split()[-1] for command in found if command}
-    assert last_words <= {*SAME_MEANING[0], *SAME_MEANING[1], "-keys", "services", "explain"}
-    for meant in ELSEWHERE.values():
+    assert last_words <= {*SYNONYMS[0], *SYNONYMS[1], "-keys", "services", "explain"}
+    for meant in ALIASES.values():
         assert any(f"{command} ".startswith(f"{meant.removesuffix(' -keys')} ") for command in (*COMMANDS, "agent"))

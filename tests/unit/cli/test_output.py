@@ -13,7 +13,7 @@ from rostra.cli import output
 def test_a_progress_bar_leaves_redirected_output_alone(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
-    for name in output.tracked("abcd", "Importing"):
+    for name in output.with_progress("abcd", "Importing"):
         output.print_line(name)
     captured = capsys.readouterr()
     assert captured.out == "a\nb\nc\nd\n"

@@ -19,14 +19,14 @@ from typing import Final
 from urllib.parse import parse_qsl
 
 from rostra.cli.http_api import Api, ApiResponse, Refused
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import print_error, reason_of
 from rostra.errors import BadRequest, PermissionDenied, Timeout
 
 WAIT_S: Final = 600
 """How long the login may take. The servers accept no later response."""
 MAX_LINE: Final = 65_536
 RECEIVED: Final = "rostra has received the login response. Close this page, and return to the terminal."
-FOREIGN: Final = "This address is not the answer to this login."
+NOT_THIS_LOGIN: Final = "This address is not the answer to this login."
 
 
 def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
@@ -40,31 +40,31 @@ def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, 
     nonce = secrets.token_urlsafe(32)
     body = {"AuthMethod": method, "RedirectURI": f"http://{address}/oidc/callback", "ClientNonce": nonce, "Meta": meta}
     url = json.loads(api.request("POST", "/v1/acl/oidc/auth-url", "logging in", body=json.dumps(body).encode()).body)["AuthURL"]
-    inbox = _Inbox(_query(url)["state"])
+    receiver = _RedirectReceiver(_query(url)["state"])
     try:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        _start(inbox.listen, socket.create_server((host.strip("[]"), int(port)), family=family))
+        _start_thread(receiver.listen, socket.create_server((host.strip("[]"), int(port)), family=family))
     except OSError as error:
-        complain(f"Cannot listen at {address}, so you must paste the address: {reason_of(error)}")
-    complain(
+        print_error(f"Cannot listen at {address}, so you must paste the address: {reason_of(error)}")
+    print_error(
         "Log in with a browser at:\n\n"
         f"    {url}\n\n"
         "If the browser is redirected to an address that it cannot load, paste that address here."
     )
-    _start(inbox.read_pasted)
+    _start_thread(receiver.read_pasted)
     # otherwise a text browser may take over the terminal
     if sys.platform != "linux" or any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER"))):
-        _start(webbrowser.open, url)
+        _start_thread(webbrowser.open, url)
     try:
-        response = inbox.responses.get(timeout=WAIT_S)
+        response = receiver.responses.get(timeout=WAIT_S)
     except queue.Empty:
         raise Timeout(f"Error logging in: no answer of the provider within {WAIT_S // 60} minutes") from None
-    return _call_back(
+    return _send_callback(
         api, {"AuthMethod": method, "State": response["state"], "Code": response.get("code", ""), "ClientNonce": nonce}, response
     )
 
 
-def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -> ApiResponse:
+def _send_callback(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -> ApiResponse:
     """Sends the provider's response to the agent. An error response is sent too, so that the server checks its issuer and logs it."""
 
     def send(**more: str) -> ApiResponse:
@@ -80,11 +80,11 @@ def _call_back(api: Api, body: Mapping[str, str], response: Mapping[str, str]) -
             ) from None
         if refusal.code != 400 or 'unknown field "Iss"' not in refusal.reason:
             raise
-    complain("Warning: the agent has version 0.4, which does not verify that the response comes from the expected provider.")
+    print_error("Warning: the agent has version 0.4, which does not verify that the response comes from the expected provider.")
     return send()
 
 
-class _Inbox:
+class _RedirectReceiver:
     """Receives redirect URLs from browsers and from the terminal. The parameters of those with the expected ``state`` go to
     ``responses``."""
 
@@ -96,7 +96,7 @@ class _Inbox:
         """Accepts connections. Each gets its own thread, because browsers open some connections that they never use."""
         with suppress(OSError), listener:
             while True:
-                _start(self._serve, listener.accept()[0])
+                _start_thread(self._serve, listener.accept()[0])
 
     def read_pasted(self) -> None:
         """Reads pasted URLs from standard input. It is unbuffered, because Python cannot exit while a thread waits in the buffer of
@@ -106,7 +106,7 @@ class _Inbox:
                 if response := self._parse_redirect(line):
                     self.responses.put(response)
                 else:
-                    complain(FOREIGN)
+                    print_error(NOT_THIS_LOGIN)
 
     def _serve(self, connection: socket.socket) -> None:
         response = None
@@ -114,7 +114,7 @@ class _Inbox:
             response = self._parse_redirect(request.readline(MAX_LINE).rpartition(b" ")[0])
             while request.readline(MAX_LINE).strip():  # unread headers would reset the connection
                 pass
-            status, text = ("200 OK", RECEIVED) if response else ("400 Bad Request", FOREIGN)
+            status, text = ("200 OK", RECEIVED) if response else ("400 Bad Request", NOT_THIS_LOGIN)
             connection.sendall(f"HTTP/1.0 {status}\r\nContent-Type: text/plain\r\n\r\n{text}".encode())
         if response:  # last, because the process then exits
             self.responses.put(response)
@@ -128,5 +128,5 @@ def _query(address: str) -> dict[str, str]:
     return dict(parse_qsl(address.partition("?")[2].partition("#")[0]))
 
 
-def _start(work: Callable[..., object], *arguments: object) -> None:
+def _start_thread(work: Callable[..., object], *arguments: object) -> None:
     threading.Thread(target=work, args=arguments, daemon=True).start()

@@ -44,17 +44,17 @@ def add_key_flags(parser: Parser, kind: Kind) -> None:
         parser.value("name", f"The name of the {kind.name}, instead of its ID.", metavar="name")
 
 
-def key_of(options: Namespace, found: AccessObjects, kind: Kind) -> str:
+def key_of(options: Namespace, client: AccessObjects, kind: Kind) -> str:
     """Returns the full ID of the object that the flags name, or the name of an auth method."""
     if kind.key == "Name":
         return required(options, "name")
     if text := options.id or getattr(options, "accessor_id", ""):
-        return found.whole_id(text)
+        return client.full_id(text)
     if not kind.has_unique_name:
         raise BadRequest("Must specify the -id parameter", field="id")
     if not options.name:
         raise BadRequest("Must specify either the -id or -name parameters", field="id")
-    return found.id_of(options.name)
+    return client.id_of(options.name)
 
 
 def required(options: Namespace, name: str) -> str:
@@ -79,8 +79,8 @@ def read(kind: Kind, arguments: Sequence[str]) -> int:
     add_key_flags(parser, kind)
     add_output_flags(parser)
     options = parser.parse(arguments)
-    found = objects(options, kind)
-    return show(options, kind, found.read(key_of(options, found, kind)))
+    client = objects(options, kind)
+    return show(options, kind, client.read(key_of(options, client, kind)))
 
 
 def delete(kind: Kind, arguments: Sequence[str]) -> int:
@@ -88,9 +88,9 @@ def delete(kind: Kind, arguments: Sequence[str]) -> int:
     parser = new_parser(kind, "delete", DELETION.get(kind, f"Deletes one {kind.name}."))
     add_key_flags(parser, kind)
     options = parser.parse(arguments)
-    found = objects(options, kind)
-    key = key_of(options, found, kind)
-    found.delete(key)
+    client = objects(options, kind)
+    key = key_of(options, client, kind)
+    client.delete(key)
     print_line(f'{kind.name.capitalize()} "{visible(key)}" deleted successfully')
     return exits.OK
 

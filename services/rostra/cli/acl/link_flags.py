@@ -55,10 +55,10 @@ def links(options: Namespace, api: Api, prefix: str = "") -> Links:
 
     policies, roles = AccessObjects(api, POLICIES), AccessObjects(api, ROLES)
     found = {
-        "Policies": [{"Name": name} for name in given("policy_name")] + [{"ID": policies.whole_id(text)} for text in given("policy_id")],
-        "Roles": [{"Name": name} for name in given("role_name")] + [{"ID": roles.whole_id(text)} for text in given("role_id")],
-        "ServiceIdentities": [_service(text) for text in given("service_identity")],
-        "NodeIdentities": [_node(text) for text in given("node_identity")],
+        "Policies": [{"Name": name} for name in given("policy_name")] + [{"ID": policies.full_id(text)} for text in given("policy_id")],
+        "Roles": [{"Name": name} for name in given("role_name")] + [{"ID": roles.full_id(text)} for text in given("role_id")],
+        "ServiceIdentities": [_service_identity(text) for text in given("service_identity")],
+        "NodeIdentities": [_node_identity(text) for text in given("node_identity")],
         "TemplatedPolicies": _templated(options, prefix),
     }
     return {field: links for field, links in found.items() if links}
@@ -130,14 +130,14 @@ def _template(name: str, variables: Object) -> Object:
     return {"TemplateName": name, "TemplateVariables": variables} if variables else {"TemplateName": name}
 
 
-def _service(text: str) -> Object:
+def _service_identity(text: str) -> Object:
     name, *datacenters = text.split(":")
     if len(datacenters) > 1:
         raise BadRequest(f'Malformed -service-identity argument: "{text}"', field="service-identity")
     return {"ServiceName": name, "Datacenters": datacenters[0].split(",")} if datacenters else {"ServiceName": name}
 
 
-def _node(text: str) -> Object:
+def _node_identity(text: str) -> Object:
     name, *datacenter = text.split(":")
     if len(datacenter) != 1:
         raise BadRequest(f'Malformed -node-identity argument: "{text}"', field="node-identity")

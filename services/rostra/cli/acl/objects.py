@@ -60,12 +60,12 @@ class AccessObjects:
         return found
 
     def read(self, key: str, query: Query | None = None) -> Object:
-        doing = f'reading {self._kind.name} "{self._shown(key)}"'
+        doing = f'reading {self._kind.name} "{self._redacted(key)}"'
         response = self._api.request("GET", self._path(key), doing, query=query, accepted=(OK, NOT_FOUND))
         if response.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
             detail = f" ({UNKNOWN_TOKEN})" if UNKNOWN_TOKEN.encode() in response.body else ""  # scripts match this text
-            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"{detail}')
+            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._redacted(key)}"{detail}')
         found: Object = json.loads(response.body)
         return found
 
@@ -74,43 +74,43 @@ class AccessObjects:
 
     def update(self, key: str, body: Object) -> Object:
         """Replaces the whole object."""
-        return self._write(self._path(key), f'updating {self._kind.name} "{self._shown(key)}"', body)
+        return self._write(self._path(key), f'updating {self._kind.name} "{self._redacted(key)}"', body)
 
     def clone(self, key: str, body: Object) -> Object:
         return self._write(self._path(key) + "/clone", f"cloning {self._kind.name}", body)
 
     def delete(self, key: str) -> None:
-        self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{self._shown(key)}"')
+        self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{self._redacted(key)}"')
 
-    def whole_id(self, text: str) -> str:
+    def full_id(self, text: str) -> str:
         """Returns the full ID for an ID prefix, which must match exactly one object."""
         if self._kind is TOKENS and text == "anonymous":
             return ANONYMOUS
         if len(text) == ID_LENGTH:
             return text
-        items = (item for item in self._found() if item[self._kind.key].startswith(text))
-        return self._only(items, f"ID with prefix: {self._shown(text)}")
+        items = (item for item in self._all_for_lookup() if item[self._kind.key].startswith(text))
+        return self._single_id(items, f"ID with prefix: {self._redacted(text)}")
 
     def id_of(self, name: str) -> str:
         """Returns the ID of the object with this name. Names are unique regardless of case."""
-        return self._only((item for item in self._found() if item["Name"].lower() == name.lower()), f"with name {name}")
+        return self._single_id((item for item in self._all_for_lookup() if item["Name"].lower() == name.lower()), f"with name {name}")
 
-    def _found(self) -> Iterable[Object]:
-        return self.all(doing=self._determining)
+    def _all_for_lookup(self) -> Iterable[Object]:
+        return self.all(doing=self._lookup_action)
 
-    def _only(self, items: Iterable[Object], wanted: str) -> str:
+    def _single_id(self, items: Iterable[Object], wanted: str) -> str:
         ids = [str(item[self._kind.key]) for item in items]
         if len(ids) > 1:
-            raise BadRequest(f"Error {self._determining}: Partial {self._kind.name} ID is not unique")
+            raise BadRequest(f"Error {self._lookup_action}: Partial {self._kind.name} ID is not unique")
         if not ids:
-            raise NotFound(f"Error {self._determining}: No such {self._kind.name} {wanted}")
+            raise NotFound(f"Error {self._lookup_action}: No such {self._kind.name} {wanted}")
         return ids[0]
 
     @property
-    def _determining(self) -> str:
+    def _lookup_action(self) -> str:
         return f"determining {self._kind.name} ID"
 
-    def _shown(self, key: str) -> str:
+    def _redacted(self, key: str) -> str:
         """Returns the key for an error message. A token's ID is truncated, because the user may have given the secret by mistake."""
         return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH and key != ANONYMOUS else key
 

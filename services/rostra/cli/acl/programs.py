@@ -44,7 +44,7 @@ class Program(NamedTuple):
     write: Sequence[str]
     """The resources that the application may write."""
     read: Sequence[str]
-    excess: str
+    extra_permissions: str
     """Describes what the token permits beyond the application's needs."""
     file: str
     """Where the settings belong."""
@@ -57,7 +57,7 @@ class Recipe(NamedTuple):
     """The texts for one application, with all variables substituted."""
 
     rules: str
-    excess: str
+    extra_permissions: str
     file: str
     settings: str
 
@@ -74,7 +74,7 @@ _TERRAFORM: Final = Program(
     parameters={"for": Parameter("the path of the state", is_path=True, keeps_last_slash=True)},
     write=('key "$for"', 'key_prefix "$folder/.lock"', 'key_prefix "$folder/tfstate."', 'key_prefix "$for-env:"', _SESSIONS),
     read=(),
-    excess=_RELEASE_LOCKS,
+    extra_permissions=_RELEASE_LOCKS,
     file="main.tf",
     settings="""
         terraform {
@@ -87,7 +87,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={"for": Parameter("the prefix of the external nodes' names")},
         write=('node_prefix "$for"', _RUNNERS),
         read=(_NODES, _SERVICES),
-        excess="change or remove any node whose name begins with $for",
+        extra_permissions="change or remove any node whose name begins with $for",
         file="the agent's configuration",
         settings="""
             external_checks {
@@ -100,7 +100,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={},
         write=(_SERVICES,),
         read=(_NODES, _AGENTS, _RUNNERS),
-        excess=f"register or remove any service but rostra-external-checks; {_READ_AGENTS}",
+        extra_permissions=f"register or remove any service but rostra-external-checks; {_READ_AGENTS}",
         file="nomad.hcl",
         settings="""
             consul {
@@ -115,7 +115,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={"for": Parameter("the scope"), "prefix": Parameter("the namespace", "service", is_path=True)},
         write=('service "$label"', 'key_prefix "$prefix/$for/"', _SESSIONS),
         read=(),
-        excess=_RELEASE_LOCKS,
+        extra_permissions=_RELEASE_LOCKS,
         file="patroni.yml",
         settings="""
             scope: "$for"
@@ -129,7 +129,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={"for": Parameter("the datacenter")},
         write=(),
         read=(_SERVICES, _NODES, _AGENTS),  # It queries its agent for the name of the datacenter.
-        excess=_READ_AGENTS,
+        extra_permissions=_READ_AGENTS,
         file="prometheus.yml",
         settings="""
             scrape_configs:
@@ -141,7 +141,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={"for": Parameter("the service", "rabbitmq"), "prefix": Parameter("the lock_prefix", "rabbitmq", is_path=True)},
         write=('service "$for"', 'key_prefix "$prefix/"', _SESSIONS),
         read=(_NODES,),
-        excess=_RELEASE_LOCKS,
+        extra_permissions=_RELEASE_LOCKS,
         file="rabbitmq.conf",
         settings="""
             cluster_formation.peer_discovery_backend = consul
@@ -155,7 +155,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         write=('service "$for"', 'key_prefix "$for/locks/"', _SESSIONS),
         listed=('key_prefix "$for/"',),
         read=(_SERVICES, _NODES),
-        excess=f"read all services and nodes; {_RELEASE_LOCKS}",
+        extra_permissions=f"read all services and nodes; {_RELEASE_LOCKS}",
         file="your application, as needed",
         settings="""
             app = registered(app, "$for")
@@ -167,7 +167,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={},
         write=(),
         read=(_SERVICES, _NODES, 'key "traefik"', 'key_prefix "traefik/"'),
-        excess="read the services that it does not route",
+        extra_permissions="read the services that it does not route",
         file="traefik.yml",
         settings="""
             providers:
@@ -180,7 +180,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={"prefix": Parameter("the path, which also names the service", "vault", is_path=True)},
         write=('service "$label"', 'key_prefix "$prefix/"', _SESSIONS),
         read=(_AGENTS,),
-        excess=f"{_RELEASE_LOCKS}; {_READ_AGENTS}",
+        extra_permissions=f"{_RELEASE_LOCKS}; {_READ_AGENTS}",
         file="vault.hcl",
         settings="""
             storage "consul"              { address = "$address", token = "TOKEN" }
@@ -191,7 +191,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
 _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
     ("prometheus", "for"): PROGRAMS["prometheus"]._replace(
         read=(_SERVICES, _NODES),
-        excess="read the services that it does not scrape, in every datacenter",
+        extra_permissions="read the services that it does not scrape, in every datacenter",
         settings=PROGRAMS["prometheus"].settings.replace("tags:", 'datacenter: "$for", tags:'),
     ),
     ("rabbitmq", "prefix"): PROGRAMS["rabbitmq"]._replace(
@@ -199,7 +199,7 @@ _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
     ),
     ("service", "nodes"): PROGRAMS["service"]._replace(
         write=('service "$for"', 'key_prefix "$for/locks/"', 'session_prefix "$nodes"'),
-        excess="read all services and nodes; destroy any session of the nodes $nodes*, which releases other programs' locks",
+        extra_permissions="read all services and nodes; destroy any session of the nodes $nodes*, which releases other programs' locks",
     ),
     ("vault", "prefix"): PROGRAMS["vault"]._replace(
         settings="""
@@ -212,11 +212,11 @@ _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
 _WIDE_TERRAFORM: Final = _TERRAFORM._replace(
     parameters={"for": _TERRAFORM.parameters["for"]._replace(keeps_last_slash=False)},
     write=('key "$for"', 'key_prefix "$for/"', 'key_prefix "$for-env:"', _SESSIONS),
-    excess=f"read and delete every state below $for/; {_RELEASE_LOCKS}",
+    extra_permissions=f"read and delete every state below $for/; {_RELEASE_LOCKS}",
 )
 _WIDE: Final[Mapping[str, Program]] = {
     "nomad": PROGRAMS["nomad"]._replace(
-        read=(_NODES, _AGENTS), excess=f"register or remove any service, and thereby disable external checks; {_READ_AGENTS}"
+        read=(_NODES, _AGENTS), extra_permissions=f"register or remove any service, and thereby disable external checks; {_READ_AGENTS}"
     ),
     "opentofu": _WIDE_TERRAFORM,
     "terraform": _WIDE_TERRAFORM,
@@ -244,7 +244,9 @@ def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: boo
     values |= {"address": agent.url.partition("://")[2], "host": agent.host, "port": str(agent.port)}
     levels = {"write": program.write, "list": program.listed, "read": program.read}
     rules = "".join(f'{resource} {{ policy = "{level}" }}\n' for level, resources in levels.items() for resource in resources)
-    return Recipe(*(Template(text).substitute(values) for text in (rules, program.excess, program.file, dedent(program.settings).strip())))
+    return Recipe(
+        *(Template(text).substitute(values) for text in (rules, program.extra_permissions, program.file, dedent(program.settings).strip()))
+    )
 
 
 def listing() -> str:

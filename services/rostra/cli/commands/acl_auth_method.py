@@ -51,14 +51,14 @@ def run_update(arguments: Sequence[str]) -> int:
     parser.switch("no-merge", "Replace the whole auth method: omitted fields are cleared.")
     _add_content_flags(parser)
     options = parser.parse(arguments)
-    found = objects(options, AUTH_METHODS)
-    key = key_of(options, found, AUTH_METHODS)
-    current = found.read(key)
+    client = objects(options, AUTH_METHODS)
+    key = key_of(options, client, AUTH_METHODS)
+    current = client.read(key)
     method: Object = {"Name": key, "Type": current["Type"]} if options.no_merge else current
     method |= _fields(options)
     if method["Type"] == "kubernetes" and (given := _kubernetes(options)):
         method["Config"] = {**(method.get("Config") or {}), **given}
-    return show(options, AUTH_METHODS, found.update(key, method))
+    return show(options, AUTH_METHODS, client.update(key, method))
 
 
 def _add_content_flags(parser: Parser) -> None:

@@ -10,7 +10,7 @@ from rostra.cli.acl.common_commands import add_key_flags, add_output_flags, new_
 from rostra.cli.acl.link_flags import variable
 from rostra.cli.acl.objects import BINDING_RULES, Object, objects
 from rostra.cli.flags import Namespace, Parser
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.errors import BadRequest
 
 run_read = partial(common_commands.read, BINDING_RULES)
@@ -48,9 +48,9 @@ def run_update(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     if not options.id:
         raise BadRequest("Cannot update a binding rule without specifying the -id parameter", field="id")
-    found = objects(options, BINDING_RULES)
-    key = found.whole_id(options.id)
-    rule = found.read(key)
+    client = objects(options, BINDING_RULES)
+    key = client.full_id(options.id)
+    rule = client.read(key)
     if options.no_merge:
         required(options, "bind-name")
         rule = {"AuthMethod": rule["AuthMethod"], "BindType": "service"}
@@ -58,8 +58,8 @@ def run_update(arguments: Sequence[str]) -> int:
         rule.pop("BindVars", None)
     rule |= _fields(options)
     if options.selector == "" and rule.get("Selector"):
-        complain("Warning: an empty -selector is ignored. To match every login, use -no-merge and repeat all other fields")
-    return show(options, BINDING_RULES, found.update(key, rule))
+        print_error("Warning: an empty -selector is ignored. To match every login, use -no-merge and repeat all other fields")
+    return show(options, BINDING_RULES, client.update(key, rule))
 
 
 def _add_content_flags(parser: Parser) -> None:

@@ -30,7 +30,7 @@ def run(arguments: Sequence[str]) -> int:
     add_server_flags(parser)
     parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
-    secret = _secret_in(options.arguments[0]) if options.arguments else ""
+    secret = _read_secret(options.arguments[0]) if options.arguments else ""
     body = json.dumps({"BootstrapSecret": secret}).encode() if secret else None
     token = json.loads(Api(options).request("PUT", "/v1/acl/bootstrap", "Failed ACL bootstrapping", body=body).body)
     code = show(options, TOKENS, token)
@@ -41,7 +41,7 @@ def run(arguments: Sequence[str]) -> int:
     return code
 
 
-def _secret_in(path: str) -> str:
+def _read_secret(path: str) -> str:
     """Returns the secret from a file or from standard input. Error messages never include it."""
     if is_uuid(path) and not os.path.exists(path):
         raise BadRequest('Error loading the secret: the argument must be a file that contains it, or "-"', field="FILE")

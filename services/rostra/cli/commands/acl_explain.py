@@ -45,24 +45,24 @@ def run(arguments: Sequence[str]) -> int:
     if secret and options.token_of:
         raise BadRequest("Error! Cannot use both TOKEN and -token-of", field="token-of")
     api = Api(options)
-    token = AccessObjects(api, TOKENS).whole_id(options.token_of) if options.token_of else "".join(secret)
+    token = AccessObjects(api, TOKENS).full_id(options.token_of) if options.token_of else "".join(secret)
     names = {"Names": dict(options.name)} if options.name else {}
     body = {"Token": token, "Method": method.upper(), "Path": path, **names}
     response = json.loads(api.request("PUT", "/v1/acl/explain", "explaining the request", body=json.dumps(body).encode()).body)
     if options.format == "json":
         print_json(response)
     else:
-        print_text(_explained(response, f"{method.upper()} {path}"))
+        print_text(_format_explanation(response, f"{method.upper()} {path}"))
     return exits.OK if response["Allowed"] else exits.DENIED
 
 
-def _explained(response: Mapping[str, Any], request: str) -> str:
+def _format_explanation(response: Mapping[str, Any], request: str) -> str:
     outcome = "Allowed" if response["Allowed"] else "Denied"
-    decisions = [_decision(decision, request_is_allowed=response["Allowed"]) for decision in response.get("Decisions") or ()]
+    decisions = [_format_decision(decision, request_is_allowed=response["Allowed"]) for decision in response.get("Decisions") or ()]
     return f"{outcome}: {request}\n\n" + ("\n".join(decisions) or "It needs no right.\n")
 
 
-def _decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:
+def _format_decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -> str:
     """Formats one authorization check: the required and the granted access, the deciding rule, and the consequence of a denial."""
     granted = {"": "nothing", "deny": "nothing"}.get(decision["Granted"], decision["Granted"])
     lines = [f"{_subject(decision)}: needs {decision['Access']}, has {granted}"]

@@ -54,9 +54,9 @@ def run_update(arguments: Sequence[str]) -> int:
     parser.switch("no-merge", "Replace the whole policy: omitted fields are cleared, including the rules.")
     _add_content_flags(parser)
     options = parser.parse(arguments)
-    found = objects(options, POLICIES)
-    key = key_of(options, found, POLICIES)
-    current = found.read(key)
+    client = objects(options, POLICIES)
+    key = key_of(options, client, POLICIES)
+    current = client.read(key)
     policy: Object = {"Name": current["Name"]} if options.no_merge else current
     if options.id and options.name:
         policy["Name"] = options.name
@@ -66,7 +66,7 @@ def run_update(arguments: Sequence[str]) -> int:
         policy["Rules"] = text_of(options.rules, "rules")
     if options.valid_datacenter:
         policy["Datacenters"] = options.valid_datacenter
-    return show(options, POLICIES, found.update(key, policy))
+    return show(options, POLICIES, client.update(key, policy))
 
 
 def _add_content_flags(parser: Parser) -> None:

@@ -46,17 +46,17 @@ def run_update(arguments: Sequence[str]) -> int:
     _add_content_flags(parser)
     options = parser.parse(arguments)
     api = Api(options)
-    found = AccessObjects(api, ROLES)
-    key = key_of(options, found, ROLES)
+    client = AccessObjects(api, ROLES)
+    key = key_of(options, client, ROLES)
     given = links(options, api)
     if options.no_merge:
         role: Object = {"Name": options.name, "Description": options.description, **given}
     else:
-        role = found.read(key)
+        role = client.read(key)
         role["Name"] = options.name or role["Name"]
         role["Description"] = options.description or role["Description"]
         role |= {field: merge(role.get(field) or (), added) for field, added in given.items()}
-    return show(options, ROLES, found.update(key, role))
+    return show(options, ROLES, client.update(key, role))
 
 
 def _add_content_flags(parser: Parser) -> None:

@@ -10,7 +10,7 @@ from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
-SLOTS: Final = {
+TOKEN_TYPES: Final = {
     "default": "default",
     "agent": "agent",
     "master": "agent_master",
@@ -52,7 +52,7 @@ def run(arguments: Sequence[str]) -> None:
     if len(given) > 2:
         raise BadRequest(f"Error! Too many arguments: expected 2 got {len(given)}")
     kind, token = given
-    if kind not in SLOTS:
-        raise BadRequest(f"Unknown token type{did_you_mean(kind, SLOTS)}")
-    Api(options).put(path_of("agent", "token", SLOTS[kind]), f'Failed to set ACL token "{kind}"', body={"Token": token})
+    if kind not in TOKEN_TYPES:
+        raise BadRequest(f"Unknown token type{did_you_mean(kind, TOKEN_TYPES)}")
+    Api(options).put(path_of("agent", "token", TOKEN_TYPES[kind]), f'Failed to set ACL token "{kind}"', body={"Token": token})
     print_line(f'ACL token "{kind}" set successfully')

@@ -11,13 +11,13 @@ from rostra.cli.acl.link_flags import Links, add_append_flags, add_link_flags, l
 from rostra.cli.acl.objects import TOKENS, AccessObjects, Object, objects
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.errors import Unsupported
 
 run_delete = partial(common_commands.delete, TOKENS)
 run_list = partial(common_commands.list_all, TOKENS)
 
-MERGED = {
+MERGE_FLAGS = {
     "Policies": "merge-policies",
     "Roles": "merge-roles",
     "ServiceIdentities": "merge-service-identities",
@@ -71,11 +71,11 @@ def run_read(arguments: Sequence[str]) -> int:
     parser.switch("self", "The token that this command itself uses.")
     add_output_flags(parser)
     options = parser.parse(arguments)
-    found = objects(options, TOKENS)
-    key = "self" if options.self else key_of(options, found, TOKENS)
+    client = objects(options, TOKENS)
+    key = "self" if options.self else key_of(options, client, TOKENS)
     if not options.expanded:
-        return show(options, TOKENS, found.read(key))
-    token = found.read(found.read(key)["AccessorID"] if options.self else key, {"expanded": "true"})
+        return show(options, TOKENS, client.read(key))
+    token = client.read(client.read(key)["AccessorID"] if options.self else key, {"expanded": "true"})
     if "ResolvedByAgent" not in token:
         raise Unsupported("The agent is too old to expand a token")
     return show(options, TOKENS, token)
@@ -87,9 +87,9 @@ def run_clone(arguments: Sequence[str]) -> int:
     parser.value("description", "A description of the new token. Defaults to the original's description.", metavar="text")
     parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
-    found = objects(options, TOKENS)
+    client = objects(options, TOKENS)
     body = {"Description": options.description} if options.description else {}
-    return show(options, TOKENS, found.clone(key_of(options, found, TOKENS), body))
+    return show(options, TOKENS, client.clone(key_of(options, client, TOKENS), body))
 
 
 def run_update(arguments: Sequence[str]) -> int:
@@ -107,41 +107,41 @@ def run_update(arguments: Sequence[str]) -> int:
     add_key_flags(parser, TOKENS)
     parser.value("description", "A description of the token.", metavar="text")
     parser.value("name", "A human-readable name; it need not be unique.", metavar="name")
-    for field, flag in MERGED.items():
+    for field, flag in MERGE_FLAGS.items():
         parser.switch(flag, f"Keep the {_in_words(field)} that the token has, and add those given.")
     add_link_flags(parser, has_roles=True)
     add_append_flags(parser)
     add_output_flags(parser)
     options = parser.parse(arguments)
     api = Api(options)
-    found = AccessObjects(api, TOKENS)
-    key = key_of(options, found, TOKENS)
+    client = AccessObjects(api, TOKENS)
+    key = key_of(options, client, TOKENS)
     given, appended = links(options, api), links(options, api, "append_")
-    token = found.read(key)
+    token = client.read(key)
     token["Description"] = options.description or token["Description"]
     if options.name:
         token["Name"] = options.name
-    lost = _link(token, given, appended, options)
-    code = show(options, TOKENS, found.update(key, token))
-    if lost:
-        flags = " ".join(f"-{MERGED[field]}" for field in lost)
-        complain(f"The token has lost its {', '.join(map(_in_words, lost))}: to keep them, give {flags}")
+    emptied = _update_links(token, given, appended, options)
+    code = show(options, TOKENS, client.update(key, token))
+    if emptied:
+        flags = " ".join(f"-{MERGE_FLAGS[field]}" for field in emptied)
+        print_error(f"The token has lost its {', '.join(map(_in_words, emptied))}: to keep them, give {flags}")
     return code
 
 
-def _link(token: Object, given: Links, appended: Links, options: Namespace) -> list[str]:
+def _update_links(token: Object, given: Links, appended: Links, options: Namespace) -> list[str]:
     """Updates the token's links according to the flags. Returns the fields that became empty because no flag mentioned them."""
-    lost = []
-    for field, flag in MERGED.items():
+    emptied = []
+    for field, flag in MERGE_FLAGS.items():
         current = token.pop(field, None) or []
         is_untouched = field not in given and bool(appended or options.name)
         keeps = is_untouched or field in appended or getattr(options, flag.replace("-", "_"))
         if linked := merge(current if keeps else (), [*given.get(field, ()), *appended.get(field, ())]):
             token[field] = linked  # empty fields are omitted, because an older server does not know the newest ones
         elif current:
-            lost.append(field)
-    return lost
+            emptied.append(field)
+    return emptied
 
 
 def _in_words(field: str) -> str:
-    return MERGED[field].removeprefix("merge-").replace("-", " ")
+    return MERGE_FLAGS[field].removeprefix("merge-").replace("-", " ")

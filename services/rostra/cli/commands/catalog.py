@@ -7,7 +7,7 @@ from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.output import complain, print_json, print_line, print_table, visible
+from rostra.cli.output import print_error, print_json, print_line, print_table, visible
 
 SHORT_ID_LENGTH = 8
 
@@ -45,7 +45,7 @@ def run_nodes(arguments: Sequence[str]) -> None:
     elif nodes:
         print_table(_detailed(nodes) if options.detailed else _brief(nodes))
     else:
-        complain("No nodes match the given query - try expanding your search.")
+        print_error("No nodes match the given query - try expanding your search.")
 
 
 def _nodes(options: Namespace) -> list[Node]:
@@ -87,7 +87,7 @@ def run_services(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(services)
     elif not services:
-        complain("No services match the given query - try expanding your search.")
+        print_error("No services match the given query - try expanding your search.")
     elif options.tags:
         width = max(map(len, services)) + TAGS_GAP
         print_line("\n".join(visible(name.ljust(width) + ",".join(sorted(tags))) for name, tags in services.items()).rstrip())

@@ -10,14 +10,14 @@ from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, clock, fetch_pages, first_line, limits, time_ms
+from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_time, parse_since_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_json, print_line, print_text
+from rostra.cli.output import print_error, print_json, print_line, print_text
 from rostra.errors import BadRequest, RostraError
 
-LAST_MS: Final = 3_600_000
-FOLLOW_S: Final = 1.0
+DEFAULT_WINDOW_MS: Final = 3_600_000
+POLL_INTERVAL_S: Final = 1.0
 RETRY_S: Final = 5.0
 OVERLAP_MS: Final = 5000
 """Each poll starts this long before the time of the previous one, because the clocks of two leaders can differ slightly."""
@@ -64,63 +64,63 @@ def run(arguments: Sequence[str]) -> None:
 
 def _show(api: Api, options: Namespace) -> None:
     """Prints the changes that the flags select, and with ``-follow`` all further ones."""
-    wanted = {name: getattr(options, name) for name in ("service", "node", "kind") if getattr(options, name)}
+    filters = {name: getattr(options, name) for name in ("service", "node", "kind") if getattr(options, name)}
     if options.arguments:
-        wanted["q"] = options.arguments[0]
-    last_ms = round(options.last * 1000) or LAST_MS
-    since_ms = time_ms(options.since) if options.since else 0
-    parts = _fetch_changes(api, {**wanted, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
-    newest = parts[0]
-    limited = limits(newest)
+        filters["q"] = options.arguments[0]
+    last_ms = round(options.last * 1000) or DEFAULT_WINDOW_MS
+    since_ms = parse_since_ms(options.since) if options.since else 0
+    pages = _fetch_changes(api, {**filters, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
+    newest = pages[0]
+    warnings = caveats(newest)
     from_ms = since_ms or newest["now_ms"] - last_ms
     if newest["reaches_ms"] > from_ms:
-        limited.append(f"The server remembers only the changes since {clock(newest['reaches_ms'])}.")
-    for text in limited:
-        complain(text)
-    rows = _in_order(parts)
+        warnings.append(f"The server remembers only the changes since {format_time(newest['reaches_ms'])}.")
+    for text in warnings:
+        print_error(text)
+    rows = _in_order(pages)
     if rows and newest.get("hides_authors"):
-        complain("Who made the changes is hidden: the token lacks acl:read.")
+        print_error("Who made the changes is hidden: the token lacks acl:read.")
     if (restore := newest.get("restore")) and restore["index"] and restore["time_ms"] >= from_ms:
         _print_restore(restore, options.format)
     elif not rows and not options.follow and options.format == "pretty":
-        complain("No change is visible in this time." if limited else "Nothing changed in this time.")
+        print_error("No change is visible in this time." if warnings else "Nothing changed in this time.")
     if options.format == "json" and not options.follow:
         print_json(rows)
         return
     _print(rows, options.format)
     if options.follow:
-        _follow(api, wanted, newest, options.format)
+        _follow(api, filters, newest, options.format)
 
 
-def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], format: str) -> NoReturn:  # noqa: A002 (the flag)
+def _follow(api: Api, filters: Mapping[str, str], newest: Mapping[str, Any], format: str) -> NoReturn:  # noqa: A002 (the flag)
     """Polls for the changes after the response ``newest``, and prints them. Failed requests are retried."""
-    index, seen_ms, limited = newest["index"], newest["now_ms"], limits(newest)
+    index, seen_ms, warnings = newest["index"], newest["now_ms"], caveats(newest)
     while True:
-        time.sleep(FOLLOW_S)
+        time.sleep(POLL_INTERVAL_S)
         try:
-            parts = _fetch_changes(api, {**wanted, "since": str(seen_ms - OVERLAP_MS)})
+            pages = _fetch_changes(api, {**filters, "since": str(seen_ms - OVERLAP_MS)})
         except RostraError as error:
-            complain(f"{error}; next attempt in {RETRY_S:g} s")
+            print_error(f"{error}; next attempt in {RETRY_S:g} s")
             time.sleep(RETRY_S)
             continue
-        before, limited = limited, limits(parts[0])
-        for text in limited:
+        before, warnings = warnings, caveats(pages[0])
+        for text in warnings:
             if text not in before:
-                complain(text)
-        if (restore := parts[0].get("restore")) and restore["index"] > index:
+                print_error(text)
+        if (restore := pages[0].get("restore")) and restore["index"] > index:
             _print_restore(restore, format)
-        _print([row for row in _in_order(parts) if row["index"] > index], format)
-        index, seen_ms = max(index, parts[0]["index"]), parts[0]["now_ms"]
+        _print([row for row in _in_order(pages) if row["index"] > index], format)
+        index, seen_ms = max(index, pages[0]["index"]), pages[0]["now_ms"]
 
 
 def _fetch_changes(api: Api, query: Mapping[str, str]) -> list[Mapping[str, Any]]:
-    return list(fetch_pages(api, "changes", query, "listing the changes", continued_by="before"))
+    return list(fetch_pages(api, "changes", query, "listing the changes", cursor_parameter="before"))
 
 
-def _in_order(parts: Sequence[Mapping[str, Any]]) -> list[Row]:
+def _in_order(pages: Sequence[Mapping[str, Any]]) -> list[Row]:
     """Returns the changes of all pages, the newest last. Changes of one log entry keep their order, so a node precedes its services and
     checks."""
-    return sorted((row for part in parts for row in part["rows"]), key=lambda row: int(row["index"]))
+    return sorted((row for part in pages for row in part["rows"]), key=lambda row: int(row["index"]))
 
 
 def _print(rows: Sequence[Row], format: str) -> None:  # noqa: A002 (the flag)
@@ -128,22 +128,22 @@ def _print(rows: Sequence[Row], format: str) -> None:  # noqa: A002 (the flag)
         if format == "json":
             print_json(row, in_one_line=True)
         else:
-            print_text(f"{line(row)}\n")
+            print_text(f"{format_change(row)}\n")
     sys.stdout.flush()
 
 
 def _print_restore(restore: Row, format: str) -> None:  # noqa: A002 (the flag)
     """Prints that the catalog was restored. No filter hides this, because a restore can change anything. With JSON, it goes to standard
     error."""
-    text = f"{clock(restore['time_ms'])}  catalog: restored from a backup{_author(restore)}"
-    (complain if format == "json" else print_line)(text)
+    text = f"{format_time(restore['time_ms'])}  catalog: restored from a backup{_author(restore)}"
+    (print_error if format == "json" else print_line)(text)
 
 
-def line(row: Row) -> str:
+def format_change(row: Row) -> str:
     """Formats a change as one line."""
     detail = f": {text}" if (text := first_line(row["detail"])) and row["kind"] != "key" else ""
     instances = f" ({row['instances']} instances)" if row["instances"] > 1 and row["kind"] != "service" else ""
-    return f"{clock(row['time_ms'])}  {_maintenance(row) or f'{_subject(row)}: {_happened(row)}'}{instances}{detail}{_author(row)}"
+    return f"{format_time(row['time_ms'])}  {_maintenance(row) or f'{_subject(row)}: {_transition(row)}'}{instances}{detail}{_author(row)}"
 
 
 def _author(row: Row) -> str:
@@ -188,7 +188,7 @@ def _subject(row: Row) -> str:
     return what + service + (f" on {row['node']}" if row["node"] else "")
 
 
-def _happened(row: Row) -> str:
+def _transition(row: Row) -> str:
     if row["removed"]:
         return "removed"
     if row["kind"] == "key":

@@ -31,7 +31,7 @@ def run(arguments: Sequence[str]) -> None:
     (shell,) = options.arguments
     if shell not in SHELLS:
         raise BadRequest(f'There is no completion for "{shell}"{did_you_mean(shell, SHELLS)}; supported shells: {", ".join(SHELLS)}')
-    from rostra.cli.described import commands
+    from rostra.cli.command_metadata import commands
 
     script: str = importlib.import_module(f"rostra.cli.completions.{shell}").script(list(commands()))
     print_text(script)

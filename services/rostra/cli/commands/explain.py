@@ -12,19 +12,19 @@ from typing import Any, Final, NamedTuple
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, clock, duration, fetch_pages, first_line, limits
+from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_duration, format_time
 from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.explain.refused_entries import refusals_text, refused_entries
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_json, print_table, print_text
+from rostra.cli.output import print_error, print_json, print_table, print_text
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 COLOURS: Final = {"no": "red", "partly": "yellow", "yes": "green"}
 HEADER: Final = ("Instance", "Node", "Address", "In DNS", "Since", "Reason")
-TRIES: Final = 10
+MAX_ATTEMPTS: Final = 10
 PAUSE_S: Final = 0.5
-SIMILAR: Final = 3
+MAX_SUGGESTIONS: Final = 3
 """The maximum number of similar names that are suggested for an unknown service."""
 MEMBER_CHECK: Final = "serfHealth"
 """The check that every node with an agent has."""
@@ -81,7 +81,7 @@ class _Service(NamedTuple):
     """The agent's data about a service."""
 
     name: str
-    first: Mapping[str, Any]
+    first_page: Mapping[str, Any]
     """The first page of the API's response, which also has the fields about the service as a whole."""
     rows: list[Row]
     """One row for each instance."""
@@ -96,84 +96,86 @@ class _Service(NamedTuple):
 def _explain(api: Api, name: str, options: Namespace) -> int:
     """Explains a service name or a DNS name, and returns the exit code. A service with exactly this name takes precedence over a DNS
     name."""
-    service = _service(api, name, options.datacenter)
-    can_look_up = service.first.get("dns_lookups", False)
+    service = _fetch_service(api, name, options.datacenter)
+    can_look_up = service.first_page.get("dns_lookups", False)
     if service.exists and can_look_up and any(map(_is_in_dns, service.rows)):
-        service = service._replace(rows=as_resolved(service.rows, look_up(api, service.first["dns_name"])))
+        service = service._replace(rows=as_resolved(service.rows, look_up(api, service.first_page["dns_name"])))
     if service.exists or "." not in name or not can_look_up or (found := look_up(api, name)) is None:
         return _show(api, service, options)
     if options.datacenter and found["subject"] and found["datacenter"].lower() != options.datacenter.lower():
         raise BadRequest(f'rostra explain: "{name}" is a name in datacenter {found["datacenter"]}; omit -datacenter', field="datacenter")
     if found["kind"] == "service":
-        return _show(api, _named(api, name, found), options, found["datacenter"])
+        return _show(api, _service_for_dns_name(api, name, found), options, found["datacenter"])
     if found["kind"] == "outside":
-        complain(f"The agent's DNS has only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
+        print_error(f"The agent's DNS has only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
     if found["kind"] in ("outside", "invalid"):
         return _show(api, service, options)
     return explain_other(name, found, as_json=options.format == "json")
 
 
-def _service(api: Api, name: str, datacenter: str) -> _Service:
+def _fetch_service(api: Api, name: str, datacenter: str) -> _Service:
     """Fetches the instances of a service. An empty ``datacenter`` means the agent's own."""
-    parts = _explained(api, {"service": name, **({"dc": datacenter} if datacenter else {})})
-    rows = list({(row["node"], row["id"]): row for part in parts for row in part["rows"]}.values())
-    return _Service(name, parts[0], rows, [] if datacenter else refused_entries(api, name))
+    pages = _fetch_explained_pages(api, {"service": name, **({"dc": datacenter} if datacenter else {})})
+    rows = list({(row["node"], row["id"]): row for part in pages for row in part["rows"]}.values())
+    return _Service(name, pages[0], rows, [] if datacenter else refused_entries(api, name))
 
 
-def _named(api: Api, name: str, found: Lookup) -> _Service:
+def _service_for_dns_name(api: Api, name: str, found: Lookup) -> _Service:
     """Returns the service that a DNS name selects. The label that DNS parses as a tag may be part of a service name with dots."""
     datacenter = found["datacenter"] if found["is_remote"] else ""
-    service = _service(api, found["subject"], datacenter)
-    if not service.exists and found["tag"] and (dotted := _service(api, f"{found['tag']}.{found['subject']}", datacenter)).exists:
+    service = _fetch_service(api, found["subject"], datacenter)
+    if not service.exists and found["tag"] and (dotted := _fetch_service(api, f"{found['tag']}.{found['subject']}", datacenter)).exists:
         return dotted
     if found["port"]:
-        complain(f'Responses have only those of these instances that have a port named "{found["port"]}".')
-    first = {**service.first, "dns_name": name.removesuffix(".").lower()}
-    return service._replace(first=first, rows=as_resolved(with_tag(service.rows, found["tag"]), found))
+        print_error(f'Responses have only those of these instances that have a port named "{found["port"]}".')
+    first_page = {**service.first_page, "dns_name": name.removesuffix(".").lower()}
+    return service._replace(first_page=first_page, rows=as_resolved(with_tag(service.rows, found["tag"]), found))
 
 
 def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -> int:
-    service, first, rows, refused = found
-    for text in (limited := limits(first)):
-        complain(text)
+    service, first_page, rows, refused = found
+    for text in (warnings := caveats(first_page)):
+        print_error(text)
     if not found.exists:
-        raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service, datacenter))
-    if first.get("dns_service") == UNKNOWN:
-        complain("It is unknown whether the dns service of the agent's node runs. This is what it would return.")
+        raise NotFound(f'No instance of "{service}" is visible' if warnings else _unknown_service_message(api, service, datacenter))
+    if first_page.get("dns_service") == UNKNOWN:
+        print_error("It is unknown whether the dns service of the agent's node runs. This is what it would return.")
     rows.sort(key=lambda row: (_is_in_dns(row), not _reason(row)))
     in_dns_count = sum(map(_is_in_dns, rows))
-    shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _about_runs(row)]
+    shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _runner_notes(row)]
     if options.format == "json":
-        named = {"service": service, "dns_name": first["dns_name"], "dns_ttl_s": first["dns_ttl_s"]}
-        limiting = {name: first[name] for name in ("hidden", "known_leader", "dns_service") if name in first}
+        named = {"service": service, "dns_name": first_page["dns_name"], "dns_ttl_s": first_page["dns_ttl_s"]}
+        limiting = {name: first_page[name] for name in ("hidden", "known_leader", "dns_service") if name in first_page}
         listed = {"rows": shown, "refused": refused} if refused else {"rows": shown}
         print_json({**named, **limiting, "total": len(rows), "dns_answered": in_dns_count, **listed})
     else:
         print_text(
-            _summary(service, first, rows, in_dns_count) if rows else f"{service}: no {'visible ' if limited else ''}instance is in DNS\n"
+            _summary(service, first_page, rows, in_dns_count)
+            if rows
+            else f"{service}: no {'visible ' if warnings else ''}instance is in DNS\n"
         )
         if shown:
             print_text("\n")
-            print_table([HEADER, *(_cells(row, first["now_ms"]) for row in shown)], COLOURS)
+            print_table([HEADER, *(_cells(row, first_page["now_ms"]) for row in shown)], COLOURS)
         if refused:
             print_text(f"\n{refusals_text(refused)}")
     return exits.OK if in_dns_count else exits.NO_MATCH
 
 
-def _explained(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
+def _fetch_explained_pages(api: Api, query: Mapping[str, str]) -> Sequence[Mapping[str, Any]]:
     """Returns the pages of instances with their DNS status.
 
     Retries while the status is missing: for thousands of instances, the agent responds before its first calculation has finished.
     """
-    for _ in range(TRIES):
-        parts = list(fetch_pages(api, "instances", query, "explaining the service", continued_by="after"))
-        if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in parts):
-            return parts
+    for _ in range(MAX_ATTEMPTS):
+        pages = list(fetch_pages(api, "instances", query, "explaining the service", cursor_parameter="after"))
+        if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in pages):
+            return pages
         time.sleep(PAUSE_S)
     raise Unavailable("Error explaining the service: the agent does not know yet what DNS answers; try again")
 
 
-def _unknown(api: Api, service: str, datacenter: str) -> str:
+def _unknown_service_message(api: Api, service: str, datacenter: str) -> str:
     """Returns the message that there is no such service, with suggestions of similar names."""
     import difflib  # imported lazily, to keep startup fast
 
@@ -181,14 +183,14 @@ def _unknown(api: Api, service: str, datacenter: str) -> str:
         name.lower(): name for name in api.get("/v1/catalog/services", "listing services", dict, {"dc": datacenter} if datacenter else {})
     }
     containing = (name for name in known if service.lower() in name)
-    similar = list(dict.fromkeys([*difflib.get_close_matches(service.lower(), known), *containing]))[:SIMILAR]
+    similar = list(dict.fromkeys([*difflib.get_close_matches(service.lower(), known), *containing]))[:MAX_SUGGESTIONS]
     hint = f"similar: {', '.join(known[name] for name in similar)}" if similar else "rostra catalog services lists them"
     return f'There is no service "{service}"; {hint}'
 
 
-def _summary(service: str, first: Mapping[str, Any], rows: Sequence[Row], in_dns_count: int) -> str:
-    instances = f"{'visible ' if first.get('hidden') else ''}{'instance is' if len(rows) == 1 else 'instances are'}"
-    name, unknown = first["dns_name"], sum(row["dns"] is None for row in rows)
+def _summary(service: str, first_page: Mapping[str, Any], rows: Sequence[Row], in_dns_count: int) -> str:
+    instances = f"{'visible ' if first_page.get('hidden') else ''}{'instance is' if len(rows) == 1 else 'instances are'}"
+    name, unknown = first_page["dns_name"], sum(row["dns"] is None for row in rows)
     text = f"{service}: {in_dns_count} of {len(rows)} {instances} in DNS{f' ({name})' if name else ''}"
     text += f"; unknown for {unknown}\n" if unknown else "\n"
     limit = next((row["dns"]["detail"] for row in rows if _reason(row) == LIMIT), "")
@@ -204,16 +206,16 @@ def _reason(row: Row) -> str:
     return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 
-def _about_runs(row: Row, shown: str = "") -> list[str]:
+def _runner_notes(row: Row, shown: str = "") -> list[str]:
     """Returns notes on which agent runs the checks that are defined in the catalog, or why none does. Omits a reason that is already in
     ``shown``."""
     names: dict[tuple[str, str], list[str]] = {}
     for check in row["checks"]:
-        if who := "no agent" if check.get("not_run") else check.get("runner"):
-            names.setdefault((who, first_line(check.get("not_run_reason", ""))), []).append(f'"{check["name"] or check["id"]}"')
+        if runner := "no agent" if check.get("not_run") else check.get("runner"):
+            names.setdefault((runner, first_line(check.get("not_run_reason", ""))), []).append(f'"{check["name"] or check["id"]}"')
     notes = [
-        f"{who} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{'' if reason in shown else f' ({reason})'}"
-        for (who, reason), checks in names.items()
+        f"{runner} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{'' if reason in shown else f' ({reason})'}"
+        for (runner, reason), checks in names.items()
     ]
     return [*notes, "rostra sends no pings for external-probe"] if row.get("not_pinged") else notes
 
@@ -222,16 +224,18 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     reason, detail = _reason(row), row["dns"]["detail"] if row["dns"] else ""
     check = next((check for check in row["checks"] if check["id"] == detail), None) if reason in ("critical", "warning") else None
     since_ms = (check or row)["since_ms"]
-    since = f"{clock(since_ms)} ({duration(now_ms - since_ms)})" if since_ms else ""
+    since = f"{format_time(since_ms)} ({format_duration(now_ms - since_ms)})" if since_ms else ""
     in_dns = ("partly" if reason else "yes") if _is_in_dns(row) else UNKNOWN if reason == UNKNOWN else "no"
-    text = _state(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
-    text = "; ".join([text, *_about_runs(row, text)])
+    text = (
+        _describe_check(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
+    )
+    text = "; ".join([text, *_runner_notes(row, text)])
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
     node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"
     return [row["id"], node, f"{host}:{row['port']}" if row["port"] else host, in_dns, since, text]
 
 
-def _state(check: Mapping[str, Any], state: str) -> str:
+def _describe_check(check: Mapping[str, Any], state: str) -> str:
     """Describes a failing check, with the first line of its output."""
     if check["id"] == NODE_CHECK or check["id"].startswith(SERVICE_CHECK):
         text, output = f"{'its node is ' if check['of_node'] else ''}in maintenance", check["notes"]

@@ -8,7 +8,7 @@ from typing import Final
 
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.errors import BadRequest, RostraError
 
 FORBIDDEN: Final = 403
@@ -38,7 +38,7 @@ def run(arguments: Sequence[str]) -> None:
     api.put(path_of("agent", "force-leave", name), "force leaving", query)
     if not options.wan and (is_member := _is_member(api, name)) is not False:
         stays = f"{name} stays a member of this secure cluster" if is_member else f"If this is a secure cluster, {name} stays a member"
-        complain(f"{stays}, and gets the current secrets when it starts again. Remove it with: rostra node remove {name}")
+        print_error(f"{stays}, and gets the current secrets when it starts again. Remove it with: rostra node remove {name}")
 
 
 def _is_member(api: Api, name: str) -> bool | None:

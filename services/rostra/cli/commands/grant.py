@@ -19,7 +19,7 @@ from rostra.cli.acl.programs import FLAGS, LOCAL_AGENT, PLACEHOLDER, PROGRAMS, R
 from rostra.cli.files import FOR_OWNER, text_of, write_new
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
-from rostra.cli.output import complain, print_line
+from rostra.cli.output import print_error, print_line
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Agent
 from rostra.common.text.durations import format_duration
@@ -35,11 +35,11 @@ session_prefix "" { policy = "read" }
 query_prefix "" { policy = "read" }
 """
 """The rules of the default read-only policy. They exclude the keyring, tokens, keys and events, which may contain secrets."""
-DIRECTORY: Final = ".config/rostra"
+CA_DIRECTORY: Final = ".config/rostra"
 """Where the generated script stores the CA certificate, relative to the user's home directory."""
 HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
-PROBE_S: Final = 3.0
+PROBE_TIMEOUT_S: Final = 3.0
 NO_HTTPS: Final = f"""\
 No agent was found that offers HTTPS to other machines. Add these flags to the servers, and restart them one at a time:
 
@@ -49,11 +49,11 @@ If another agent or port offers it, specify it with -addr. To run commands on a 
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 
 
-class Way(NamedTuple):
+class Endpoint(NamedTuple):
     """The settings with which a user connects to an agent."""
 
     url: str
-    authorities: str = ""
+    ca_certificates: str = ""
     """The CA certificates in PEM."""
     server_name: str = ""
     """The TLS server name to expect. Empty if the certificate is valid for the host in ``url``."""
@@ -66,9 +66,9 @@ def run(arguments: Sequence[str]) -> None:
     if options.program == "list":
         print_line(listing())
     elif options.program:
-        _grant_to_program("".join(options.arguments), options)
+        _grant_to_application("".join(options.arguments), options)
     else:
-        _grant_to_person("".join(options.arguments), options)
+        _grant_to_user("".join(options.arguments), options)
 
 
 def _parser() -> Parser:
@@ -120,40 +120,40 @@ def _parser() -> Parser:
     return parser
 
 
-def _grant_to_person(name: str, options: Namespace) -> None:
+def _grant_to_user(name: str, options: Namespace) -> None:
     if options.wide:
         raise BadRequest("-wide needs -program", field="wide")
-    if stray := "dry-run" if options.dry_run else next(iter(_parameters(options)), ""):
-        raise BadRequest(f"-{stray} needs -program", field=stray)
+    if misplaced_flag := "dry-run" if options.dry_run else next(iter(_parameters(options)), ""):
+        raise BadRequest(f"-{misplaced_flag} needs -program", field=misplaced_flag)
     if not re.fullmatch(r"\w[\w.@+-]{0,63}", name):
         raise BadRequest("Specify the user's NAME: at most 64 letters, digits and inner . - _ + @", field="NAME")
     if options.admin and options.read_only:
         raise BadRequest("-admin contradicts -read-only: leave one of them out", field="admin")
     path = _new_path(name, options)
     api = Api(options)
-    way = _way(api, _checked(options.addr) if options.addr else None)
+    endpoint = _find_endpoint(api, _parse_address(options.addr) if options.addr else None)
     policies = [*options.policy, *(["global-management"] if options.admin else [])]
     if options.read_only or not (policies or options.role):
-        _provide_read_only(api)
+        _ensure_read_only_policy(api)
         policies.append(READ_ONLY)
-    facts = _issue(api, _wish(name, policies, options), name, way, path)
+    facts = _issue(api, _token_request(name, policies, options), name, endpoint, path)
     print_line(f"Wrote {path}. It is a secret: send it to {name} over a secure channel.")
-    _print_facts({"Address": way.url, "Console": way.console, **facts})
+    _print_facts({"Address": endpoint.url, "Console": endpoint.console, **facts})
 
 
-def _grant_to_program(name: str, options: Namespace) -> None:
+def _grant_to_application(name: str, options: Namespace) -> None:
     if options.admin or options.read_only:
         raise BadRequest("-program contradicts -admin and -read-only: add permissions with -policy or -role", field="program")
     if (name or not options.dry_run) and not re.fullmatch(r"\w[\w-]{0,63}", name, re.ASCII):
         raise BadRequest("Specify a NAME for the token and its policy: at most 64 letters, digits and inner - _", field="NAME")
-    agent = _checked(options.addr or LOCAL_AGENT)
+    agent = _parse_address(options.addr or LOCAL_AGENT)
     recipe = recipe_of(options.program, _parameters(options), agent, is_wide=options.wide)
     if options.dry_run:
-        print_line(f"{recipe.rules}# Can also {recipe.excess}.")
+        print_line(f"{recipe.rules}# Can also {recipe.extra_permissions}.")
         return
     path = _new_path(name, options)
     api = Api(options)
-    way = _way(api, agent)
+    endpoint = _find_endpoint(api, agent)
     policies, policy = AccessObjects(api, POLICIES), f"program-{options.program}-{name}"
     with ExitStack() as rollback:
         rules = _rules_of(policies, policy)
@@ -167,11 +167,11 @@ def _grant_to_program(name: str, options: Namespace) -> None:
                     f"The policy {policy} exists with other rules. Choose another NAME, or view the rules: rostra acl policy read -name "
                     f"{policy}"
                 )
-            complain(f"Warning: the policy {policy} keeps the wider rules of version 0.5. For narrower ones, choose another NAME")
-        facts = _issue(api, _wish(name, [policy, *options.policy], options), name, way, path)
+            print_error(f"Warning: the policy {policy} keeps the wider rules of version 0.5. For narrower ones, choose another NAME")
+        facts = _issue(api, _token_request(name, [policy, *options.policy], options), name, endpoint, path)
         rollback.pop_all()
     print_line(f"Wrote {path}. It is a secret.")
-    _print_facts({"Address": way.url, **facts, "Can also": recipe.excess})
+    _print_facts({"Address": endpoint.url, **facts, "Can also": recipe.extra_permissions})
     _print_settings(recipe, path)
 
 
@@ -186,18 +186,18 @@ def _new_path(name: str, options: Namespace) -> str:
     return path
 
 
-def _issue(api: Api, wish: Object, name: str, way: Way, path: str) -> dict[str, str]:
+def _issue(api: Api, token_request: Object, name: str, endpoint: Endpoint, path: str) -> dict[str, str]:
     """Creates both the token and its file, or neither. Returns the labelled lines to print."""
     tokens = AccessObjects(api, TOKENS)
-    token = tokens.create(wish)
+    token = tokens.create(token_request)
     undo = f"rostra acl token delete -id {token['AccessorID']}"
     try:
-        write_new(path, _script(name, way, token["SecretID"], undo).encode(), FOR_OWNER)
+        write_new(path, _script(name, endpoint, token["SecretID"], undo).encode(), FOR_OWNER)
     except RostraError:
         tokens.delete(token["AccessorID"])
         raise
     permissions = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
-    until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in wish else "the token is deleted"
+    until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in token_request else "the token is deleted"
     return {"Rights": permissions, "Valid until": until, "To undo": undo}
 
 
@@ -211,7 +211,7 @@ def _print_settings(recipe: Recipe, path: str) -> None:
     print_line(f"\nAdd these lines to {recipe.file}. {token}.\n\n{recipe.settings}")
 
 
-def _wish(name: str, policies: Sequence[str], options: Namespace) -> Object:
+def _token_request(name: str, policies: Sequence[str], options: Namespace) -> Object:
     return {
         "Name": name,
         "Description": f"Granted to {name}",
@@ -221,13 +221,13 @@ def _wish(name: str, policies: Sequence[str], options: Namespace) -> Object:
     }
 
 
-def _provide_read_only(api: Api) -> None:
+def _ensure_read_only_policy(api: Api) -> None:
     policies = AccessObjects(api, POLICIES)
     rules = _rules_of(policies, READ_ONLY)
     if rules is None:
         policies.create({"Name": READ_ONLY, "Description": "The default of rostra grant", "Rules": RULES})
     elif rules != RULES:
-        complain(f"Warning: the policy {READ_ONLY} was changed: rostra acl policy read -name {READ_ONLY} shows what it permits")
+        print_error(f"Warning: the policy {READ_ONLY} was changed: rostra acl policy read -name {READ_ONLY} shows what it permits")
 
 
 def _rules_of(policies: AccessObjects, name: str) -> str | None:
@@ -235,7 +235,7 @@ def _rules_of(policies: AccessObjects, name: str) -> str | None:
     return None if found is None else str(policies.read(found["ID"])["Rules"])
 
 
-def _checked(address: str) -> Agent:
+def _parse_address(address: str) -> Agent:
     try:
         agent = Agent(address if "://" in address else f"https://{address}", is_tls_required=False)
     except BadSetting as error:
@@ -247,29 +247,31 @@ def _checked(address: str) -> Agent:
     return agent
 
 
-def _way(api: Api, given: Agent | None) -> Way:
+def _find_endpoint(api: Api, given: Agent | None) -> Endpoint:
     """Returns the first address that works with the settings that the user will have.
 
     An address from ``-addr`` may be unreachable from this machine, so its failure is only a warning.
     """
     if given is not None and not given.is_tls:
-        return Way(given.url)
-    own = api.get("/v1/agent/self", "reading the agent's addresses", dict)
-    authorities = _authorities(api)
-    of_servers = f"server.{own['Config']['Datacenter']}.{own['DebugConfig'].get('DNSDomain', 'consul').removesuffix('.')}"
+        return Endpoint(given.url)
+    agent_info = api.get("/v1/agent/self", "reading the agent's addresses", dict)
+    ca_certificates = _ca_certificates(api)
+    servers_tls_name = (
+        f"server.{agent_info['Config']['Datacenter']}.{agent_info['DebugConfig'].get('DNSDomain', 'consul').removesuffix('.')}"
+    )
     reasons = []
-    for url in [given.url] if given else dict.fromkeys(_candidates(api, own)):
+    for url in [given.url] if given else dict.fromkeys(_candidates(api, agent_info)):
         try:
-            return _probed(Way(url, authorities), ("", of_servers, os.environ.get("CONSUL_TLS_SERVER_NAME", "")))
+            return _probe(Endpoint(url, ca_certificates), ("", servers_tls_name, os.environ.get("CONSUL_TLS_SERVER_NAME", "")))
         except Unavailable as error:
             reasons.append(str(error))
     if given is None:
         raise Unavailable("\n".join([NO_HTTPS, "", *reasons]).strip())
-    complain(f"Warning: {reasons[0]}")
-    return Way(given.url, authorities)
+    print_error(f"Warning: {reasons[0]}")
+    return Endpoint(given.url, ca_certificates)
 
 
-def _authorities(api: Api) -> str:
+def _ca_certificates(api: Api) -> str:
     """Returns the cluster's CA certificates, plus those in ``-ca-file``.
 
     That file is skipped if an earlier grant wrote it, because it may contain a retired CA. Everything but certificates is removed, because
@@ -277,14 +279,14 @@ def _authorities(api: Api) -> str:
     """
     response = api.request("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
     texts = [each["RootCert"] for each in json.loads(response.body)["Roots"]] if response.status == OK else []
-    if api.settings.ca_file and not (texts and f"/{DIRECTORY}/authority-" in api.settings.ca_file):
+    if api.settings.ca_file and not (texts and f"/{CA_DIRECTORY}/authority-" in api.settings.ca_file):
         texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
     return "".join(f"{each}\n" for each in dict.fromkeys(_CERTIFICATE.findall("".join(texts))))
 
 
-def _candidates(api: Api, own: Object) -> Iterator[str]:
+def _candidates(api: Api, agent_info: Object) -> Iterator[str]:
     """Yields the URLs to try: the one that this command uses, this agent's HTTPS port, and the usual HTTPS port of each server."""
-    configuration, used = own["DebugConfig"], api.settings.agent
+    configuration, used = agent_info["DebugConfig"], api.settings.agent
     advertised = configuration.get("AdvertiseAddrLAN", "")
     if used.is_tls and not _is_loopback(used.host):
         yield used.url
@@ -300,7 +302,7 @@ def _candidates(api: Api, own: Object) -> Iterator[str]:
             yield _url(member["Addr"], HTTPS_PORT)
 
 
-def _probed(way: Way, server_names: Sequence[str]) -> Way:
+def _probe(endpoint: Endpoint, server_names: Sequence[str]) -> Endpoint:
     """Connects without a token. Returns the endpoint with the first server name that its certificate is valid for, and with the console's
     URL.
 
@@ -308,45 +310,45 @@ def _probed(way: Way, server_names: Sequence[str]) -> Way:
     """
     failures = []
     with tempfile.NamedTemporaryFile("w", delete=False) as file:
-        file.write(way.authorities)
+        file.write(endpoint.ca_certificates)
     try:
         for name in dict.fromkeys(server_names):
-            api = Api(Namespace(http_addr=way.url, ca_file=way.authorities and file.name, tls_server_name=name), {})
+            api = Api(Namespace(http_addr=endpoint.url, ca_file=endpoint.ca_certificates and file.name, tls_server_name=name), {})
             try:
-                api.request("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_S)
+                api.request("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_TIMEOUT_S)
             except Refused:
-                return way._replace(server_name=name, console="none at /ui/: start that agent with -ui")
+                return endpoint._replace(server_name=name, console="none at /ui/: start that agent with -ui")
             except Unavailable as error:
                 failures.append(error)
                 if type(error.__cause__).__module__ != "ssl":
                     break
             else:
-                return way._replace(server_name=name, console=f"{way.url}/ui/")
+                return endpoint._replace(server_name=name, console=f"{endpoint.url}/ui/")
     finally:
         os.unlink(file.name)
     raise Unavailable(str(failures[0]).partition("; ")[0])
 
 
-def _script(name: str, way: Way, secret: str, undo: str) -> str:
+def _script(name: str, endpoint: Endpoint, secret: str, undo: str) -> str:
     """Returns the content of NAME.env, a script for any POSIX shell.
 
     Clients read CA certificates only from a file, so the script writes one. It unsets the variables that would override its own.
     """
     lines = [
         f"# Access to a rostra cluster for {name}. This file is a secret. Load it with: . FILE",
-        f"# Console: {way.console}",
+        f"# Console: {endpoint.console}",
         f"# To undo: {undo}",
         "unset CONSUL_HTTP_TOKEN_FILE CONSUL_HTTP_SSL CONSUL_HTTP_SSL_VERIFY CONSUL_CACERT CONSUL_CAPATH CONSUL_TLS_SERVER_NAME",
-        f"export CONSUL_HTTP_ADDR={shlex.quote(way.url)}",
+        f"export CONSUL_HTTP_ADDR={shlex.quote(endpoint.url)}",
         f"export CONSUL_HTTP_TOKEN={shlex.quote(secret)}",
     ]
-    if way.server_name:
-        lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(way.server_name)}")
-    if way.authorities:
+    if endpoint.server_name:
+        lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(endpoint.server_name)}")
+    if endpoint.ca_certificates:
         lines += [
-            f'export CONSUL_CACERT="$HOME/{DIRECTORY}/authority-{hashlib.sha256(way.authorities.encode()).hexdigest()[:16]}.pem"',
-            f'mkdir -p "$HOME/{DIRECTORY}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
-            f"{way.authorities}END",
+            f'export CONSUL_CACERT="$HOME/{CA_DIRECTORY}/authority-{hashlib.sha256(endpoint.ca_certificates.encode()).hexdigest()[:16]}.pem"',
+            f'mkdir -p "$HOME/{CA_DIRECTORY}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
+            f"{endpoint.ca_certificates}END",
         ]
     return "".join(f"{line}\n" for line in lines)
 

@@ -56,7 +56,7 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify the directory for the secrets: rostra init DIR")
     directory = options.arguments[0]
     servers = server_addresses(options.servers)
-    datacenter, domain = _names(options.datacenter, options.domain)
+    datacenter, domain = _validated_names(options.datacenter, options.domain)
     from rostra.agent.admission.startup import new_cluster_secrets
     from rostra.common.backup.seal import new_key
 
@@ -89,7 +89,7 @@ def _address(text: str) -> str:
     raise BadRequest(f"-servers: {text!r} is not NAME or NAME:PORT", field="servers")
 
 
-def _names(datacenter: str, domain: str) -> tuple[str, str]:
+def _validated_names(datacenter: str, domain: str) -> tuple[str, str]:
     """Returns the datacenter and the domain, validated and normalized as an agent would do it."""
     from rostra.agent.tls.connector import CertificateNames
     from rostra.config import load
@@ -104,8 +104,8 @@ def _names(datacenter: str, domain: str) -> tuple[str, str]:
 def _write_all(directory: str, files: Mapping[str, str]) -> None:
     """Writes all files, or leaves none."""
     paths = {os.path.join(directory, name): text for name, text in files.items()}
-    if present := next(filter(os.path.lexists, paths), None):
-        raise Conflict(f"{present} already exists: choose an empty directory. New secrets would not fit a cluster that has these")
+    if existing := next(filter(os.path.lexists, paths), None):
+        raise Conflict(f"{existing} already exists: choose an empty directory. New secrets would not fit a cluster that has these")
     with contextlib.ExitStack() as undo:
         try:
             if not os.path.isdir(directory):

@@ -5,11 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.commands.node import FORBIDDEN, kind_of, print_with_policies, what_remains
-from rostra.cli.commands.rotate import changes_left
+from rostra.cli.commands.node import FORBIDDEN, kind_of, print_with_policies, removal_advice
+from rostra.cli.commands.rotate import ca_rotations_left
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
-from rostra.cli.output import complain, print_json, print_line
+from rostra.cli.output import print_error, print_json, print_line
 from rostra.common.model.admission import node_accessor
 from rostra.errors import BadRequest, NotFound, Unsupported
 
@@ -38,22 +38,24 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("ttl", "How long the invitation is valid, such as 10m or 24h, or never for no expiry.", default="1h", metavar="duration")
     parser.values("policy", "Give each machine this policy, so that its files, containers and pods need no token.", metavar="name")
     options = parser.parse(arguments)
-    api, wish = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
+    api, request_body = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
     if options.edge:
-        wish["Edge"] = True
+        request_body["Edge"] = True
     if options.policy:
-        wish["Policies"] = [{"Name": name} for name in options.policy]
+        request_body["Policies"] = [{"Name": name} for name in options.policy]
     try:
-        made = json.loads(api.request("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(wish).encode()).body)
+        created = json.loads(
+            api.request("PUT", "/v1/acl/invitation", "creating the invitation", body=json.dumps(request_body).encode()).body
+        )
     except Refused as error:
         if options.edge and (error.code == NOT_IMPLEMENTED or 'unknown field "Edge"' in error.reason):
             raise Unsupported("-edge needs version 0.6 on this agent and on all servers") from None
         if options.policy and (error.code == NOT_IMPLEMENTED or 'unknown field "Policies"' in error.reason):
             raise Unsupported("-policy needs version 0.5 on this agent and on all servers") from None
         raise
-    validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
-    complain(f"Invitation {made['ID']} for {kind_of(wish)}s, {validity}")
-    print_line(made["Invitation"])
+    validity = f"valid until {_time(created['ExpirationTime'])}" if created["ExpirationTime"] else "valid until it is revoked"
+    print_error(f"Invitation {created['ID']} for {kind_of(request_body)}s, {validity}")
+    print_line(created["Invitation"])
 
 
 def run_list(arguments: Sequence[str]) -> None:
@@ -66,12 +68,12 @@ def run_list(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(found)
         return
-    outdated = {name for name, left in changes_left(api).items() if left < 0} if found else set()
+    outdated = {name for name, left in ca_rotations_left(api).items() if left < 0} if found else set()
     expiry = {each["ID"]: "outdated" if each["ID"] in outdated else _time(each["ExpirationTime"]) for each in found}
     rows = [(each["ID"], f"{kind_of(each)}s", f"{each['Used']} of {each['Uses'] or 'any'}", expiry[each["ID"]]) for each in found]
     print_with_policies([("ID", "For", "Used", "Expires"), *rows], found)
     if outdated:
-        complain(
+        print_error(
             "An outdated invitation refers to a CA from six or more rotations ago. Replace it with rostra secrets export or rostra invite."
         )
 
@@ -107,8 +109,8 @@ def run_revoke(arguments: Sequence[str]) -> None:
         raise BadRequest(f"{options.node} is a server: remove it with rostra node remove", field="node")
     removal = api.request("DELETE", path_of("acl", "node", options.node), "removing the node", accepted=(OK, NOT_FOUND, NOT_IMPLEMENTED))
     if removal.status == OK:
-        for line in what_remains(json.loads(removal.body)):
-            complain(line)
+        for line in removal_advice(json.loads(removal.body)):
+            print_error(line)
     else:  # the agent or the server has version 0.3
         api.change("DELETE", path, "deleting the token of the node")
     print_line(f"Revoked the token of {options.node}")

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
-from rostra.cli.output import complain, print_line, tracked
+from rostra.cli.output import print_error, print_line, with_progress
 from rostra.errors import BadRequest
 
 
@@ -20,14 +20,14 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest("At least one address to join must be specified; see rostra join -h")
     api = Api(options)
     joined_count = 0
-    for address in tracked(options.arguments, "Joining"):
+    for address in with_progress(options.arguments, "Joining"):
         try:
             api.put(path_of("agent", "join", address), f"joining address '{address}'", {"wan": "1"} if options.wan else None)
             joined_count += 1
         except Refused as error:
-            complain(str(error))
+            print_error(str(error))
     if not joined_count:
-        complain("Failed to join any nodes.")
+        print_error("Failed to join any nodes.")
         return exits.FAILED
     print_line(f"Successfully joined cluster by contacting {joined_count} nodes.")
     return exits.OK

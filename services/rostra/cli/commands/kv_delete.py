@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.kv.key_store import KeyStore, key_argument
-from rostra.cli.output import can_prompt, is_agreed, print_line, visible
+from rostra.cli.output import can_prompt, confirm, print_line, visible
 from rostra.errors import BadRequest, Conflict
 
 
@@ -30,7 +30,7 @@ def run(arguments: Sequence[str]) -> None:
     store = KeyStore(Api(options))
     key = store.name_of(argument, is_prefix=options.recurse)
     if options.recurse:
-        if can_prompt() and (prompt := _confirmation_prompt(store, key)) and not is_agreed(prompt):
+        if can_prompt() and (prompt := _confirmation_prompt(store, key)) and not confirm(prompt):
             raise Conflict("Nothing was deleted")
         store.delete(key, {"recurse": ""}, f"Error! Did not delete prefix {key}")
         print_line(f"Success! Deleted keys with prefix: {key}")

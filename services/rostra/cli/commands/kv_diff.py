@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.kv.key_history import key_of, moment, print_differences, talk
+from rostra.cli.kv.key_history import key_of, parse_index_or_time, print_differences, run_dialogue
 from rostra.client import history
 
 
@@ -17,6 +17,6 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("to", "The later index or time; defaults to now. Without -from, the change to show.", default=None, metavar="moment")
     parser.switch("recurse", "Compare all keys with the prefix.")
     options = parser.parse(arguments)
-    since, until = (None if (text := getattr(options, flag)) is None else moment(flag, text) for flag in ("from", "to"))
+    since, until = (None if (text := getattr(options, flag)) is None else parse_index_or_time(flag, text) for flag in ("from", "to"))
     api = Api(options)
-    print_differences(talk(api, history.diff(key_of(api, options), options.recurse, since, until)))
+    print_differences(run_dialogue(api, history.diff(key_of(api, options), options.recurse, since, until)))

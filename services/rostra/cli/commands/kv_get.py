@@ -44,7 +44,7 @@ def run(arguments: Sequence[str]) -> None:
             print_line(visible(name))
         return
     if options.recurse:
-        shown = [_shown(record, options) for record in store.read(key, query={"recurse": ""})[1]]
+        shown = [_format_record(record, options) for record in store.read(key, query={"recurse": ""})[1]]
         print_bytes((b"\n" if options.detailed else b"").join(shown))
         return
     if not key:
@@ -52,10 +52,10 @@ def run(arguments: Sequence[str]) -> None:
     record = store.get(key)
     if record is None:
         raise NotFound(f"Error! No key exists at: {key}")
-    print_bytes(_shown(record, options) if options.detailed else _value(record, options) + b"\n")
+    print_bytes(_format_record(record, options) if options.detailed else _value(record, options) + b"\n")
 
 
-def _shown(record: KeyValue, options: Namespace) -> bytes:
+def _format_record(record: KeyValue, options: Namespace) -> bytes:
     value = _value(record, options)
     key = os.fsencode(visible(record.key))
     if not options.detailed:

@@ -8,15 +8,15 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.kv.key_history import key_of, talk
+from rostra.cli.kv.key_history import key_of, run_dialogue
 from rostra.cli.kv.key_store import KeyStore
-from rostra.cli.output import can_prompt, complain, is_agreed, print_json, print_line, print_table
+from rostra.cli.output import can_prompt, confirm, print_error, print_json, print_line, print_table
 from rostra.client import history
 from rostra.client.settings import quote
 from rostra.client.values import Version
 from rostra.errors import BadRequest, Conflict
 
-PREFIXES = "/v1/operator/kv-history"
+PREFIXES_PATH = "/v1/operator/kv-history"
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -29,13 +29,15 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("format", "json: the API response, with the values.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     api = Api(options)
-    found, _ = talk(api, history.versions(key_of(api, options), options.recurse, {} if options.format == "json" else {"no-values": ""}))
+    found, _ = run_dialogue(
+        api, history.versions(key_of(api, options), options.recurse, {} if options.format == "json" else {"no-values": ""})
+    )
     if options.format == "json":
         print_json(found)
         return
     rows = [_row(Version.from_json(each), each["Size"]) for each in found["Versions"]]
     print_table([("Index", "Time", "Author", "Size", "Flags", "Key"), *rows], {"deleted": "red"})
-    complain(f"The history is complete from index {found['CompleteFrom']}.")
+    print_error(f"The history is complete from index {found['CompleteFrom']}.")
 
 
 def _row(version: Version, size: int) -> Sequence[str]:
@@ -49,7 +51,7 @@ def run_enable(arguments: Sequence[str]) -> None:
     parser = _parser("kv history enable", text, "PREFIX")
     parser.unsigned("keep", "How many versions of each key to keep, from 1 to 1000.", default=20)
     options = parser.parse(arguments)
-    _change(options, "PUT", PREFIXES, "Enabled the history of prefix", {"keep": str(options.keep)})
+    _change(options, "PUT", PREFIXES_PATH, "Enabled the history of prefix", {"keep": str(options.keep)})
 
 
 def run_disable(arguments: Sequence[str]) -> None:
@@ -59,9 +61,9 @@ def run_disable(arguments: Sequence[str]) -> None:
         "PREFIX",
     )
     options = parser.parse(arguments)
-    if options.arguments and can_prompt() and not is_agreed("This deletes all old versions of the prefix. Go on?"):
+    if options.arguments and can_prompt() and not confirm("This deletes all old versions of the prefix. Go on?"):
         raise Conflict("Nothing was changed")
-    _change(options, "DELETE", PREFIXES, "Disabled the history of prefix", {})
+    _change(options, "DELETE", PREFIXES_PATH, "Disabled the history of prefix", {})
 
 
 def run_purge(arguments: Sequence[str]) -> None:
@@ -73,10 +75,10 @@ def run_list(arguments: Sequence[str]) -> None:
     api = Api(
         _parser("kv history list", "Lists the prefixes that have key history enabled, and the size of all versions.", "").parse(arguments)
     )
-    found = json.loads(talk(api, history.request("GET", PREFIXES, {})).body)
+    found = json.loads(run_dialogue(api, history.request("GET", PREFIXES_PATH, {})).body)
     rows = [(each["Prefix"] or '""', str(each["Keep"]), str(each["CompleteFrom"])) for each in found["Prefixes"]]
     print_table([("Prefix", "Keep", "Complete from"), *rows])
-    complain(f"The versions take {found['Bytes'] / 2**20:.1f} of {found['MaxBytes'] / 2**20:g} MiB.")
+    print_error(f"The versions take {found['Bytes'] / 2**20:.1f} of {found['MaxBytes'] / 2**20:g} MiB.")
 
 
 def _parser(command: str, text: str, arguments: str) -> Parser:
@@ -89,6 +91,6 @@ def _change(options: Namespace, method: str, path: str, done: str, query: dict[s
     if not options.arguments:
         raise BadRequest("Error! Missing argument. If this word is the name of a key, put -- before it")
     api = Api(options)
-    name = KeyStore(api).name_of(options.arguments[0], is_prefix=path == PREFIXES)
-    talk(api, history.request(method, f"{path}/{quote(os.fsencode(name))}", query))
+    name = KeyStore(api).name_of(options.arguments[0], is_prefix=path == PREFIXES_PATH)
+    run_dialogue(api, history.request(method, f"{path}/{quote(os.fsencode(name))}", query))
     print_line(f"Success! {done}: {name}")

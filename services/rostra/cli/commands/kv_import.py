@@ -12,7 +12,7 @@ from rostra.cli.files import data_of, json_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
 from rostra.cli.kv.key_store import KeyStore, has_hidden_characters
-from rostra.cli.output import complain, print_line, tracked, visible
+from rostra.cli.output import print_error, print_line, visible, with_progress
 from rostra.client.transactions import BODY_SIZE_MAX, Batch, Write, batches
 from rostra.common.text.base64_text import decode_base64
 from rostra.common.text.text_files import decode
@@ -43,14 +43,14 @@ def run(arguments: Sequence[str]) -> None:
     api = Api(options)
     steps = list(batches(entries, OPERATIONS_MAX))
     # On a terminal, the printed key names show the progress. If they are redirected, a progress bar does.
-    for batch in steps if sys.stdout.isatty() else tracked(steps, "Importing"):
+    for batch in steps if sys.stdout.isatty() else with_progress(steps, "Importing"):
         _write(api, batch)
         for entry in batch.writes:
             print_line(f"Imported: {visible(entry.key)}")
     # Unusual names only cause a warning, because every export must be importable in full.
-    if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
-        more = f" and {len(odd) - 1} more" if len(odd) > 1 else ""
-        complain(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {odd[0]!r}{more}")
+    if unusual := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
+        more = f" and {len(unusual) - 1} more" if len(unusual) > 1 else ""
+        print_error(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {unusual[0]!r}{more}")
 
 
 def _entries(arguments: Sequence[str]) -> list[Write]:

@@ -56,7 +56,7 @@ def _key_and_value(options: Namespace) -> tuple[str, bytes]:
     value = data_of(data[0]) if data else b""
     if options.base64:
         try:
-            value = decode_base64(_joined(value))
+            value = decode_base64(_strip_base64_spaces(value))
         except ValueError as error:
             raise BadRequest(f"Error! Cannot base 64 decode data: {error}") from None
     if key.startswith("/"):
@@ -64,7 +64,7 @@ def _key_and_value(options: Namespace) -> tuple[str, bytes]:
     return key, value
 
 
-def _joined(text: bytes) -> bytes:
+def _strip_base64_spaces(text: bytes) -> bytes:
     """Removes the spaces that a shell leaves when it joins lines of base64.
 
     If any space is not between complete groups of four characters, the text is returned unchanged, because it is probably not base64.

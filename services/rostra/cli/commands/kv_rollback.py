@@ -7,8 +7,8 @@ from datetime import datetime, timedelta
 
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.kv.key_history import key_of, moment, print_differences, talk
-from rostra.cli.output import can_prompt, complain, is_agreed, print_line, tracked
+from rostra.cli.kv.key_history import key_of, parse_index_or_time, print_differences, run_dialogue
+from rostra.cli.output import can_prompt, confirm, print_error, print_line, with_progress
 from rostra.client import history
 from rostra.client.values import Version
 from rostra.errors import Conflict
@@ -29,34 +29,34 @@ def run(arguments: Sequence[str]) -> None:
     parser.switch("recurse", "Restore all keys with the prefix.")
     parser.switch("yes", "Skip the confirmation prompt. Without this flag and without a terminal, nothing is changed.")
     options = parser.parse(arguments)
-    to, api = moment("to", options.to), Api(options)
-    rollback, steps, risks = talk(api, history.plan(key_of(api, options), options.recurse, to))
+    to, api = parse_index_or_time("to", options.to), Api(options)
+    rollback, steps, risks = run_dialogue(api, history.plan(key_of(api, options), options.recurse, to))
     print_differences(rollback.differences)
     for risk in risks:
-        complain(f"Warning: {risk}.")
+        print_error(f"Warning: {risk}.")
     if not steps:
         if warning := history.future_warning(to):
-            complain(f"Warning: {warning}.")
+            print_error(f"Warning: {warning}.")
         print_line(f"Nothing differs from {options.to}.")
         return
     if isinstance(to, datetime) and not to.microsecond:
         _warn_of_same_second(api, options, to)
     if rollback.undo_to is None:
-        complain("Warning: this cannot be undone, because the prefix keeps only one version.")
+        print_error("Warning: this cannot be undone, because the prefix keeps only one version.")
     keys = "1 key" if len(rollback.differences) == 1 else f"{len(rollback.differences)} keys"
-    if not options.yes and not (can_prompt() and is_agreed(f"Roll back {keys}?")):
+    if not options.yes and not (can_prompt() and confirm(f"Roll back {keys}?")):
         raise Conflict("Nothing was changed" + ("" if can_prompt() else ": without a terminal, a rollback needs -yes"))
     if rollback.undo_to is not None:
         # printed first, because the rollback may stop halfway
         print_line(f"To undo this, run the same command with -to {rollback.undo_to}")
-    for number in tracked(range(len(steps)), "Restoring"):
-        talk(api, history.apply(steps, number))
+    for number in with_progress(range(len(steps)), "Restoring"):
+        run_dialogue(api, history.apply(steps, number))
     print_line(f"Success! Rolled back {keys}")
 
 
 def _warn_of_same_second(api: Api, options: Namespace, to: datetime) -> None:
     """Warns if versions were written within the second ``to``. The user may have copied the time of a version without its fraction."""
-    known, _ = talk(api, history.versions(key_of(api, options), options.recurse, {"no-values": ""}))
+    known, _ = run_dialogue(api, history.versions(key_of(api, options), options.recurse, {"no-values": ""}))
     later = [each.index for each in map(Version.from_json, known["Versions"]) if each.time and to < each.time < to + timedelta(seconds=1)]
     if later:
-        complain(f"Warning: this also undoes the changes within the second {options.to}. To keep them, use -to {max(later)}.")
+        print_error(f"Warning: this also undoes the changes within the second {options.to}. To keep them, use -to {max(later)}.")

@@ -9,11 +9,11 @@ from typing import Any, Final
 from rostra.cli.files import text_of
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused, path_of
-from rostra.cli.output import complain, print_json, print_line, print_table
+from rostra.cli.output import print_error, print_json, print_line, print_table
 from rostra.errors import BadRequest, Unsupported
 
 NOT_IMPLEMENTED: Final = 501
-SHOWN_FINGERPRINT: Final = 16
+FINGERPRINT_DISPLAY_LENGTH: Final = 16
 COLOURS: Final = {"up": "green", "reporting": "green", "silent": "yellow", "down": "red", "refused": "red"}
 
 
@@ -39,8 +39,8 @@ def run_invite(arguments: Sequence[str]) -> None:
     body = {"Policies": options.policy, "TTL": options.ttl}
     offer = _request(options, "PUT", path_of("links", "inbound", name), "creating the invitation", body)
     for warning in offer["Warnings"]:
-        complain(f"Warning: {warning}")
-    complain(f"Invitation for the link {name}, valid for one use until {_time(offer['ExpirationTime'])}")
+        print_error(f"Warning: {warning}")
+    print_error(f"Invitation for the link {name}, valid for one use until {_time(offer['ExpirationTime'])}")
     print_line(offer["Invitation"])
 
 
@@ -66,7 +66,7 @@ def run_add(arguments: Sequence[str]) -> None:
     link = _request(options, "PUT", "/v1/links/outbound", "adding the link", body)
     print_line(f"Added the link {link['Name']}")
     if link["State"] != "up":
-        complain(f"Warning: the link is not up yet: {link['Error'] or 'no response'}. rostra link list shows its state.")
+        print_error(f"Warning: the link is not up yet: {link['Error'] or 'no response'}. rostra link list shows its state.")
 
 
 def run_revoke(arguments: Sequence[str]) -> None:
@@ -85,7 +85,7 @@ def run_remove(arguments: Sequence[str]) -> None:
     name = _argument(options, "the name of an outbound link; rostra link list shows the names")
     _request(options, "DELETE", path_of("links", "outbound", name), "removing the link")
     print_line(f"Removed the link {name}")
-    complain("Its credentials remain valid until you run rostra link revoke in the other cluster.")
+    print_error("Its credentials remain valid until you run rostra link revoke in the other cluster.")
 
 
 def run_list(arguments: Sequence[str]) -> None:
@@ -100,7 +100,7 @@ def run_list(arguments: Sequence[str]) -> None:
     print_table([("Name", "Direction", "State", "Last contact", "Policies", "CA"), *map(_row, links)], COLOURS)
     for link in links:
         if link["Error"]:
-            complain(f"{link['Name']}: {link['Error']}")
+            print_error(f"{link['Name']}: {link['Error']}")
 
 
 def _argument(options: Namespace, what: str) -> str:
@@ -132,7 +132,7 @@ def _request(options: Namespace, method: str, path: str, doing: str, body: objec
 
 def _row(link: Mapping[str, Any]) -> Sequence[str]:
     policies = ",".join(link["Policies"]) or "-"
-    fingerprint = link["Fingerprint"][:SHOWN_FINGERPRINT] or "-"
+    fingerprint = link["Fingerprint"][:FINGERPRINT_DISPLAY_LENGTH] or "-"
     return link["Name"], link["Direction"], link["State"], _time(link["LastContact"]), policies, fingerprint
 
 

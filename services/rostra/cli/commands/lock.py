@@ -21,13 +21,13 @@ from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.kv.key_store import KeyStore
-from rostra.cli.kv.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined
-from rostra.cli.output import complain, print_line, reason_of
+from rostra.cli.kv.lock_recipe import RENEW_INTERVAL_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, key_under
+from rostra.cli.output import print_error, print_line, reason_of
 from rostra.cli.processes.child import GRACE_S, Child, command_line
 from rostra.errors import BadRequest, RostraError, Unavailable
 
-ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
-PASSED_ON: Final = (signal.SIGUSR1, signal.SIGUSR2)
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+FORWARDED_SIGNALS: Final = (signal.SIGUSR1, signal.SIGUSR2)
 MUTEX_RETRIES: Final = 8
 """The default number of failed reads, one second apart, before the lock counts as lost.
 
@@ -35,16 +35,16 @@ If the agent has left the cluster, this time plus the child's ``GRACE_S`` must f
 """
 SEMAPHORE_RETRIES: Final = 3
 """Lower than for a mutex, because no lock delay protects the slot of a semaphore."""
-SAME_S: Final = 1.0
+DUPLICATE_SIGNAL_WINDOW_S: Final = 1.0
 """Signals within this time count as one: ``timeout`` and service managers signal both a process and its group."""
 
 
 class Event(Enum):
-    TAKEN = auto()
+    BUSY = auto()
     """An attempt found the lock held by another session, or in its lock delay."""
     HELD = auto()
     LOST = auto()
-    ENDED = auto()
+    CHILD_EXITED = auto()
     """The child has exited."""
     STOP = auto()
     """A signal requests termination."""
@@ -53,7 +53,7 @@ class Event(Enum):
 Events = SimpleQueue[Event | RostraError | int]
 """The queue to the main thread. Besides events, it carries errors of the lock thread, and the numbers of signals to forward to the
 child."""
-Say = Callable[[str], None]
+VerboseLog = Callable[[str], None]
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -61,20 +61,20 @@ def run(arguments: Sequence[str]) -> int:
     api = Api(options)
     _require_agent(api)
     events: Events = SimpleQueue()
-    say: Say = _say if options.verbose else lambda _: None
+    log: VerboseLog = _print_step if options.verbose else lambda _: None
     with Signals(events) as signals, ExitStack() as stack:
         requested_at = time.monotonic()
-        session, lock = _set_up(api, options, say)
+        session, lock = _set_up(api, options, log)
         renewal = Renewal(session, requested_at, events)
         stack.callback(renewal.stop)
-        _in_thread(_hold, lock, renewal, events)
-        if refusal := _refusal(events, options.timeout):
+        _in_thread(_acquire_and_watch, lock, renewal, events)
+        if refusal := _wait_for_lock(events, options.timeout):
             signals.allow_exit()
-            _give_up(lock, session)
+            _abandon_acquisition(lock, session)
             raise Unavailable(refusal)
-        code = _run(options, events, renewal, signals, say)
+        code = _run(options, events, renewal, signals, log)
         signals.allow_exit()
-        return _give_back(lock, session, say) or code
+        return _release(lock, session, log) or code
 
 
 def _require_agent(api: Api) -> None:
@@ -132,7 +132,7 @@ def _options(arguments: Sequence[str]) -> Namespace:
     return options
 
 
-def _say(text: str) -> None:
+def _print_step(text: str) -> None:
     with suppress(OSError):  # a closed output must not stop the child
         print_line(text)
         sys.stdout.flush()
@@ -148,12 +148,14 @@ class Signals:
         """When the first stop signal arrived."""
 
     def __enter__(self) -> Self:
-        numbers = [number for number in ENDING + PASSED_ON if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN]
-        self._before = {number: signal.signal(number, self._handle) for number in numbers}
+        numbers = [
+            number for number in STOP_SIGNALS + FORWARDED_SIGNALS if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN
+        ]
+        self._previous_handlers = {number: signal.signal(number, self._handle) for number in numbers}
         return self
 
     def __exit__(self, *_: object) -> None:
-        for number, handler in self._before.items():
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
 
     def allow_exit(self) -> None:
@@ -162,12 +164,12 @@ class Signals:
         self._may_exit = True
 
     def _handle(self, number: int, _: object) -> None:
-        if number in PASSED_ON:
+        if number in FORWARDED_SIGNALS:
             self._events.put(number)
         elif self.stopped_at is None:
             self.stopped_at = time.monotonic()
             self._events.put(Event.STOP)
-        elif self._may_exit and time.monotonic() > self.stopped_at + SAME_S:
+        elif self._may_exit and time.monotonic() > self.stopped_at + DUPLICATE_SIGNAL_WINDOW_S:
             self.__exit__()
             signal.raise_signal(number)
 
@@ -177,17 +179,17 @@ def _in_thread(work: Callable[..., None], *arguments: object) -> None:
     threading.Thread(target=work, args=arguments, name=work.__name__, daemon=True).start()
 
 
-def _set_up(api: Api, options: Namespace, say: Say) -> tuple[Session, Lock]:
+def _set_up(api: Api, options: Namespace, log: VerboseLog) -> tuple[Session, Lock]:
     prefix, *command = options.arguments
     store = KeyStore(api)
     name = options.name or f"Consul lock for '{' '.join(command)}' at '{prefix}'"
     if options.n == 1:
-        say(f"Setting up lock at path: {joined(prefix, '.lock')}")
+        log(f"Setting up lock at path: {key_under(prefix, '.lock')}")
     else:
-        say(f"Setting up semaphore (limit {options.n}) at prefix: {prefix.removeprefix('/')}")
-        if not joined(prefix, ""):
+        log(f"Setting up semaphore (limit {options.n}) at prefix: {prefix.removeprefix('/')}")
+        if not key_under(prefix, ""):
             raise BadRequest("Lock setup failed: missing prefix")
-    say("Attempting lock acquisition")
+    log("Attempting lock acquisition")
     if options.n == 1:
         session = Session.create(api, name, Mutex.behavior)
         return session, Mutex(store, prefix, session.id, options.monitor_retry)
@@ -206,14 +208,14 @@ class Renewal:
         self._session = session
         self.safe_until = requested_at + TTL_S
         self._is_stopped = False
-        _in_thread(self._keep, requested_at, events)
+        _in_thread(self._renew_periodically, requested_at, events)
 
     def stop(self) -> None:
         self._is_stopped = True
 
     def catch_up(self) -> None:
         """Renews the session if that is overdue, as after an outage."""
-        if self.safe_until - time.monotonic() < TTL_S - RENEW_S:
+        if self.safe_until - time.monotonic() < TTL_S - RENEW_INTERVAL_S:
             self._renew()
 
     def _renew(self) -> None:
@@ -221,13 +223,13 @@ class Renewal:
         self._session.renew()
         self.safe_until = max(self.safe_until, requested_at + TTL_S)
 
-    def _keep(self, requested_at: float, events: Events) -> None:
-        pause_s = RENEW_S
+    def _renew_periodically(self, requested_at: float, events: Events) -> None:
+        pause_s = RENEW_INTERVAL_S
         while True:
             time.sleep(max(0.0, requested_at + pause_s - time.monotonic()))
             if self._is_stopped:
                 return
-            requested_at, pause_s = time.monotonic(), RENEW_S
+            requested_at, pause_s = time.monotonic(), RENEW_INTERVAL_S
             try:
                 self._renew()
             except RostraError as error:
@@ -237,9 +239,9 @@ class Renewal:
                 pause_s = RETRY_S
 
 
-def _hold(lock: Lock, renewal: Renewal, events: Events) -> None:
+def _acquire_and_watch(lock: Lock, renewal: Renewal, events: Events) -> None:
     try:
-        lock.acquire(on_wait=lambda: events.put(Event.TAKEN))
+        lock.acquire(on_wait=lambda: events.put(Event.BUSY))
         renewal.catch_up()
         events.put(Event.HELD)
         lock.wait_until_lost()
@@ -248,20 +250,20 @@ def _hold(lock: Lock, renewal: Renewal, events: Events) -> None:
         events.put(error)
 
 
-def _refusal(events: Events, timeout_s: float) -> str:
+def _wait_for_lock(events: Events, timeout_s: float) -> str:
     """Waits for the lock. Returns why it could not be acquired, or an empty string on success.
 
     The timeout applies only after an attempt has found the lock busy.
     """
     deadline = time.monotonic() + timeout_s
-    is_limited = False
+    has_deadline = False
     while True:
         try:
-            event = events.get(timeout=max(0.0, deadline - time.monotonic()) if is_limited else None)
+            event = events.get(timeout=max(0.0, deadline - time.monotonic()) if has_deadline else None)
         except Empty:
             event = Event.STOP
-        if event is Event.TAKEN:
-            is_limited = timeout_s > 0
+        if event is Event.BUSY:
+            has_deadline = timeout_s > 0
         if event is Event.HELD:
             return ""
         if event is Event.LOST:
@@ -272,42 +274,42 @@ def _refusal(events: Events, timeout_s: float) -> str:
             return f"Lock acquisition failed: {event}"
 
 
-def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals, say: Say) -> int:
+def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals, log: VerboseLog) -> int:
     """Runs the child until it exits or must be stopped. Returns the exit code of this command."""
-    say("Starting handler")
+    log("Starting handler")
     command = command_line(options.arguments[1:], in_shell=options.shell)
     failed = exits.CHILD_FAILED if options.child_exit_code else exits.OK
     try:
         child = Child(command, {"CONSUL_LOCK_HELD": "true"}, stdin=None if options.pass_stdin else subprocess.DEVNULL)
     except OSError as error:
-        say("Child terminated, releasing lock")
-        complain(f"Error starting handler: {command[0]}: {reason_of(error)}")
+        log("Child terminated, releasing lock")
+        print_error(f"Error starting handler: {command[0]}: {reason_of(error)}")
         return failed
     with child:
-        _in_thread(_report_end, child, events)
-        event = _last(child, events, renewal)
-        if event is Event.ENDED and signals.stopped_at is not None:  # Ctrl-C reaches both processes, and the child exited first
+        _in_thread(_report_exit, child, events)
+        event = _wait_for_final_event(child, events, renewal)
+        if event is Event.CHILD_EXITED and signals.stopped_at is not None:  # Ctrl-C reaches both processes, and the child exited first
             event = Event.STOP
-        if event is Event.ENDED:
-            say("Child terminated, releasing lock")
+        if event is Event.CHILD_EXITED:
+            log("Child terminated, releasing lock")
         else:
-            say("Lock lost, killing child" if event is Event.LOST else "Shutdown triggered, killing child")
-            _end(child, say)
+            log("Lock lost, killing child" if event is Event.LOST else "Shutdown triggered, killing child")
+            _terminate(child, log)
         code = child.wait()
     if code:
         how = f"exit status {code}" if code > 0 else f"signal: {(signal.strsignal(-code) or str(-code)).lower()}"
-        complain(f"Error running handler: {how}")
+        print_error(f"Error running handler: {how}")
     elif event is Event.LOST:
-        complain("Error running handler: it was ended because the lock was lost")
-    return failed if event is Event.LOST or (event is Event.ENDED and code) else exits.OK
+        print_error("Error running handler: it was ended because the lock was lost")
+    return failed if event is Event.LOST or (event is Event.CHILD_EXITED and code) else exits.OK
 
 
-def _report_end(child: Child, events: Events) -> None:
+def _report_exit(child: Child, events: Events) -> None:
     child.wait()
-    events.put(Event.ENDED)
+    events.put(Event.CHILD_EXITED)
 
 
-def _last(child: Child, events: Events, renewal: Renewal) -> Event:
+def _wait_for_final_event(child: Child, events: Events, renewal: Renewal) -> Event:
     """Waits until the child exits or must be stopped, and forwards signals to it in the meantime."""
     while True:
         try:
@@ -323,31 +325,31 @@ def _last(child: Child, events: Events, renewal: Renewal) -> Event:
         child.send(event)
 
 
-def _end(child: Child, say: Say) -> None:
-    say(f"Terminating child pid {child.pid}")
-    if child.end():
-        say("Child terminated")
+def _terminate(child: Child, log: VerboseLog) -> None:
+    log(f"Terminating child pid {child.pid}")
+    if child.terminate():
+        log("Child terminated")
         return
-    say(f"Child did not exit after grace period of {GRACE_S:g}s")
-    say(f"Killing child pid {child.pid}")
+    log(f"Child did not exit after grace period of {GRACE_S:g}s")
+    log(f"Killing child pid {child.pid}")
 
 
-def _give_up(lock: Lock, session: Session) -> None:
+def _abandon_acquisition(lock: Lock, session: Session) -> None:
     """Cleans up after an unsuccessful wait. It also releases the lock, which may have been acquired at the last moment."""
     with suppress(RostraError):
         lock.release()
         if lock.was_held:
-            lock.tidy_up()
+            lock.clean_up()
     with suppress(RostraError):
         session.destroy()
 
 
-def _give_back(lock: Lock, session: Session, say: Say) -> int:
+def _release(lock: Lock, session: Session, log: VerboseLog) -> int:
     try:
         lock.release()
-        say("Cleanup succeeded" if lock.tidy_up() else "Cleanup aborted, lock in use")
+        log("Cleanup succeeded" if lock.clean_up() else "Cleanup aborted, lock in use")
         session.destroy()
     except RostraError as error:
-        complain(f"Lock release failed: {error}")
+        print_error(f"Lock release failed: {error}")
         return exits.FAILED
     return exits.OK

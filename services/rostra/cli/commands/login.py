@@ -11,7 +11,7 @@ from rostra.cli.acl.common_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import print_error, reason_of
 from rostra.common.text.text_files import decode
 from rostra.errors import BadRequest
 
@@ -61,7 +61,7 @@ def run(arguments: Sequence[str]) -> None:
         sink.write(token["SecretID"].encode())
     if options.type == "oidc":
         until = f" until {token['ExpirationTime'][:19].replace('T', ' ')} UTC" if token.get("ExpirationTime") else ""
-        complain(f"Logged in as {token.get('Name') or token['AccessorID']}{until}. The token is in {options.token_sink_file}.")
+        print_error(f"Logged in as {token.get('Name') or token['AccessorID']}{until}. The token is in {options.token_sink_file}.")
 
 
 def _credentials(path: str) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
-from rostra.cli.output import print_line, print_table, tracked
+from rostra.cli.output import print_line, print_table, with_progress
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 NODE_CHECK = "_node_maintenance"
@@ -36,7 +36,7 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     _check(options)
     if options.restored:
-        _restored(Api(options, prints_lists=True), confirms=options.disable)
+        _handle_restored(Api(options, prints_lists=True), confirm_all=options.disable)
     elif options.enable or options.disable:
         _change(options)
     else:
@@ -63,7 +63,7 @@ def _change(options: Namespace) -> None:
     doing = "enabling" if options.enable else "disabling"
     done = "enabled" if options.enable else "disabled"
     if options.node:
-        _order(options, {**query, "service": options.service} if options.service else query, f"{doing} maintenance")
+        _change_on_node(options, {**query, "service": options.service} if options.service else query, f"{doing} maintenance")
         what = f'Service maintenance is now {done} for "{options.service}"' if options.service else f"Node maintenance is now {done}"
         print_line(f'{what} on "{options.node}"')
     elif options.service:
@@ -74,7 +74,7 @@ def _change(options: Namespace) -> None:
         print_line(f"Node maintenance is now {done}")
 
 
-def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
+def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) -> None:
     """Changes maintenance mode on the node that ``-node`` names, through the servers."""
     try:
         Api(options).put(path_of("catalog", "maintenance", options.node), doing, query)
@@ -84,14 +84,14 @@ def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
         raise
 
 
-def _restored(api: Api, *, confirms: bool) -> None:
+def _handle_restored(api: Api, *, confirm_all: bool) -> None:
     """Lists or confirms the instances without an agent that a restore has put into maintenance."""
     from rostra.common.model.virtual_nodes import UNCONFIRMED  # imports the whole model, which the other forms do not need
 
     critical = api.get("/v1/health/state/critical", "getting checks", list)
     held = [check for check in critical if check["CheckID"].startswith(SERVICE_CHECK) and check["Notes"] == UNCONFIRMED]
-    if confirms:
-        print_line(f"Restored instances confirmed: {sum(_confirm(api, check) for check in tracked(held, 'Confirming')):,}")
+    if confirm_all:
+        print_line(f"Restored instances confirmed: {sum(_confirm(api, check) for check in with_progress(held, 'Confirming')):,}")
     elif held:
         print_table([("Node", "Service", "ID"), *((check["Node"], check["ServiceName"], check["ServiceID"]) for check in held)])
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import HOW_TO_SIGN_IN, Api
-from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.output import print_error, print_json, print_table
 from rostra.errors import BadRequest
 from rostra.version import own_version
 
@@ -43,7 +43,7 @@ def run(arguments: Sequence[str]) -> int:
     api = Api(options, prints_lists=True)
     found: list[Member] = api.get("/v1/agent/members", "retrieving members", list, query)
     if not found and not (api.has_token or options.filter or options.wan):  # an agent is always a member itself
-        complain(HOW_TO_SIGN_IN)
+        print_error(HOW_TO_SIGN_IN)
     members = [member for member in found if status.search(status_of(member))]
     if options.format == "json":
         print_json(members)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_bytes
+from rostra.cli.output import print_bytes, print_error
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -22,5 +22,5 @@ def run(arguments: Sequence[str]) -> int:
             print_bytes(chunk)
     except KeyboardInterrupt:
         return exits.OK  # Ctrl-C is the normal way to stop
-    complain("The agent ended the log: it has stopped, or it crashed.")
+    print_error("The agent ended the log: it has stopped, or it crashed.")
     return exits.FAILED

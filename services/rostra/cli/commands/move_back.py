@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rostra.agent.consul.give_back import give_back
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, print_line
+from rostra.cli.output import print_error, print_line
 from rostra.errors import BadRequest
 
 
@@ -27,10 +27,10 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing DATA_DIR argument")
-    given = give_back(Path(options.arguments[0]))
-    for check_id, fields in given.newer.items():
-        complain(
+    result = give_back(Path(options.arguments[0]))
+    for check_id, fields in result.newer.items():
+        print_error(
             f"Warning: check {check_id!r} has {', '.join(fields)}. A Consul version that does not know this, such as 1.8, ignores the "
             "check."
         )
-    print_line(f"Consul's files now have {given.services} services and {given.checks} checks. rostra's data is in {given.kept_at}")
+    print_line(f"Consul's files now have {result.services} services and {result.checks} checks. rostra's data is in {result.kept_at}")

@@ -10,14 +10,14 @@ import msgspec
 from rostra.cli import exits
 from rostra.cli.commands.validate import as_flags, split_at_dashes
 from rostra.cli.flags import Parser
-from rostra.cli.moving.forecast import Forecast
-from rostra.cli.moving.sources import Source
+from rostra.cli.migration.forecast import Forecast
+from rostra.cli.migration.sources import Source
 from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import print_json, print_text
 from rostra.config import review
 from rostra.errors import BadRequest
 
-ONLY_FIRST = dict.fromkeys(("raft_first_index", "bootstrap_expect"), "  # on one server, for its first start")
+FIRST_START_NOTES = dict.fromkeys(("raft_first_index", "bootstrap_expect"), "  # on one server, for its first start")
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -67,7 +67,7 @@ def _lines(forecast: Forecast, *, is_clear: bool) -> Iterator[str]:
         "Without effect in rostra": forecast.no_effect,
         "Warnings": forecast.warnings,
         "Not checked": forecast.not_checked,
-        "To set": [f"{key} = {value}{ONLY_FIRST.get(key, '')}" for key, value in forecast.settings.items()],
+        "To set": [f"{key} = {value}{FIRST_START_NOTES.get(key, '')}" for key, value in forecast.settings.items()],
     }
     for title, lines in sections.items():
         if lines:

@@ -12,9 +12,9 @@ import msgspec
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.moving.differences import Difference, Differences, How
-from rostra.cli.moving.permissions import PermissionComparison
-from rostra.cli.moving.sources import Source, add_source_flags, source_of
+from rostra.cli.migration.differences import Difference, DifferenceKind, Differences
+from rostra.cli.migration.permissions import PermissionComparison
+from rostra.cli.migration.sources import Source, add_source_flags, source_of
 from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import print_json, print_text
 from rostra.errors import BadRequest, RostraError
@@ -34,7 +34,7 @@ class Report(msgspec.Struct, rename="pascal"):
     differences: list[Difference] = []
 
     def add(self, difference: Difference) -> None:
-        self.is_equal &= difference.how is How.EXPIRED
+        self.is_equal &= difference.how is DifferenceKind.EXPIRED
         self.counts[difference.how.value] = self.counts.get(difference.how.value, 0) + 1
         if len(self.differences) < MAX_LISTED:
             self.differences.append(difference)
@@ -84,14 +84,14 @@ def _compare(database: sqlite3.Connection, sources: Sequence[Source], *, allows_
     report = Report(rights_asked=all(source.is_running for source in sources))
     differences, permissions = Differences(database), PermissionComparison(database, time.time_ns())
     for side, source in zip(SIDES, sources, strict=True):
-        records = permissions.noting(side, source.records()) if report.rights_asked else source.records()
+        records = permissions.collecting(side, source.records()) if report.rights_asked else source.records()
         report.records[side.title()] = differences.add(side, records)
-    for difference in differences.found(expired_at_ns=time.time_ns() if allows_expired else None):
+    for difference in differences.find(expired_at_ns=time.time_ns() if allows_expired else None):
         report.add(difference)
     for side, source in zip(SIDES, sources, strict=True):
-        for difference in _unread(side, source):
+        for difference in _unreadable_records(side, source):
             report.add(difference)
-    for difference in permissions.found(*sources) if report.rights_asked else ():
+    for difference in permissions.find(*sources) if report.rights_asked else ():
         report.add(difference)
     report.is_equal = report.is_equal or _are_copies(*sources)
     return report
@@ -104,13 +104,13 @@ def _are_copies(first: Source, second: Source) -> bool:
     return False
 
 
-def _unread(side: str, source: Source) -> Iterator[Difference]:
+def _unreadable_records(side: str, source: Source) -> Iterator[Difference]:
     """Yields a finding for each record that rostra can read only in part, because the unread parts may differ."""
     for finding in source.reader.findings:
         if not finding.is_internal:
-            yield Difference(finding.kind, finding.name, How.UNKNOWN, f"in the {side}: {finding.problem}")
+            yield Difference(finding.kind, finding.name, DifferenceKind.UNKNOWN, f"in the {side}: {finding.problem}")
     if source.reader.unlisted:
-        yield Difference("further records", "", How.UNKNOWN, f"{source.reader.unlisted} in the {side}")
+        yield Difference("further records", "", DifferenceKind.UNKNOWN, f"{source.reader.unlisted} in the {side}")
 
 
 def _lines(report: Report) -> Iterator[str]:

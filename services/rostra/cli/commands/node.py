@@ -18,7 +18,7 @@ from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
 
 FORBIDDEN = 403
-TOO_OLD = (405, 501)
+TOO_OLD_STATUSES = (405, 501)
 """The HTTP statuses that indicate an older version: the agent lacks the route (405), or its server lacks the method (501)."""
 
 
@@ -79,7 +79,7 @@ def run_grant(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify either -policy or -no-policy", field="policy")
     body = json.dumps({"Policies": [{"Name": name} for name in options.policy]}).encode()
     path = path_of("acl", "node", options.arguments[0])
-    response = Api(options).request("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD))
+    response = Api(options).request("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD_STATUSES))
     if response.status != OK:
         raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
     node = json.loads(response.body)
@@ -111,13 +111,13 @@ def run_remove(arguments: Sequence[str]) -> None:
     if response.status != OK:
         api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
         raise NotFound(f"No node has the name {name}. If its removal was interrupted, finish with: rostra rotate gossip-key")
-    done = json.loads(response.body)
-    print_line(f"Removed {name}" if done["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
-    for line in what_remains(done):
+    removal = json.loads(response.body)
+    print_line(f"Removed {name}" if removal["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
+    for line in removal_advice(removal):
         print_line(line)
-    if options.revoke_invitation and not done["InvitationRevoked"]:
+    if options.revoke_invitation and not removal["InvitationRevoked"]:
         print_line("Revoked no invitation: the cluster knows no valid one of this node. rostra invite list shows the others")
-    if done.get("Edge"):  # a replica or link has no gossip key
+    if removal.get("Edge"):  # a replica or link has no gossip key
         return
     if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
@@ -127,7 +127,7 @@ def run_remove(arguments: Sequence[str]) -> None:
     if options.keep_gossip_key:
         print_line("It still has the gossip key. Rotate it with: rostra rotate gossip-key")
         return
-    rotate.change(api, "gossip-key")
+    rotate.rotate_secret(api, "gossip-key")
     # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
     with suppress(RostraError):
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
@@ -152,15 +152,15 @@ def print_with_policies(table: Sequence[Sequence[str]], records: Sequence[Mappin
     print_table(table)
 
 
-def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
+def removal_advice(removal: Mapping[str, Any]) -> Iterator[str]:
     """Yields a line for each secret that a removed machine still has, with advice on what to do."""
-    if done["InvitationRevoked"]:
-        yield f"Revoked its invitation {done['InvitationID']}"
-    elif done["InvitationID"]:
-        yield f"Its invitation can admit it again. Revoke that with: rostra invite revoke {done['InvitationID']}"
-    if done["Services"]:
-        yield f"It had the tokens of these services: {', '.join(done['Services'])}. Replace them; rostra acl token list shows all tokens"
-    if done["Server"]:
+    if removal["InvitationRevoked"]:
+        yield f"Revoked its invitation {removal['InvitationID']}"
+    elif removal["InvitationID"]:
+        yield f"Its invitation can admit it again. Revoke that with: rostra invite revoke {removal['InvitationID']}"
+    if removal["Services"]:
+        yield f"It had the tokens of these services: {', '.join(removal['Services'])}. Replace them; rostra acl token list shows all tokens"
+    if removal["Server"]:
         yield (
             "It was a server, and had access to every secret. If it is in the wrong hands, run rostra rotate all. "
             "If the log is on etcd, first revoke its login there"

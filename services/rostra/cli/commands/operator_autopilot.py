@@ -60,13 +60,13 @@ def run_set_config(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     api = Api(options)
     configuration = api.get(PATH, "querying Autopilot configuration", dict)
-    changed = {**configuration, **_given(options)}
-    if not api.set(PATH, "setting Autopilot configuration", {"cas": str(configuration["ModifyIndex"])}, changed):
+    changed = {**configuration, **_settings_from_flags(options)}
+    if not api.put_conditional(PATH, "setting Autopilot configuration", {"cas": str(configuration["ModifyIndex"])}, changed):
         raise Conflict("Configuration could not be atomically updated, please try again")
     print_line("Configuration updated!")
 
 
-def _given(options: Namespace) -> dict[str, Any]:
+def _settings_from_flags(options: Namespace) -> dict[str, Any]:
     found: dict[str, Any] = {}
     if options.cleanup_dead_servers:
         found["CleanupDeadServers"] = BOOLEANS[options.cleanup_dead_servers]
@@ -109,15 +109,15 @@ def run_state(arguments: Sequence[str]) -> int:
 
 
 def _wait(options: Namespace) -> int:
-    from rostra.cli.operations.restart_wait import LEAST_LIMIT_S, STEADY_S, wait  # imported lazily, to keep startup fast
+    from rostra.cli.operations.restart_wait import MIN_LIMIT_S, STEADY_S, wait  # imported lazily, to keep startup fast
     from rostra.common.text.durations import parse_duration
 
     try:
         limit_s = parse_duration(options.wait)
     except ValueError as error:
         raise BadRequest(f"-wait: {error}") from None
-    if limit_s < LEAST_LIMIT_S:
-        raise BadRequest(f"-wait: specify {LEAST_LIMIT_S:.0f}s or more, because the servers must stay healthy for {STEADY_S:.0f}s")
+    if limit_s < MIN_LIMIT_S:
+        raise BadRequest(f"-wait: specify {MIN_LIMIT_S:.0f}s or more, because the servers must stay healthy for {STEADY_S:.0f}s")
     if options.format == "json":
         raise BadRequest("-wait has no -format=json: use the exit code instead")
     return wait(Api(options), limit_s, is_own_datacenter=not options.datacenter)

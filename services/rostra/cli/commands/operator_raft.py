@@ -52,10 +52,10 @@ def _last_indexes(api: Api) -> dict[str | None, int]:
         return {}
 
 
-def _lag(of_leader: int | None, index: int | None) -> str:
-    if not of_leader or not index:
+def _lag(leader_index: int | None, index: int | None) -> str:
+    if not leader_index or not index:
         return UNKNOWN
-    count = max(of_leader - index, 0)
+    count = max(leader_index - index, 0)
     return f"{count} commit" if count == 1 else f"{count} commits"
 
 

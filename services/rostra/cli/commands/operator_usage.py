@@ -36,7 +36,7 @@ def run_instances(arguments: Sequence[str]) -> None:
     if not options.billable:
         print_line("Connect Services" if options.connect else "\nConnect Services")
         rows = [(name, *pair) for name, each in usage.items() for pair in each["ConnectServiceInstances"].items()]
-        _print_counts(("Datacenter", "Type", "Service instances"), rows, is_one=len(usage) == 1)
+        _print_counts(("Datacenter", "Type", "Service instances"), rows, is_single_datacenter=len(usage) == 1)
 
 
 def _print_services(usage: Usage) -> None:
@@ -45,14 +45,14 @@ def _print_services(usage: Usage) -> None:
         print_line(f"{name} Billable Service Instances: {each['BillableServiceInstances']}")
     print_line("\nBillable Services")
     rows = [(name, each["Services"], each["BillableServiceInstances"]) for name, each in usage.items()]
-    _print_counts(("Datacenter", "Services", "Service instances"), rows, is_one=len(usage) == 1)
+    _print_counts(("Datacenter", "Services", "Service instances"), rows, is_single_datacenter=len(usage) == 1)
     print_line("\nNodes")
-    _print_counts(("Datacenter", "Count"), [(name, each["Nodes"]) for name, each in usage.items()], is_one=False)
+    _print_counts(("Datacenter", "Count"), [(name, each["Nodes"]) for name, each in usage.items()], is_single_datacenter=False)
 
 
-def _print_counts(header: Sequence[str], rows: Sequence[Sequence[Any]], *, is_one: bool) -> None:
+def _print_counts(header: Sequence[str], rows: Sequence[Sequence[Any]], *, is_single_datacenter: bool) -> None:
     """Prints a table whose first column is the datacenter. For a single datacenter, omits that column and the totals."""
-    if is_one:
+    if is_single_datacenter:
         print_table([[str(cell) for cell in row[1:]] for row in (header, *rows)])
         return
     sums = [sum(column) if isinstance(column[0], int) else "" for column in zip(*rows, strict=True)]

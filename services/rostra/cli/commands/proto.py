@@ -10,7 +10,7 @@ from rostra.cli.flags import Parser
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
-BETWEEN_AGENTS = frozenset({"acl_replication.proto", "batch.proto", "catalog_stream.proto", "command.proto", "local.proto"})
+INTERNAL_FILES = frozenset({"acl_replication.proto", "batch.proto", "catalog_stream.proto", "command.proto", "local.proto"})
 """The contracts that only agents use. Applications do not need them, and no other file imports them."""
 
 
@@ -32,6 +32,6 @@ def run(arguments: Sequence[str]) -> None:
     directory = Path(options.arguments[0], "rostra", "v1")
     directory.mkdir(parents=True, exist_ok=True)
     for file in sorted(files("rostra.v1").iterdir(), key=str):
-        if file.name.endswith(".proto") and file.name not in BETWEEN_AGENTS:
+        if file.name.endswith(".proto") and file.name not in INTERNAL_FILES:
             (directory / file.name).write_bytes(file.read_bytes())
             print_line(str(directory / file.name))

@@ -11,7 +11,7 @@ from rostra.cli import exits
 from rostra.cli.files import json_of, text_of
 from rostra.cli.flags import Namespace, Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
-from rostra.cli.output import complain, print_json, print_line, print_table
+from rostra.cli.output import print_error, print_json, print_line, print_table
 from rostra.common.model.plain import plain_address
 from rostra.errors import BadRequest, NotFound
 
@@ -29,7 +29,7 @@ def run_list(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(queries)
     elif not queries:
-        complain("There are no prepared queries.")
+        print_error("There are no prepared queries.")
     else:
         print_table([("Name", "Service", "Failover", "ID"), *map(_cells, queries)])
 
@@ -100,15 +100,15 @@ def run_execute(arguments: Sequence[str]) -> int:
     _add_format(parser)
     options = parser.parse(arguments)
     (name,) = _arguments(options, "the name or ID of a query")
-    wanted = {"near": options.near, "limit": str(options.limit or "")}
-    found = _query_action(Api(options, prints_lists=True), name, "execute", {key: value for key, value in wanted.items() if value})
+    parameters = {"near": options.near, "limit": str(options.limit or "")}
+    found = _query_action(Api(options, prints_lists=True), name, "execute", {key: value for key, value in parameters.items() if value})
     instances = found["Nodes"] or []
     if options.format == "json":
         print_json(found)
     elif instances:
         print_table([("Instance", "Node", "Address", "DC"), *(_instance_cells(each) for each in instances)])
     else:
-        complain(f'The query found no healthy instance of the service "{found["Service"]}".')
+        print_error(f'The query found no healthy instance of the service "{found["Service"]}".')
     return exits.OK if instances else exits.NO_MATCH
 
 
@@ -166,8 +166,8 @@ def _find(api: Api, name: str) -> Query:
     raise NotFound(f'There is no prepared query "{name}"{did_you_mean(name, [query["Name"] for query in queries])}')
 
 
-def _query_action(api: Api, name: str, verb: str, wanted: dict[str, str]) -> Query:
-    response = api.request("GET", path_of("query", name, verb), f'asking for query "{name}"', wanted, accepted=(OK, NOT_FOUND))
+def _query_action(api: Api, name: str, verb: str, parameters: dict[str, str]) -> Query:
+    response = api.request("GET", path_of("query", name, verb), f'asking for query "{name}"', parameters, accepted=(OK, NOT_FOUND))
     if response.status == NOT_FOUND:
         raise NotFound(f'There is no prepared query for the name "{name}"')
     found: Query = json.loads(response.body)

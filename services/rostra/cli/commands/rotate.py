@@ -12,26 +12,26 @@ from typing import Any, Final, Literal
 
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused
-from rostra.cli.output import complain, print_json, print_line
+from rostra.cli.output import print_error, print_json, print_line
 from rostra.errors import Unavailable
 
 Secret = Literal["gossip-key", "authority"]
 
 PATH: Final = "/v1/operator/secrets"
 POLL_INTERVAL_S: Final = 0.25
-SAY_AGAIN_S: Final = 2.0
+PROGRESS_INTERVAL_S: Final = 2.0
 """Within one step, the list of pending nodes is printed at most this often."""
-GIVE_UP_S: Final = 60.0
+UNREACHABLE_TIMEOUT_S: Final = 60.0
 """How long to retry an agent that does not respond. An election is much shorter."""
 BACKUP_WAIT_S: Final = 600.0
 """Limits the wait for a backup. If the members change constantly, no backup ever contains the current ones."""
-MOST_NAMES: Final = 5
+MAX_LISTED_NAMES: Final = 5
 _FIELDS: Final = {"gossip-key": "GossipKey", "authority": "Authority"}
 _STEPS: Final = {
     "gossip-key": ("all nodes accept the new key", "all nodes encrypt with it", "all nodes remove the old key"),
     "authority": ("all nodes trust both CAs and get a certificate from the new one", "all nodes remove the old CA"),
 }
-_GOES_ON: Final = "The rotation goes on in the background. To see its progress, run rostra rotate status."
+_CONTINUES_MESSAGE: Final = "The rotation goes on in the background. To see its progress, run rostra rotate status."
 
 
 def run_gossip_key(arguments: Sequence[str]) -> None:
@@ -45,7 +45,7 @@ def run_gossip_key(arguments: Sequence[str]) -> None:
         """,
     )
     add_http_flags(parser)
-    change(Api(parser.parse(arguments)), "gossip-key")
+    rotate_secret(Api(parser.parse(arguments)), "gossip-key")
 
 
 def run_authority(arguments: Sequence[str]) -> None:
@@ -61,12 +61,12 @@ def run_authority(arguments: Sequence[str]) -> None:
     )
     add_http_flags(parser)
     api = Api(parser.parse(arguments))
-    if ending := [name for name, left in changes_left(api).items() if 0 <= left <= 1]:
-        complain(
-            f"Warning: an invitation survives six CA rotations. This rotation or the next one invalidates {_names(ending)}. "
+    if expiring := [name for name, left in ca_rotations_left(api).items() if 0 <= left <= 1]:
+        print_error(
+            f"Warning: an invitation survives six CA rotations. This rotation or the next one invalidates {_names(expiring)}. "
             "Afterwards, run rostra secrets export, or rostra invite, and replace the copies."
         )
-    change(api, "authority")
+    rotate_secret(api, "authority")
     for each in api.get("/v1/acl/invitations", "listing the invitations", list):
         if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
             print_line(f"An invitation for servers gives the new key to its holder. To revoke it: rostra invite revoke {each['ID']}")
@@ -108,29 +108,31 @@ def run_status(arguments: Sequence[str]) -> None:
             print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
 
 
-def change(api: Api, what: Secret) -> None:
+def rotate_secret(api: Api, what: Secret) -> None:
     """Starts a rotation, or follows the one in progress. Prints the progress, and returns when the rotation is complete.
 
     The leader limits how long it waits for each client.
     """
     name = what.replace("-", " ")
     if what == "authority" and _status(api)["Authority"]["Step"] == 1:
-        complain(
+        print_error(
             "Following the change under way. A server that was removed after it started has the new key. In that case, repeat this command."
         )
     status = json.loads(api.request("PUT", f"{PATH}/{what}", f"changing the {name}").body)
     try:
         status = _watch(api, what, status)
     except (KeyboardInterrupt, Unavailable, Refused):
-        complain(_GOES_ON)
+        print_error(_CONTINUES_MESSAGE)
         raise
     if advice := skipped_advice(status.get("SkippedClients", ())):
-        complain(f"Warning: {advice}")
+        print_error(f"Warning: {advice}")
     if older := _names(status["OlderClients"]):
         risk = (
             "tell their keys to anybody who has the old one" if what == "gossip-key" else "trust the old authority until they renew again"
         )
-        complain(f"Warning: clients of version 0.3 {risk}. Upgrade {older}{', then repeat this change' if what == 'gossip-key' else ''}.")
+        print_error(
+            f"Warning: clients of version 0.3 {risk}. Upgrade {older}{', then repeat this change' if what == 'gossip-key' else ''}."
+        )
     print_line(
         f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Nodes that are off follow when they return."
     )
@@ -143,18 +145,18 @@ def skipped_advice(names: Sequence[str]) -> str:
     return (
         f"Treated as off, for not taking the new secrets in time: {_names(names)}. Such a client is cut off until it has them. It must "
         "reach the admission port (8303) of a server, and be able to write its data directory; its log says what fails. It then rejoins "
-        "automatically." + (" rostra rotate status -format=json lists all of them." if len(names) > MOST_NAMES else "")
+        "automatically." + (" rostra rotate status -format=json lists all of them." if len(names) > MAX_LISTED_NAMES else "")
     )
 
 
-def finish(api: Api, what: Secret) -> None:
+def wait_for_rotation(api: Api, what: Secret) -> None:
     """Waits for the remaining steps of a rotation, if one is in progress."""
     status = _status(api)
     if status[_FIELDS[what]]["Step"] < status[_FIELDS[what]]["Steps"]:
         _watch(api, what, status)
 
 
-def changes_left(api: Api) -> dict[str, int]:
+def ca_rotations_left(api: Api) -> dict[str, int]:
     """Returns how many further CA rotations each invitation survives, by its ID. -1 means that it is already outdated.
 
     The result is empty with servers of version 0.4.
@@ -169,11 +171,11 @@ def wait_for_backup(api: Api) -> bool:
 
     If that is not going to happen, advises the user to save one manually and returns False.
     """
-    said, started_at = "", time.monotonic()
+    printed, started_at = "", time.monotonic()
     status = _status(api)
     while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - started_at < BACKUP_WAIT_S:
-        if not said:
-            print_line(said := found[1])
+        if not printed:
+            print_line(printed := found[1])
         status = _next_status(api, status)
     print_line(found[1])
     if found[0] != "saved":
@@ -199,12 +201,12 @@ def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiti
 
 
 def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
-    said, said_step, said_at = "", 0, 0.0
-    while not _is_over(status, what):
+    printed, printed_step, printed_at = "", 0, 0.0
+    while not _is_complete(status, what):
         line, step = _progress(status, what), status[_FIELDS[what]]["Step"]
-        if step != said_step or (line != said and time.monotonic() - said_at >= SAY_AGAIN_S):
+        if step != printed_step or (line != printed and time.monotonic() - printed_at >= PROGRESS_INTERVAL_S):
             print_line(line)
-            said, said_step, said_at = line, step, time.monotonic()
+            printed, printed_step, printed_at = line, step, time.monotonic()
         status = _next_status(api, status)
     return status
 
@@ -217,7 +219,7 @@ def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
         try:
             return _status(api)
         except (Unavailable, Refused) as error:
-            if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - last_response_at > GIVE_UP_S:
+            if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - last_response_at > UNREACHABLE_TIMEOUT_S:
                 raise
 
 
@@ -232,7 +234,7 @@ def _last_change(changed: str | None, first: str | None) -> str:
     return f"{'' if changed else 'none since '}{date[:10]} {date[11:16]} UTC"
 
 
-def _is_over(status: Mapping[str, Any], what: str) -> bool:
+def _is_complete(status: Mapping[str, Any], what: str) -> bool:
     found = status[_FIELDS[what]]
     return found["Step"] == found["Steps"] and not found["Waiting"]
 
@@ -246,8 +248,8 @@ def _waiting(status: Mapping[str, Any], what: str) -> str:
     waiting, parts = status[_FIELDS[what]]["Waiting"], []
     if waiting:
         parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
-    if off := [each["Node"] for each in waiting if not each["Alive"]]:
-        parts.append(f"Not running: {_names(off)}. Start these servers, or remove the lost ones with rostra node remove.")
+    if offline := [each["Node"] for each in waiting if not each["Alive"]]:
+        parts.append(f"Not running: {_names(offline)}. Start these servers, or remove the lost ones with rostra node remove.")
     if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
         until = max(each["RenewsBy"] for each in older)
         parts.append(
@@ -257,5 +259,5 @@ def _waiting(status: Mapping[str, Any], what: str) -> str:
 
 
 def _names(names: Sequence[str]) -> str:
-    more = len(names) - MOST_NAMES
-    return ", ".join(names[:MOST_NAMES]) + (f" and {more:,} more" if more > 0 else "")
+    more = len(names) - MAX_LISTED_NAMES
+    return ", ".join(names[:MAX_LISTED_NAMES]) + (f" and {more:,} more" if more > 0 else "")

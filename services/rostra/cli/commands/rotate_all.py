@@ -25,14 +25,14 @@ from rostra.cli.commands.secrets_directory import EDGE_INVITE, SecretsDirectory
 from rostra.cli.files import text_of, write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
-from rostra.cli.operations.rotation import NODES, Holder, Progress, Seen, Step, key_of, plan, steps, unwanted
-from rostra.cli.output import can_prompt, complain, is_agreed, print_line, print_table
+from rostra.cli.operations.rotation import NODES, Holder, Inventory, Progress, Step, key_of, plan, steps, unwanted
+from rostra.cli.output import can_prompt, confirm, print_error, print_line, print_table
 from rostra.errors import BadRequest, Conflict, RostraError
 
 T = TypeVar("T")
 
 STATE_FILE: Final = "rotation.json"
-PATIENCE_S: Final = 20.0
+RETRY_TIMEOUT_S: Final = 20.0
 """How long to retry a request that fails during an election. Removing the leader causes one."""
 ETCD_STEPS: Final = """Revoke the login for etcd first:
   1. Give the servers a new password, or a client certificate with another name, and run rostra reload on each.
@@ -44,38 +44,38 @@ Then add -etcd-login-revoked"""
 def run(arguments: Sequence[str]) -> int:
     options = _parse(arguments)
     directory = SecretsDirectory(options)
-    file, seen = directory.path / STATE_FILE, _patiently(directory.holders)
+    file, inventory = directory.path / STATE_FILE, _with_retries(directory.holders)
     earlier = _read_progress(file) if directory.has_token else None
     if earlier is None:
-        directory.require_own(seen["Fingerprints"])
-    progress = plan(seen, _names(options.stolen), _names(options.keep) if options.keep else None, earlier)
+        directory.require_same_cluster(inventory["Fingerprints"])
+    progress = plan(inventory, _names(options.stolen), _names(options.keep) if options.keep else None, earlier)
     if progress is earlier:
         print_line(f"Continuing an interrupted run. If a secret has leaked since, delete {file}, and run the command again.")
     elif (directory.path / "backup.key").exists():
         progress.backup_key = ""
-    _require_honest_server(directory.api, progress)
+    _require_trusted_server(directory.api, progress)
     if not progress.is_done:
-        _confirm(options, progress, seen, _outgoing_links(directory.api))
+        _confirm(options, progress, inventory, _outgoing_links(directory.api))
     with directory.locked():
         try:
-            _rotate(directory, progress, seen, file)
+            _rotate(directory, progress, inventory, file)
             directory.export()
             if progress.has_replicas or (directory.path / EDGE_INVITE).exists():
                 directory.invite_replicas()
             is_saved = rotate.wait_for_backup(directory.api)
             outgoing = _outgoing_links(directory.api)  # the attacker may have added one since the plan
         except (KeyboardInterrupt, RostraError):
-            complain("Not finished. Repeat the command to continue.")
+            print_error("Not finished. Repeat the command to continue.")
             raise
         file.unlink()
     print_line(f"Done. Load the new token: . {shlex.quote(str((directory.path / 'admin.env').absolute()))}")
-    _print_what_is_left(progress)
+    _print_manual_steps(progress)
     if outgoing:
         print_line(
             f"  - The attacker has the keys of these links, and may have added or redirected them: {', '.join(outgoing)}. For each, run "
             "rostra link revoke and rostra link invite at its provider, then rostra link remove and rostra link add here."
         )
-    if seen["Engine"]:
+    if inventory["Engine"]:
         print_line("  - If a member of etcd was not restarted after the old login was revoked: restart it, and repeat this command.")
     status = directory.api.get(rotate.PATH, "reading the state of the secrets", dict)
     if advice := rotate.skipped_advice(status.get("SkippedClients", ())):
@@ -130,7 +130,7 @@ def _read_progress(file: Path) -> Progress | None:
         raise BadRequest(f"{file} is damaged: delete it, and repeat the command") from None
 
 
-def _require_honest_server(api: Api, progress: Progress) -> None:
+def _require_trusted_server(api: Api, progress: Progress) -> None:
     name = api.get("/v1/agent/self", "reading the name of the agent", dict)["Config"]["NodeName"]
     if not progress.is_done and f"server {name.lower()}" not in progress.kept:
         raise BadRequest(f"Run this at a server that you keep: the agent of {name} might pass the new token to the compromised machine")
@@ -139,7 +139,7 @@ def _require_honest_server(api: Api, progress: Progress) -> None:
 def _outgoing_links(api: Api) -> list[str]:
     """Returns the names of the links whose keys the servers hold. Servers before version 0.7 have none."""
     try:
-        links = _patiently(lambda: api.get("/v1/links", "listing the links", list))
+        links = _with_retries(lambda: api.get("/v1/links", "listing the links", list))
     except Refused as error:
         if error.code in (NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED):
             return []
@@ -147,43 +147,43 @@ def _outgoing_links(api: Api) -> list[str]:
     return [each["Name"] for each in links if each["Direction"] == "outbound"]
 
 
-def _confirm(options: Namespace, progress: Progress, seen: Seen, outgoing: Sequence[str]) -> None:
-    going = unwanted(progress, seen)
-    staying = [each for each in seen["Holders"] if progress.kept.get(key_of(each)) == each["Index"]]
-    groups = (("keep", staying), ("remove", going))
+def _confirm(options: Namespace, progress: Progress, inventory: Inventory, outgoing: Sequence[str]) -> None:
+    to_remove = unwanted(progress, inventory)
+    to_keep = [each for each in inventory["Holders"] if progress.kept.get(key_of(each)) == each["Index"]]
+    groups = (("keep", to_keep), ("remove", to_remove))
     rows = [(action, _kind(each), each["Name"], each["Details"]) for action, holders in groups for each in holders]
     rows += [("replace", "link", name, "manual step: its provider must revoke it, and invite again") for name in outgoing]
     print_table([("Action", "Kind", "Name", "Details"), *rows])
-    for name in sorted(_names(options.stolen) - {each["Name"].lower() for each in going}):
-        complain(f"Warning: no member has the name {name}. Check that it was removed before.")
-    if readers := [each["Name"] for each in seen["Holders"] if each.get("Link")]:
-        complain(
+    for name in sorted(_names(options.stolen) - {each["Name"].lower() for each in to_remove}):
+        print_error(f"Warning: no member has the name {name}. Check that it was removed before.")
+    if readers := [each["Name"] for each in inventory["Holders"] if each.get("Link")]:
+        print_error(
             f"Warning: other clusters read this one through {', '.join(readers)}. Each trusts the stolen CA until it has fetched the new "
             "one, and the rotation does not wait for that. If a reader is cut off or not kept, remove its link there, and link again."
         )
     if progress.has_replicas:
-        complain(
+        print_error(
             f"Warning: each replica that is not kept exits, and none can start until it has the new {EDGE_INVITE}, which is written at "
             "the end. DNS and the API are unavailable to their clients until then. To avoid that, keep the running replicas."
         )
-    if not seen["BackupKey"] and progress.backup_key is None:
-        complain(
+    if not inventory["BackupKey"] and progress.backup_key is None:
+        print_error(
             "Warning: backups are not sealed. First revoke the attacker's access to the backup destination, or the next backup exposes "
             "the new secrets."
         )
-    if seen["Engine"] and not options.etcd_login_revoked:
+    if inventory["Engine"] and not options.etcd_login_revoked:
         raise Conflict(f"Nothing was changed. {ETCD_STEPS}")
-    if seen["Engine"]:
-        complain(
+    if inventory["Engine"]:
+        print_error(
             "Warning: each member of etcd must have been restarted after the old login was revoked, or an open watch receives the secrets."
         )
     if options.yes:
         named = _names(options.keep_auth_method)
-        if method := next((each["Name"] for each in staying if each["Kind"] not in NODES and each["Name"].lower() not in named), None):
+        if method := next((each["Name"] for each in to_keep if each["Kind"] not in NODES and each["Name"].lower() not in named), None):
             raise Conflict(f"Nothing was changed. Logins by {method} can read secrets: delete it, or add -keep-auth-method {method}")
     elif not can_prompt():
         raise BadRequest("Nothing was changed. Without a terminal, name all your nodes with -keep, and add -yes")
-    elif not is_agreed('Do you trust everything that is marked "keep"?'):
+    elif not confirm('Do you trust everything that is marked "keep"?'):
         raise Conflict("Nothing was changed. Specify each compromised or unknown node with -stolen")
 
 
@@ -193,44 +193,44 @@ def _kind(holder: Holder) -> str:
     return "replica" if holder["Kind"] in NODES and holder.get("Edge") else str(holder["Kind"])
 
 
-def _rotate(directory: SecretsDirectory, progress: Progress, seen: Seen, file: Path) -> None:
-    remaining = steps(progress, seen)
+def _rotate(directory: SecretsDirectory, progress: Progress, inventory: Inventory, file: Path) -> None:
+    remaining = steps(progress, inventory)
     step = next(remaining, None)
     while True:
         write_atomically(file, json.dumps(asdict(progress)).encode())
         if step is None:
             return
         print_line(step.value)
-        _take(step, directory, progress, seen)
-        seen = _patiently(directory.holders)
+        _perform_step(step, directory, progress, inventory)
+        inventory = _with_retries(directory.holders)
         try:
-            step = remaining.send(seen)
+            step = remaining.send(inventory)
         except StopIteration:
             step = None
 
 
-def _take(step: Step, directory: SecretsDirectory, progress: Progress, seen: Seen) -> None:
+def _perform_step(step: Step, directory: SecretsDirectory, progress: Progress, inventory: Inventory) -> None:
     api = directory.api
     match step:
         case Step.REMOVE:
-            for holder in unwanted(progress, seen):
-                _patiently(partial(_remove, api, holder))
+            for holder in unwanted(progress, inventory):
+                _with_retries(partial(_remove, api, holder))
                 print_line(f"Removed: {_kind(holder)} {holder['Name']}")
                 if holder["Kind"] in NODES and not holder.get("Edge"):
                     progress.removed.append(holder["Name"])
         case Step.BACKUP_KEY:
             try:
-                progress.backup_key = rotate_backup_key.change(api, directory.path / "backup.key")
+                progress.backup_key = rotate_backup_key.change_backup_key(api, directory.path / "backup.key")
             except Conflict as error:
-                complain(f"Warning: the backup key stays. {error}")
+                print_error(f"Warning: the backup key stays. {error}")
                 progress.backup_key = None
         case Step.TOKEN:
             directory.replace_token()
         case Step.AUTHORITY:
-            rotate.finish(api, "authority")  # the attacker may know the key of a rotation that is in progress
-            rotate.change(api, "authority")
+            rotate.wait_for_rotation(api, "authority")  # the attacker may know the key of a rotation that is in progress
+            rotate.rotate_secret(api, "authority")
         case Step.GOSSIP_KEY:
-            rotate.change(api, "gossip-key")
+            rotate.rotate_secret(api, "gossip-key")
             for name in progress.removed:
                 # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
                 with suppress(RostraError):
@@ -251,9 +251,9 @@ def _remove(api: Api, holder: Holder) -> None:
     api.put(path_of("acl", "token", name), doing, body={**plain, "TemplatedPolicies": templates})
 
 
-def _patiently(request: Callable[[], T]) -> T:
+def _with_retries(request: Callable[[], T]) -> T:
     """Retries a request while the servers elect a leader. A new leader also refuses a removal until it has heard from the other voters."""
-    until = time.monotonic() + PATIENCE_S
+    until = time.monotonic() + RETRY_TIMEOUT_S
     while True:
         try:
             return request()
@@ -263,7 +263,7 @@ def _patiently(request: Callable[[], T]) -> T:
         time.sleep(rotate.POLL_INTERVAL_S)
 
 
-def _print_what_is_left(progress: Progress) -> None:
+def _print_manual_steps(progress: Progress) -> None:
     key = "Store backup.key away from the servers, including the previous keys in it. " if progress.backup_key else ""
     print_line(
         f"""\

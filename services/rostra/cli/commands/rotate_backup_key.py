@@ -13,7 +13,7 @@ from rostra.cli.commands.rotate import PATH, wait_for_backup
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_line, reason_of
+from rostra.cli.output import print_error, print_line, reason_of
 from rostra.common.backup.seal import new_key, private_keys, public_key
 from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
 from rostra.common.text.text_files import as_utf8
@@ -38,11 +38,11 @@ def run(arguments: Sequence[str]) -> None:
     if bool(options.arguments) == bool(options.to):
         raise BadRequest("Expected either FILE, which gets a new key, or -to with the public half of a key")
     api = Api(options)
-    change(api, Path(options.arguments[0]) if options.arguments else None, options.to or "")
+    change_backup_key(api, Path(options.arguments[0]) if options.arguments else None, options.to or "")
     wait_for_backup(api)
 
 
-def change(api: Api, file: Path | None, to: str = "") -> str:
+def change_backup_key(api: Api, file: Path | None, to: str = "") -> str:
     """Makes the cluster encrypt its backups with a new key that is added to ``file``, or without a file with the public key ``to``.
 
     Returns the public key once the change is committed. Raises ``Conflict`` or ``Refused`` if a server would not use the key.
@@ -63,7 +63,7 @@ def change(api: Api, file: Path | None, to: str = "") -> str:
     response = api.request("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
     print_line(f"New backups are sealed to {to}.")
     if older := [each["Node"] for each in json.loads(response.body)["Backups"]["Servers"] if each["Older"]]:
-        complain(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")
+        print_error(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")
     return to
 
 

@@ -25,18 +25,18 @@ from rostra.cli.acl.objects import TOKENS, AccessObjects, Object
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
-from rostra.cli.output import complain, print_line
+from rostra.cli.output import print_error, print_line
 from rostra.common.files.locks import Taken, lock_file
 from rostra.errors import BadRequest, Conflict
 
 MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
-CONFIGURED: Final = "Master Token"
+CONFIGURED_DESCRIPTION: Final = "Master Token"
 """The description of a token that the leader has created from its configuration."""
 DEFAULT_FILE: Final = "admin.env"
-TOKEN: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the start of a line)
+TOKEN_LINE_PREFIX: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the start of a line)
 TO_CREATE: Final = "# rostra rotate token has yet to create this secret: "
 TO_DELETE: Final = "# rostra rotate token has yet to delete the token with this accessor ID: "
-KEPT: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
+COPIED_FIELDS: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
                "TemplatedPolicies")  # fmt: skip
 """The fields that the new token copies from the old one."""
 
@@ -62,7 +62,7 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest(f"There is no {DEFAULT_FILE} in this directory: specify the file for the new token with -file", field="file")
     if path.exists() and not path.is_file():
         raise BadRequest(f"-file {path}: this is not a file, so it cannot store the new token", field="file")
-    with alone(path.resolve()):
+    with token_file_lock(path.resolve()):
         file = TokenFile(path)
         if not file.value(TO_DELETE):
             _create(options, file)
@@ -73,27 +73,30 @@ def run(arguments: Sequence[str]) -> None:
 def _create(options: Namespace, file: TokenFile) -> None:
     secret = file.value(TO_CREATE)
     new = token_of(with_token(options, secret)) if secret else None
-    old = token_of(with_token(options, file.value(TOKEN))) if new else _present(options, file)
+    old = token_of(with_token(options, file.value(TOKEN_LINE_PREFIX))) if new else _current_token(options, file)
     if new is None:
         assert old is not None
         secret = secret or str(uuid.uuid4())
         file.write(old["SecretID"], TO_CREATE + secret)
         print_line(f"Stored the new secret in {file.path}")
-        wish = {"SecretID": secret, **{field: old[field] for field in KEPT if old.get(field) and old[field] != CONFIGURED}}
-        new = AccessObjects(with_token(options, old["SecretID"]), TOKENS).create(wish)
+        token_request = {
+            "SecretID": secret,
+            **{field: old[field] for field in COPIED_FIELDS if old.get(field) and old[field] != CONFIGURED_DESCRIPTION},
+        }
+        new = AccessObjects(with_token(options, old["SecretID"]), TOKENS).create(token_request)
     print_line(f"Created the token {new['AccessorID']}")
     file.write(secret, TO_DELETE + old["AccessorID"] if old else "")
 
 
-def _present(options: Namespace, file: TokenFile) -> Object:
+def _current_token(options: Namespace, file: TokenFile) -> Object:
     """Returns the token to replace. If the shell still has one that an earlier run deleted, returns the file's token instead."""
     in_use = token_of(Api(options))
-    of_file = token_of(with_token(options, file.value(TOKEN)))
-    if file.value(TOKEN) and of_file is None:  # it may be the only copy of another cluster's token
+    in_file = token_of(with_token(options, file.value(TOKEN_LINE_PREFIX)))
+    if file.value(TOKEN_LINE_PREFIX) and in_file is None:  # it may be the only copy of another cluster's token
         raise BadRequest(f"This cluster does not know the token in {file.path}: check the address, or specify another file", field="file")
-    if in_use and of_file and in_use["AccessorID"] != of_file["AccessorID"]:
+    if in_use and in_file and in_use["AccessorID"] != in_file["AccessorID"]:
         raise BadRequest(f"The token in use is not the one in {file.path}: load that file, or specify another with -file", field="file")
-    token = in_use or of_file
+    token = in_use or in_file
     if token is None:
         raise BadRequest("Use a management token that this cluster knows: -token or CONSUL_HTTP_TOKEN", field="token")
     if all(link["ID"] != MANAGEMENT_POLICY for link in token.get("Policies") or ()):
@@ -102,7 +105,7 @@ def _present(options: Namespace, file: TokenFile) -> Object:
 
 
 def _delete(options: Namespace, file: TokenFile) -> None:
-    secret, old = file.value(TOKEN), file.value(TO_DELETE)
+    secret, old = file.value(TOKEN_LINE_PREFIX), file.value(TO_DELETE)
     if old and options.keep_old:
         print_line(f"The old token still works. When it is no longer in use, run: rostra acl token delete -id {old}")
     elif old:
@@ -111,8 +114,8 @@ def _delete(options: Namespace, file: TokenFile) -> None:
         if found is not None:
             tokens.delete(old)
         print_line(f"Deleted the old token {old}")
-        if found is not None and found.get("Description") == CONFIGURED:
-            complain("If a server's configuration has the old secret as acl.tokens.initial_management, the leader creates that token "
+        if found is not None and found.get("Description") == CONFIGURED_DESCRIPTION:
+            print_error("If a server's configuration has the old secret as acl.tokens.initial_management, the leader creates that token "
                      "again: remove the setting, restart the server, and delete the token")  # fmt: skip
     file.write(secret, "")
 
@@ -138,7 +141,7 @@ def token_of(api: Api) -> Object | None:
 
 
 @contextlib.contextmanager
-def alone(path: Path) -> Iterator[None]:
+def token_file_lock(path: Path) -> Iterator[None]:
     """Prevents concurrent changes of a token file. It locks a separate file, because the token file itself is replaced."""
     try:
         descriptor = lock_file(path.with_name(f".{path.name}.lock"))
@@ -156,8 +159,8 @@ class TokenFile:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._lines = path.read_text("utf-8-sig", errors="surrogateescape").splitlines() if path.exists() else []
-        if any(line.strip() for line in self._lines) and not self.value(TOKEN):
-            raise BadRequest(f"-file {path}: it has no line {TOKEN}SECRET", field="file")
+        if any(line.strip() for line in self._lines) and not self.value(TOKEN_LINE_PREFIX):
+            raise BadRequest(f"-file {path}: it has no line {TOKEN_LINE_PREFIX}SECRET", field="file")
 
     def value(self, prefix: str) -> str:
         """Returns the secret or ID in the last line that starts with this prefix, or an empty string if there is none."""
@@ -166,8 +169,8 @@ class TokenFile:
 
     def write(self, secret: str, comment: str) -> None:
         """Durably writes the token and an optional comment. The file keeps its owner, which may be the agent's user."""
-        others = [line for line in self._lines if not line.startswith((TOKEN, TO_CREATE, TO_DELETE))]
-        self._lines = [*others, TOKEN + shlex.quote(secret), *([comment] if comment else [])]
+        others = [line for line in self._lines if not line.startswith((TOKEN_LINE_PREFIX, TO_CREATE, TO_DELETE))]
+        self._lines = [*others, TOKEN_LINE_PREFIX + shlex.quote(secret), *([comment] if comment else [])]
         target = self.path.resolve()
         before = target.stat() if target.exists() else None
         write_atomically(target, "".join(f"{line}\n" for line in self._lines).encode(errors="surrogateescape"))

@@ -17,7 +17,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from rostra.cli.commands.rotate import PATH
-from rostra.cli.commands.rotate_token import TO_CREATE, TO_DELETE, TOKEN, TokenFile, alone, token_of, with_token
+from rostra.cli.commands.rotate_token import TO_CREATE, TO_DELETE, TOKEN_LINE_PREFIX, TokenFile, token_file_lock, token_of, with_token
 from rostra.cli.files import write_atomically
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
@@ -43,7 +43,7 @@ class SecretsDirectory:
         self.path = Path(options.arguments[0])
         self._options = options
         self._tokens = TokenFile(self.path / "admin.env")
-        stored = (with_token(options, self._tokens.value(each)) for each in (TO_CREATE, TOKEN))
+        stored = (with_token(options, self._tokens.value(each)) for each in (TO_CREATE, TOKEN_LINE_PREFIX))
         own = next((each for each in stored if token_of(each)), None)
         self.has_token = own is not None
         """Whether the cluster knows the token in the directory."""
@@ -54,7 +54,7 @@ class SecretsDirectory:
         found: dict[str, Any] = self.api.get(f"{PATH}/holders", "reading who has the secrets", dict)
         return found
 
-    def require_own(self, fingerprints: Collection[str]) -> None:
+    def require_same_cluster(self, fingerprints: Collection[str]) -> None:
         """Raises ``Conflict`` if a file may belong to another cluster, because it could be the only copy of those secrets.
 
         ``fingerprints`` identifies this cluster's CAs.
@@ -68,14 +68,14 @@ class SecretsDirectory:
                     foreign.append(name)
         if foreign and self._has_valid_invitation():
             return
-        if foreign or (self._tokens.value(TOKEN) and not is_known):
+        if foreign or (self._tokens.value(TOKEN_LINE_PREFIX) and not is_known):
             file = self.path / (foreign[0] if foreign else "admin.env")
             raise Conflict(f"{file} is of another cluster, damaged or too old, and stays: check the address, or choose an empty directory")
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
         make_directory(self.path)
-        with alone(self._tokens.path.resolve()):
+        with token_file_lock(self._tokens.path.resolve()):
             yield
 
     def replace_token(self) -> None:
@@ -90,7 +90,7 @@ class SecretsDirectory:
         """Writes the files with the current secrets. Without ``servers``, updates the server addresses of the existing ``cluster.json``."""
         response = self.api.request("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(response.body)["ClusterFile"].encode()), self._cluster_file()
-        cluster = replace(cluster, servers=tuple(servers) or (self._updated(old.servers, cluster) if old else cluster.servers))
+        cluster = replace(cluster, servers=tuple(servers) or (self._updated_servers(old.servers, cluster) if old else cluster.servers))
         pending = self._token_to_delete(cluster.tokens.management)
         self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
         invite = f"{cluster.invite(for_servers=False).text}\n"
@@ -108,21 +108,21 @@ class SecretsDirectory:
         write_atomically(file.resolve(), f"{json.loads(response.body)['Invitation']}\n".encode())
         print_line(f"Wrote {file}. Distribute it to the replicas now: they cannot start with the old invitation")
 
-    def _updated(self, written: Sequence[str], cluster: ClusterFile) -> tuple[str, ...]:
+    def _updated_servers(self, written: Sequence[str], cluster: ClusterFile) -> tuple[str, ...]:
         """Returns the server addresses for the new files, and prints which were dropped.
 
         It queries the Raft peers instead of the members, because a restored backup also contains the records of lost servers.
         """
         peers = self.api.get("/v1/operator/raft/configuration", "listing the servers", dict)["Servers"]
         addresses = [each["Address"] for each in peers]
-        servers = present_servers(written, cluster.servers, addresses)
+        servers = current_servers(written, cluster.servers, addresses)
         if unknown := [each for each in written if each not in servers]:
             import asyncio  # imported lazily, to keep startup fast
 
             from rostra.agent.admission.forwarded import forwarded_addresses
 
             forwarded = asyncio.run(forwarded_addresses(unknown, cluster, len(peers)))
-            servers = present_servers(written, cluster.servers, addresses, forwarded)
+            servers = current_servers(written, cluster.servers, addresses, forwarded)
         if dropped := [each for each in written if each not in servers]:
             print_line(
                 f"No server has {', '.join(dropped)}, so the files now name {', '.join(servers)}. "
@@ -134,7 +134,7 @@ class SecretsDirectory:
         """Returns the accessor ID that an interrupted ``rostra rotate token`` must still delete once the file has ``secret``, if any."""
         if secret != self._tokens.value(TO_CREATE):
             return self._tokens.value(TO_DELETE)
-        old, new = token_of(with_token(self._options, self._tokens.value(TOKEN))), token_of(self.api)
+        old, new = token_of(with_token(self._options, self._tokens.value(TOKEN_LINE_PREFIX))), token_of(self.api)
         return str(old["AccessorID"]) if old and new and old["AccessorID"] != new["AccessorID"] else ""
 
     def _secret(self) -> str:
@@ -156,16 +156,16 @@ class SecretsDirectory:
         return old is not None and token_of(with_token(self._options, old.tokens.server_invitation)) is not None
 
 
-def present_servers(written: Sequence[str], running: Sequence[str], peers: Sequence[str], forwarded: Sequence[str] = ()) -> tuple[str, ...]:
+def current_servers(written: Sequence[str], running: Sequence[str], peers: Sequence[str], forwarded: Sequence[str] = ()) -> tuple[str, ...]:
     """Returns the admission addresses to write in place of ``written``.
 
     Host names, addresses of existing servers and ``forwarded`` addresses are kept. If any address is dropped, those of all ``running``
     servers are added. ``peers`` holds the Raft addresses of all servers, including stopped ones.
     """
     ports = {_parsed(each) for each in running}
-    hosts_off = {_parsed(each)[0] for each in peers} - {host for host, _ in ports}
+    stopped_hosts = {_parsed(each)[0] for each in peers} - {host for host, _ in ports}
     ports.update(map(_parsed, forwarded))
-    kept = {port: each for each in written if (port := _parsed(each)) in ports or isinstance(port[0], str) or port[0] in hosts_off}
+    kept = {port: each for each in written if (port := _parsed(each)) in ports or isinstance(port[0], str) or port[0] in stopped_hosts}
     if all(_parsed(each) in kept for each in written):
         return tuple(written)
     return (*kept.values(), *(each for each in running if _parsed(each) not in kept))

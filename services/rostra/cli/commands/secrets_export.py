@@ -31,7 +31,7 @@ def run(arguments: Sequence[str]) -> None:
     )
     options = parser.parse(arguments)
     servers, directory = server_addresses(options.servers), SecretsDirectory(options)
-    directory.require_own(directory.holders()["Fingerprints"])
+    directory.require_same_cluster(directory.holders()["Fingerprints"])
     with directory.locked():
         directory.export(servers)
     print_line("Replace the copies of cluster.json on the servers, and of invite on the clients. Running agents need no restart.")

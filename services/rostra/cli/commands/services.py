@@ -8,7 +8,7 @@ from typing import Any
 
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.output import complain, print_line
+from rostra.cli.output import print_error, print_line
 from rostra.errors import BadRequest
 
 
@@ -33,13 +33,17 @@ def run_deregister(arguments: Sequence[str]) -> None:
     api = Api(options)
     for service_id in ids:
         doing = f'deregistering service "{service_id}"'
-        if reason := _from_catalog(api, options.node, service_id, doing) if options.node else _from_agent(api, service_id, doing):
-            complain(f"Nothing was deregistered: {reason}")
+        if (
+            reason := _deregister_from_catalog(api, options.node, service_id, doing)
+            if options.node
+            else _deregister_from_agent(api, service_id, doing)
+        ):
+            print_error(f"Nothing was deregistered: {reason}")
         else:
             print_line(f"Deregistered service: {service_id}")
 
 
-def _from_agent(api: Api, service_id: str, doing: str) -> str:
+def _deregister_from_agent(api: Api, service_id: str, doing: str) -> str:
     """Deregisters a service. Returns an empty string, or the reason why nothing was removed."""
     response = api.request("PUT", path_of("agent", "service", "deregister", service_id), doing, body=b"")
     if "x-rostra-not-registered" not in response.headers:
@@ -47,7 +51,7 @@ def _from_agent(api: Api, service_id: str, doing: str) -> str:
     return f'"{service_id}" is not registered on this node. Find its node with rostra explain SERVICE, and add -node NODE'
 
 
-def _from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
+def _deregister_from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
     """Removes a service from a node in the catalog. Returns an empty string, or the reason why nothing was removed."""
     found = json.loads(api.request("GET", path_of("catalog", "node", node), doing).body)
     if not found or service_id.lower() not in map(str.lower, found["Services"]):
@@ -56,7 +60,7 @@ def _from_catalog(api: Api, node: str, service_id: str, doing: str) -> str:
     checks = api.get(path_of("health", "node", name), doing, list)
     api.put("/v1/catalog/deregister", doing, body={"Node": name, "ServiceID": service_id})
     if any((check["CheckID"], check["Status"]) == ("serfHealth", "passing") for check in checks):
-        complain(f"Warning: the agent of {name} registers the service again. To prevent that, run this command there, without -node")
+        print_error(f"Warning: the agent of {name} registers the service again. To prevent that, run this command there, without -node")
     return ""
 
 

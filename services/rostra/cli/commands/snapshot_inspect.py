@@ -55,23 +55,23 @@ def run(arguments: Sequence[str]) -> None:
     path, reader = options.arguments[0], SnapshotReader()
     depth, prefix = options.kvdepth, os.fsencode(options.kvfilter)
     groups: defaultdict[bytes, list[int]] = defaultdict(lambda: [0, 0])
-    grants: list[dict[str, str]] = []
+    acl_records: list[dict[str, str]] = []
     try:
         with snapshot_file(path, "Checking", options.key_file) as source:
-            for record in reader.read(_archived(path, source) if os.path.basename(path) == CONSULS_STATE else source.parts):
+            for record in reader.read(_wrap_in_archive(path, source) if os.path.basename(path) == CONSULS_STATE else source.parts):
                 if options.kvdetails and isinstance(record, KeyValue) and record.key.startswith(prefix):
                     group = groups[b"/".join(record.key.split(b"/")[: depth or None])]
                     group[:] = group[0] + 1, group[1] + reader.record_size
                 elif options.rules and isinstance(record, Policy | Role | AuthMethod | BindingRule):
-                    grants.append(_grant(record))
+                    acl_records.append(_describe_acl_record(record))
     except BadSnapshot as error:
         raise BadRequest(f"Error verifying snapshot: {error}") from None
     keys = sorted((_Row(name.decode(errors="backslashreplace"), *group) for name, group in groups.items()), key=lambda row: -row.size)
     show = _print_json if options.format == "json" else _print_tables
-    show(reader, source, keys if options.kvdetails else None, grants if options.rules else None)
+    show(reader, source, keys if options.kvdetails else None, acl_records if options.rules else None)
 
 
-def _grant(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
+def _describe_acl_record(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
     """Returns the fields that show what an ACL record permits.
 
     ``Name`` is the value for the ``-revive-*`` flags of a restore. The settings of an auth method are omitted, because they can contain
@@ -101,7 +101,7 @@ def _grant(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
     return {"Kind": kind, "Name": name, "Description": record.description, **fields}
 
 
-def _archived(path: str, state: Source) -> Iterable[bytes]:
+def _wrap_in_archive(path: str, state: Source) -> Iterable[bytes]:
     """Builds a snapshot archive from ``state.bin`` and ``meta.json``, which a Consul server stores as separate files."""
     with opened(os.path.join(os.path.dirname(path), META), "snapshot metadata") as file:
         meta, size = consuls_meta(file.read(SMALL_BYTES))
@@ -132,15 +132,15 @@ def _types(reader: SnapshotReader) -> list[_Row]:
     return [_Row(name, kind.count, kind.size) for name, kind in reader.summary.records.items()]
 
 
-def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | None, grants: list[dict[str, str]] | None) -> None:
+def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | None, acl_records: list[dict[str, str]] | None) -> None:
     print_table([(name, str(value)) for name, value in _description(reader, source).items() if value != ""])
     for title, rows in (("Type", _types(reader)), ("Key Name", keys)):
         if rows is not None:
             print_line()
             print_table([(title, "Count", "Size"), *((row.name, str(row.records), str(row.size)) for row in rows)])
-    for grant in grants or ():
-        print_line(f"\n{grant['Kind'].capitalize()} {grant['Name']}")
-        for field, text in grant.items():
+    for acl_record in acl_records or ():
+        print_line(f"\n{acl_record['Kind'].capitalize()} {acl_record['Name']}")
+        for field, text in acl_record.items():
             if text and field not in ("Kind", "Name"):
                 print_line(f"  {field}:\n{indent(text.rstrip(), '    ')}" if field == "Rules" else f"  {field}: {text}")
     if reader.findings:
@@ -151,13 +151,13 @@ def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | Non
         print_line(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
 
 
-def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None, grants: list[dict[str, str]] | None) -> None:
+def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None, acl_records: list[dict[str, str]] | None) -> None:
     def stats(rows: list[_Row]) -> list[dict[str, object]]:
         return [{"Name": row.name, "Count": row.records, "Sum": row.size} for row in rows]
 
     shown = {"Meta": _description(reader, source), "Stats": stats(_types(reader)), "TotalSize": reader.summary.size}
     if keys is not None:
         shown |= {"StatsKV": stats(keys), "TotalSizeKV": sum(row.size for row in keys)}
-    if grants is not None:
-        shown["Rules"] = grants
+    if acl_records is not None:
+        shown["Rules"] = acl_records
     print_json({**shown, "Findings": msgspec.to_builtins(reader.findings), "Unlisted": reader.unlisted})

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli.flags import Parser
 from rostra.cli.operations.snapshot_files import add_key_flag
-from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.output import print_error, print_json, print_table
 from rostra.common.backup.newest import MAX_NOTES, SHORT_ID, Candidate, shown_time
 from rostra.common.backup.sources import list_backups
 from rostra.errors import BadRequest
@@ -37,11 +37,11 @@ def run(arguments: Sequence[str]) -> None:
         ]
         print_table([("Time", "Cluster", "Size", "Sealed", "File"), *rows])
     else:
-        complain(f"{options.arguments[0]} has no backups")
+        print_error(f"{options.arguments[0]} has no backups")
     if unread := [each for each in found if each.problem]:
         reasons = "\n".join(f"{each.source} cannot be read: {each.problem}" for each in reversed(unread[-MAX_NOTES:]))
         further = f"\n{len(unread) - MAX_NOTES} older files cannot be read either" if len(unread) > MAX_NOTES else ""
-        complain(f"For files from an unknown cluster, the time may be when the file was copied. {reasons}{further}")
+        print_error(f"For files from an unknown cluster, the time may be when the file was copied. {reasons}{further}")
 
 
 def _fields(file: Candidate) -> dict[str, object]:

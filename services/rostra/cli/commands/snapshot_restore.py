@@ -11,7 +11,7 @@ import msgspec
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api, Query, Refused
 from rostra.cli.operations.snapshot_files import add_key_flag, snapshot_file
-from rostra.cli.output import Progress, complain, print_line
+from rostra.cli.output import Progress, print_error, print_line
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.records import KINDS, REVIVABLE, Restored, RestoreProgress
 from rostra.common.model.access import BindingRule
@@ -55,15 +55,15 @@ def run(arguments: Sequence[str]) -> None:
     query = {"progress": "", **({"revive-tokens": ""} if options.revive_tokens else {}), **named}
     restored = _send(options, query)
     for each in restored.findings:
-        complain(str(each))
+        print_error(str(each))
     if restored.unlisted:
-        complain(f"{restored.unlisted} further records are skipped or changed; rostra snapshot inspect lists more of them")
+        print_error(f"{restored.unlisted} further records are skipped or changed; rostra snapshot inspect lists more of them")
     for token in restored.tokens:
-        complain(str(token))
+        print_error(str(token))
     if restored.unlisted_tokens:
-        complain(f"{restored.unlisted_tokens} further tokens come, go or stay deleted; the log of the server lists more of them")
+        print_error(f"{restored.unlisted_tokens} further tokens come, go or stay deleted; the log of the server lists more of them")
     for warning in restored.warnings:
-        complain(f"Warning: {warning}")
+        print_error(f"Warning: {warning}")
     if named and not restored.revived:
         raise Unavailable(f"The snapshot is restored, but the agent has ignored -{min(named)}. Use an agent of version 0.5 or later")
     for name in restored.revived:

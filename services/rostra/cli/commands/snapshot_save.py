@@ -13,13 +13,13 @@ from rostra.cli.files import atomic_file, links_to_standard_output
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.operations.snapshot_files import add_key_flag
-from rostra.cli.output import Progress, complain, print_line, reason_of
+from rostra.cli.output import Progress, print_error, print_line, reason_of
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
 from rostra.common.backup.sources import Keys, peek_seal
 from rostra.errors import BadRequest, RostraError, Unavailable
 from rostra.version import as_consul
 
-APPENDED = ("version", "dc", "node", "status")
+FILENAME_PARTS = ("version", "dc", "node", "status")
 """The parts that -append-filename can add, in the order in which they are added."""
 
 
@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
         arguments="FILE",
         arguments_max=1,
     )
-    parser.value("append-filename", f"Add these to the file name, before the extension: a list of {', '.join(APPENDED)}.")
+    parser.value("append-filename", f"Add these to the file name, before the extension: a list of {', '.join(FILENAME_PARTS)}.")
     parser.value("format", "The file format. Consul can restore only the consul format.", default="consul", choices=("consul", "rostra"))
     parser.switch("plain", "Do not encrypt the file. A cluster with backup encryption then omits its CA and gossip keys.")
     add_key_flag(parser)
@@ -46,37 +46,37 @@ def run(arguments: Sequence[str]) -> None:
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
     api, reader, keys = Api(options), ArchiveReader(), Keys(options.key_file)
-    path = _appended(api, options) if options.append_filename and options.arguments[0] != "-" else options.arguments[0]
+    path = _extended_path(api, options) if options.append_filename and options.arguments[0] != "-" else options.arguments[0]
     query = {"format": options.format, **({} if options.plain else {"seal": ""})}
     is_output = path == "-" or links_to_standard_output(path)
     if is_output and sys.stdout.isatty():
         raise BadRequest("A snapshot is binary, and has secrets: redirect standard output to a file or a pipe")
-    say = complain if is_output else print_line
-    with _written(path, is_output=is_output) as file, Progress("Saving") as progress:
+    report = print_error if is_output else print_line
+    with _open_output(path, is_output=is_output) as file, Progress("Saving") as progress:
 
-        def written() -> Iterator[bytes]:
+        def download() -> Iterator[bytes]:
             for chunk in api.stream("/v1/snapshot", "saving snapshot", query):
                 file.write(chunk)
                 progress.advance(len(chunk))
                 yield chunk
 
-        parts, is_sealed = peek_seal(written())
+        parts, is_sealed = peek_seal(download())
         if is_sealed and not keys.path:
             meta = None
             deque(parts, maxlen=0)  # consumes the response; a truncated one raises an error
         else:
             meta = _verified(keys.unsealed("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
-        say("Saved sealed snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
+        report("Saved sealed snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
         return
     if options.format == "consul" and not reader.is_consuls_format:
-        complain("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
-    say(f"Saved and verified snapshot to index {meta.index}")
+        print_error("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
+    report(f"Saved and verified snapshot to index {meta.index}")
     if is_sealed:
-        say("It is sealed")
+        report("It is sealed")
     elif options.plain:
-        say(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
-        say("It contains every token's secret, and the private key of every outbound link")
+        report(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
+        report("It contains every token's secret, and the private key of every outbound link")
 
 
 def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
@@ -85,11 +85,11 @@ def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
     return reader.finish()[0]
 
 
-def _appended(api: Api, options: Namespace) -> str:
+def _extended_path(api: Api, options: Namespace) -> str:
     """Returns the path with the agent's details that -append-filename selects."""
     words = {word.strip() for word in options.append_filename.split(",")}
-    if unknown := words - {*APPENDED}:
-        raise BadRequest(f'-append-filename has "{min(unknown)}", which is none of {", ".join(APPENDED)}', field="append-filename")
+    if unknown := words - {*FILENAME_PARTS}:
+        raise BadRequest(f'-append-filename has "{min(unknown)}", which is none of {", ".join(FILENAME_PARTS)}', field="append-filename")
     agent = api.get("/v1/agent/self", "querying the agent", dict)
     config, server = agent.get("Config") or {}, (agent.get("Stats") or {}).get("consul") or {}
     facts = {
@@ -98,12 +98,12 @@ def _appended(api: Api, options: Namespace) -> str:
         "node": config.get("NodeName"),
         "status": "leader" if server.get("leader") == "true" else "follower",
     }
-    stem, ending = os.path.splitext(str(options.arguments[0]))
-    return "-".join([stem, *(str(facts[word]).replace(os.sep, "_") for word in APPENDED if word in words)]) + ending
+    stem, extension = os.path.splitext(str(options.arguments[0]))
+    return "-".join([stem, *(str(facts[word]).replace(os.sep, "_") for word in FILENAME_PARTS if word in words)]) + extension
 
 
 @contextmanager
-def _written(path: str, *, is_output: bool) -> Iterator[IO[bytes]]:
+def _open_output(path: str, *, is_output: bool) -> Iterator[IO[bytes]]:
     """Yields the output file. A regular file is replaced atomically; a pipe or device is written to directly."""
     try:
         if is_output:

@@ -16,7 +16,7 @@ from typing import Any, Final
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, GatewayElsewhere, Refused
-from rostra.cli.output import GAP, complain, print_json, print_table, print_text, table
+from rostra.cli.output import GAP, print_error, print_json, print_table, print_text, table
 from rostra.common.first_use import REPLACED
 from rostra.common.terminal import width
 from rostra.errors import Unavailable
@@ -26,24 +26,24 @@ TIMEOUT_S: Final = 15.0
 """The agent takes up to 7 s to look up the token, and 5 s for its checks."""
 BACKUP_WAIT_S: Final = 15
 """How long to wait for the backup that follows a change of members or secrets. It is reported after 3 to 10 s."""
-BACKUP_IS_DUE: Final = "is known yet on"
+BACKUP_PENDING_TEXT: Final = "is known yet on"
 """A substring of the result for ``backups`` during that time."""
 WIDTH: Final = 140
 """The width of output that is redirected to a file."""
-TEXT_WIDTH_LEAST: Final = 40
+MIN_TEXT_WIDTH: Final = 40
 COLOURS: Final = {
     **dict.fromkeys(("passing", "running"), "green"),
     **dict.fromkeys(("warning", "unknown", "waiting"), "yellow"),
     **dict.fromkeys(("critical", "down", "stopped"), "red"),
 }
-SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
+PROCESS_HEADER: Final = ("Service", "State", "Version", "PID", "Address")
 LABELS: Final = {"services": "roles"}
 """The label in the table for each subject whose name would mislead: a reader would take "services" for the registered services.
 
 Scripts search for either name, so redirected output also gets a row under the original subject. That row repeats the details only if they
 name a process that is down, because scripts for version 0.7 read them there.
 """
-MOST_REPLICAS: Final = 20
+MAX_LISTED_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}
 NO_SERVER: Final = "no server answers"
 """A substring of the error with which an agent before version 0.5 reports that it cannot look up the token."""
@@ -85,47 +85,49 @@ def run(arguments: Sequence[str]) -> int:
     else:
         _show(status)
         if status["hidden"] and not api.has_token:
-            complain(f"No token was given. {HOW_TO_SIGN_IN}")
-    return exits.OK if status["state"] == "passing" else exits.NOT_WELL
+            print_error(f"No token was given. {HOW_TO_SIGN_IN}")
+    return exits.OK if status["state"] == "passing" else exits.UNHEALTHY
 
 
 def _only_lacks_backup(status: Status) -> bool:
     """Whether everything is healthy, except for a backup that the servers are about to save."""
     faults = [each for each in status["verdicts"] if each["state"] != "passing"]
-    return [each["subject"] for each in faults] == ["backups"] and BACKUP_IS_DUE in faults[0]["text"]
+    return [each["subject"] for each in faults] == ["backups"] and BACKUP_PENDING_TEXT in faults[0]["text"]
 
 
 def _fetch_status(api: Api) -> Status:
     try:
         status = json.loads(api.request("GET", "/v1/console/status", "The gateway does not answer", timeout_s=TIMEOUT_S).body)
     except GatewayElsewhere as error:
-        return _only("services", "unknown", "No gateway listens in this container or on this host.", error.ADVICE)
+        return _single_result_status("services", "unknown", "No gateway listens in this container or on this host.", error.ADVICE)
     except Unavailable as error:
         advice = "Start the agent, or rostra gateway if the roles run as separate processes. If it is running, check its log."
-        return _only("services", "critical", f"{error}.", advice)
+        return _single_result_status("services", "critical", f"{error}.", advice)
     except Refused as refused:
         if refused.code in UNKNOWN_PATH:
-            return _only("services", "unknown", "The agent has no status.", "Use an agent that runs rostra 0.3 or later.")
+            return _single_result_status("services", "unknown", "The agent has no status.", "Use an agent that runs rostra 0.3 or later.")
         if REPLACED in refused.reason:
-            return _only("services", "unknown", "rostra was installed again while this agent ran.", "Restart the agent.")
+            return _single_result_status("services", "unknown", "rostra was installed again while this agent ran.", "Restart the agent.")
         if NO_SERVER in refused.reason:
             advice = (
                 "Check that a server and its catalog are running, and that this node has joined and has a valid certificate. For "
                 "details, see the agent log, or repeat this command with the agent's recovery token."
             )
-            return _only("servers", "critical", "This node reaches no catalog of a server, so it cannot check the token.", advice)
+            return _single_result_status(
+                "servers", "critical", "This node reaches no catalog of a server, so it cannot check the token.", advice
+            )
         advice = "Check the token (-token, CONSUL_HTTP_TOKEN) and the agent's log."
         if refused.code == FORBIDDEN and not api.has_token:
             advice = f"No token was given. {HOW_TO_SIGN_IN}"
-        return _only("access", "unknown", f"The agent refuses with status {refused.code}: {refused.reason}.", advice)
+        return _single_result_status("access", "unknown", f"The agent refuses with status {refused.code}: {refused.reason}.", advice)
     except ValueError:
         status = None
     if not isinstance(status, dict) or "verdicts" not in status:
-        return _only("services", "unknown", "The answer is not that of an agent.", "Check -http-addr or CONSUL_HTTP_ADDR.")
+        return _single_result_status("services", "unknown", "The answer is not that of an agent.", "Check -http-addr or CONSUL_HTTP_ADDR.")
     return status
 
 
-def _only(subject: str, state: str, text: str, advice: str) -> Status:
+def _single_result_status(subject: str, state: str, text: str, advice: str) -> Status:
     """Returns a status with a single result, for when the agent provides none."""
     verdict = {"subject": subject, "state": state, "text": text, "advice": advice}
     return {"node": "", "datacenter": "", "state": state, "verdicts": [verdict], "services": [], "hidden": []}
@@ -136,11 +138,11 @@ def _show(status: Status) -> None:
     print_text(f"{node} {HEADINGS.get(status['state'], 'is not well')}.\n\n")
     verdicts = _without_repeats(status["verdicts"], keeps_rows=not sys.stdout.isatty())
     left = max(len("Subject"), *(len(each["subject"]) for each in verdicts)) + len("critical") + 2 * len(GAP)
-    room = max(TEXT_WIDTH_LEAST, width(WIDTH) - left)
+    text_width = max(MIN_TEXT_WIDTH, width(WIDTH) - left)
     rows = [["Subject", "State", "Details"]]
     renamed: list[tuple[str, int, Rows]] = []
     for verdict in verdicts:
-        first, *rest = _lines(verdict["text"], room) + (_lines(f"To do: {verdict['advice']}", room) if verdict["advice"] else [])
+        first, *rest = _wrap(verdict["text"], text_width) + (_wrap(f"To do: {verdict['advice']}", text_width) if verdict["advice"] else [])
         label: str = LABELS.get(verdict["subject"]) or verdict["subject"]
         details = [[label, verdict["state"], first], *(["", "", line] for line in rest)]
         if label != verdict["subject"]:
@@ -155,10 +157,10 @@ def _show(status: Status) -> None:
         print_text(_with_both_labels(rows, renamed))
     if status["services"]:
         print_text("\n")
-        print_table(_services(status["services"]), COLOURS)
+        print_table(_process_table(status["services"]), COLOURS)
     if status.get("server_services"):
         print_text("\n")
-        print_table([("Server", "Service", "State", "Version", "Address"), *map(_server_service, status["server_services"])], COLOURS)
+        print_table([("Server", "Service", "State", "Version", "Address"), *map(_server_process_row, status["server_services"])], COLOURS)
     if status.get("replicas"):
         _show_replicas(status["replicas"], status["now_ms"])
 
@@ -195,33 +197,33 @@ def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> s
 def _show_replicas(replicas: Sequence[Mapping[str, Any]], now_ms: int) -> None:
     rows = [("Replica", "State", "Last report", "Address", "Version")]
     failed_first = sorted(replicas, key=lambda each: (each["state"] == "reporting", version_order(each.get("version", ""))))
-    for each in failed_first[:MOST_REPLICAS]:
+    for each in failed_first[:MAX_LISTED_REPLICAS]:
         age_s = max(0, now_ms - each["reported_ms"]) // 1000
         age = f"{age_s} s ago" if age_s < 120 else f"{age_s // 60} min ago"
         rows.append((each["name"], each["state"], age, each["address"], each.get("version") or "unknown"))
     print_text("\n")
     has_versions = "version" in replicas[0]  # an agent before version 0.8 sends none
     print_table(rows if has_versions else [row[:-1] for row in rows])
-    if len(replicas) > MOST_REPLICAS:
+    if len(replicas) > MAX_LISTED_REPLICAS:
         print_text(f"rostra {'status -format=json' if has_versions else 'node list'} shows all {len(replicas):,}.\n")
 
 
-def _services(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
+def _process_table(processes: Sequence[Mapping[str, Any]]) -> list[Sequence[str]]:
     """Returns the table of the node's processes, with their hosts if these differ."""
     if len({each["host"] for each in processes if each["host"]}) < 2:
-        return [SERVICES, *map(_service, processes)]
-    return [(*SERVICES, "Host"), *((*_service(each), each["host"] or "-") for each in processes)]
+        return [PROCESS_HEADER, *map(_process_row, processes)]
+    return [(*PROCESS_HEADER, "Host"), *((*_process_row(each), each["host"] or "-") for each in processes)]
 
 
-def _service(process: Mapping[str, Any]) -> list[str]:
+def _process_row(process: Mapping[str, Any]) -> list[str]:
     cells = (",".join(process["roles"]), process["state"], process["version"], process["pid"], process["address"])
     return [str(cell or "-") for cell in cells]
 
 
-def _server_service(process: Mapping[str, Any]) -> list[str]:
+def _server_process_row(process: Mapping[str, Any]) -> list[str]:
     location = process["address"] or process["host"] or "-"
     return [process["server"], ",".join(process["roles"]) or "-", process["state"], process["version"] or "unknown", location]
 
 
-def _lines(text: str, room: int) -> list[str]:
-    return textwrap.wrap(text, room, break_long_words=False, break_on_hyphens=False)
+def _wrap(text: str, text_width: int) -> list[str]:
+    return textwrap.wrap(text, text_width, break_long_words=False, break_on_hyphens=False)

@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
 
     allowed = [*options.additional_name_constraint, options.domain, "localhost"] if options.name_constraint else []
     uri = f"spiffe://{options.cluster_id}.{options.domain}" if options.cluster_id else ""
-    made = make_authority(utc_now(), options.days, allowed, common_name=options.common_name, uri=uri)
-    write_new(key_file, made.key, FOR_OWNER)
-    write_new(certificate_file, made.certificate, FOR_ALL)
+    created = make_authority(utc_now(), options.days, allowed, common_name=options.common_name, uri=uri)
+    write_new(key_file, created.key, FOR_OWNER)
+    write_new(certificate_file, created.certificate, FOR_ALL)
     print_line(f"==> Saved {certificate_file}\n==> Saved {key_file}")

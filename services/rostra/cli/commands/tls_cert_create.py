@@ -33,10 +33,10 @@ def run(arguments: Sequence[str]) -> None:
 
     authority = KeyPair(_read("CA", ca_file), _read("CA key", ca_key_file))
     names, addresses = _names(chosen[0], options)
-    made = make_certificate(authority, chosen[0], utc_now(), options.days, names, addresses)
-    certificate_file, key_file = _free_names(f"{options.dc}-{chosen[0]}-{options.domain}")
-    write_new(key_file, made.key, FOR_OWNER)
-    write_new(certificate_file, made.certificate, FOR_ALL)
+    created = make_certificate(authority, chosen[0], utc_now(), options.days, names, addresses)
+    certificate_file, key_file = _unused_file_names(f"{options.dc}-{chosen[0]}-{options.domain}")
+    write_new(key_file, created.key, FOR_OWNER)
+    write_new(certificate_file, created.certificate, FOR_ALL)
     if options.server:
         print_line(WARNING)
     print_line(f"==> Using {ca_file} and {ca_key_file}\n==> Saved {certificate_file}\n==> Saved {key_file}")
@@ -69,10 +69,10 @@ def _parser() -> Parser:
 def _names(kind: str, options: Namespace) -> tuple[list[str], list[str]]:
     """Returns the DNS names, the primary one first, and the IP addresses for the certificate. They are the same as Consul's."""
     own = f"{kind}.{options.dc}.{options.domain}"
-    of_node = [f"{options.node}.{own}"] if options.node else []
+    node_names = [f"{options.node}.{own}"] if options.node else []
     names = [name.strip() for name in options.additional_dnsname if name.strip()]
     addresses = [address.strip() for address in options.additional_ipaddress if address.strip()]
-    return [own, *of_node, *names, "localhost"], addresses if kind == "cli" else [*addresses, "127.0.0.1"]
+    return [own, *node_names, *names, "localhost"], addresses if kind == "cli" else [*addresses, "127.0.0.1"]
 
 
 def _read(what: str, path: str) -> bytes:
@@ -82,7 +82,7 @@ def _read(what: str, path: str) -> bytes:
         raise BadRequest(f"Error reading {what}: open {path}: {reason_of(error)}") from None
 
 
-def _free_names(prefix: str) -> tuple[str, str]:
+def _unused_file_names(prefix: str) -> tuple[str, str]:
     """Returns the first pair of numbered file names for a certificate and its key of which neither exists."""
     number = 0
     while True:

@@ -16,7 +16,7 @@ from typing import Final
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, print_line, print_text
+from rostra.cli.output import print_error, print_line, print_text
 from rostra.cli.processes import local_cluster, node_control
 from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.admission.directory import AdmissionDirectory
@@ -55,13 +55,13 @@ def run(arguments: Sequence[str]) -> int:
     if requests_help(arguments):
         print_text(parser.format_help())
         return exits.OK
-    own, arguments = _divide(arguments, parser)
+    own, arguments = _split_flags(arguments, parser)
     options = parser.parse(own)
-    if orders := [(verb, name) for verb in node_control.VERBS if (name := getattr(options, verb)) is not None]:
-        port, others = _divide(arguments, port_parser := _port_parser())
+    if node_actions := [(verb, name) for verb in node_control.VERBS if (name := getattr(options, verb)) is not None]:
+        port, others = _split_flags(arguments, port_parser := _port_parser())
         if sum(word.startswith("-") for word in own) > 1 or others:
             raise BadRequest("rostra up: -stop, -kill, -start: give one of them for one node, and no other flag but -http-port")
-        print_line(node_control.send_request(port_parser.parse(port).http_port, *orders[0]))
+        print_line(node_control.send_request(port_parser.parse(port).http_port, *node_actions[0]))
         return exits.OK
     if own:
         return local_cluster.run(1 if options.servers is None else options.servers, options.clients, arguments)
@@ -70,8 +70,8 @@ def run(arguments: Sequence[str]) -> int:
 
 def _parser() -> Parser:
     parser = Parser("up", HELP, arguments="[AGENT_FLAG...]")
-    parser.number("servers", f"Start a cluster with this many servers, 1 to {local_cluster.MOST_SERVERS}.", default=None)
-    parser.number("clients", f"Start a cluster with this many clients, 0 to {local_cluster.MOST_CLIENTS}.")
+    parser.number("servers", f"Start a cluster with this many servers, 1 to {local_cluster.MAX_SERVERS}.", default=None)
+    parser.number("clients", f"Start a cluster with this many clients, 0 to {local_cluster.MAX_CLIENTS}.")
     parser.value("stop", "Make this node of the running cluster leave gracefully, and stop.", default=None, metavar="node")
     parser.value("kill", "Kill this node of the running cluster, as a crash would.", default=None, metavar="node")
     parser.value("start", "Restart this node of the running cluster with its existing data.", default=None, metavar="node")
@@ -80,11 +80,11 @@ def _parser() -> Parser:
 
 def _port_parser() -> Parser:
     parser = Parser("up", "")
-    parser.number("http-port", "The HTTP port of the cluster.", default=node_control.USUAL_PORT)
+    parser.number("http-port", "The HTTP port of the cluster.", default=node_control.DEFAULT_HTTP_PORT)
     return parser
 
 
-def _divide(arguments: Sequence[str], parser: Parser) -> tuple[list[str], list[str]]:
+def _split_flags(arguments: Sequence[str], parser: Parser) -> tuple[list[str], list[str]]:
     """Returns the flags of ``parser`` with their values, and the other words."""
     own: list[str] = []
     others: list[str] = []
@@ -103,7 +103,7 @@ def _run_roles(arguments: Sequence[str]) -> int:
             loaded = load_node(Sources(flags, os.environ))
         except ConfigError as error:
             for problem in error.problems:
-                complain(f"rostra: {problem}")
+                print_error(f"rostra: {problem}")
             return exits.FAILED
         settings = loaded.settings
         if settings.dev:
@@ -112,7 +112,7 @@ def _run_roles(arguments: Sequence[str]) -> int:
             raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent to run fewer roles")
         roles = [role for role in STOP_ORDER if role != "local" or not loaded.values["full_gateway"]]
         with never_waiting():
-            return asyncio.run(_Starter(flags, settings.server.data_dir, roles).run())
+            return asyncio.run(_RoleProcesses(flags, settings.server.data_dir, roles).run())
 
 
 def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
@@ -134,7 +134,7 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
     return flags
 
 
-class _Starter(ProcessGroup):
+class _RoleProcesses(ProcessGroup):
     """Runs one process for each role until a signal arrives, one exits with an error, or all have exited."""
 
     def __init__(self, flags: Sequence[str], directory: str, roles: Sequence[str]) -> None:
@@ -145,13 +145,15 @@ class _Starter(ProcessGroup):
 
     async def run(self) -> int:
         """Returns the exit code: 1 if a process has failed, or did not stop in time."""
-        self._take_terminal()
+        self._set_up_terminal()
         count = "six" if "local" in self._roles else "five"
-        self._say(f"starting {count} processes on the data directory {self._directory}; rostra status shows their health, Ctrl-C stops all")
+        self._print_status(
+            f"starting {count} processes on the data directory {self._directory}; rostra status shows their health, Ctrl-C stops all"
+        )
         async with asyncio.TaskGroup() as tasks:
             for role in reversed(self._roles):
                 process = await self._spawn(role, [role, *self._flags])
-                self._say(f"{role} is process {process.pid}")
+                self._print_status(f"{role} is process {process.pid}")
                 tasks.create_task(self._follow(role, process), name=role)
             await self._stopping.wait()
             for role in self._roles:
@@ -170,9 +172,9 @@ class _Starter(ProcessGroup):
         del self._running[role]
         if code > 0 or (code not in (0, -signal.SIGTERM) and self._stopping.is_set()):
             self._code = exits.FAILED
-        ending = f"{role} was killed by signal {-code}" if code < 0 else f"{role} ended with exit code {code}"
+        exit_message = f"{role} was killed by signal {-code}" if code < 0 else f"{role} ended with exit code {code}"
         if code > 0 or not self._running or self._stopping.is_set():
-            self._say(ending)
+            self._print_status(exit_message)
             self._stopping.set()
         else:
-            self._say(f"{ending}; the others continue")
+            self._print_status(f"{exit_message}; the others continue")

@@ -6,7 +6,7 @@ import os
 from collections.abc import Sequence
 
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, print_line, print_text
+from rostra.cli.output import print_error, print_line, print_text
 from rostra.config.effective import as_json, as_text
 from rostra.config.load import Sources
 from rostra.config.node_review import is_for_services, load_node
@@ -41,9 +41,9 @@ def run(arguments: Sequence[str]) -> None:
         from rostra.agent.tls.certificates import ProcessCertificates
 
         for event, fields in ProcessCertificates(loaded.settings.tls).notes:
-            complain(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")
+            print_error(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")
     for warning in loaded.warnings:
-        complain(f"warning: {warning}")
+        print_error(f"warning: {warning}")
     if options.format == "json":
         print_text(as_json(loaded))
     elif not options.quiet:

@@ -16,7 +16,7 @@ from typing import Final
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api, ApiResponse
-from rostra.cli.output import complain, print_json, reason_of
+from rostra.cli.output import print_error, print_json, reason_of
 from rostra.cli.processes.child import Child, command_line
 from rostra.common.text.typed_text import note_typed
 from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_emptied
@@ -56,16 +56,16 @@ def run(arguments: Sequence[str]) -> int:
     api = Api(options, prints_lists=True)
     api.get("/v1/agent/self", "querying Consul agent", dict)
     if not options.arguments:
-        response = api.block(follower.path, "querying Consul agent", 0, follower.query, may_be_missing=True)
+        response = api.blocking_query(follower.path, "querying Consul agent", 0, follower.query, may_be_missing=True)
         print_json(json.loads(follower.take(*response)))
         return exits.OK
-    before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
+    previous_handlers = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         return _follow(api, follower, f"watching {options.type}", command_line(options.arguments, in_shell=options.shell))
     except KeyboardInterrupt:
         return exits.OK  # Ctrl-C is the normal way to stop
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
 
@@ -73,10 +73,12 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
     """Runs the handler with each new result, until the handler fails. Failed queries are retried."""
     while True:
         try:
-            index, response = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied)
+            index, response = api.blocking_query(
+                follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_refuse_emptied
+            )
         except RostraError as error:
             delay_s = follower.failed()
-            complain(f"Watch errored: {error}; next attempt in {delay_s:g} s")
+            print_error(f"Watch errored: {error}; next attempt in {delay_s:g} s")
             time.sleep(delay_s)
             continue
         if (document := follower.take(index, response)) and (code := _handle(command, document, index)) != exits.OK:
@@ -93,13 +95,13 @@ def _handle(command: Sequence[str], document: bytes, index: int) -> int:
     try:
         child = Child(command, {INDEX_VARIABLE: str(index)}, stdin=subprocess.PIPE)
     except OSError as error:
-        complain(f"Error starting handler: {command[0]}: {reason_of(error)}")
+        print_error(f"Error starting handler: {command[0]}: {reason_of(error)}")
         return exits.FAILED
     with child:
         child.feed(document)
         code = child.wait()
     if code:
         how = f"exit status {code}" if code > 0 else f"signal {-code}"
-        complain(f"Error executing handler: {how}")
+        print_error(f"Error executing handler: {how}")
         return exits.FAILED
     return exits.OK

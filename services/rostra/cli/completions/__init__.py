@@ -1,7 +1,7 @@
 """Generates completion scripts, with one module for each shell.
 
-Each module's ``script(commands)`` translates the command descriptions from ``rostra.cli.described`` into that shell's language. A script
-contains all commands, so that completion does not start Python.
+Each module's ``script(commands)`` translates the command descriptions from ``rostra.cli.command_metadata`` into that shell's language. A
+script contains all commands, so that completion does not start Python.
 
 The rules are the same in all three shells. The leading words without a dash name the command. A word with a dash is one of its flags, as
 ``-flag value`` or ``-flag=value``. Other words are subcommands, values that the usage line lists, or files.
@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli.described import CommandText
+from rostra.cli.command_metadata import CommandText
 
 SUMMARY_OF_GROUP = "Commands of this group"
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from rostra.cli.command_metadata import CommandText, FlagText
 from rostra.cli.completions import prefixes, values_listed, words_after
-from rostra.cli.described import CommandText, FlagText
 
 HEAD = """\
 # Completion of rostra for bash. Now: source <(rostra completion bash)
@@ -58,24 +58,24 @@ complete -F _rostra rostra
 
 def script(commands: Sequence[CommandText]) -> str:
     known = "|".join(f'"{prefix}"' for prefix in prefixes(commands) if prefix)
-    return HEAD.replace("COMMANDS", known) + "".join(_values(commands)) + MIDDLE + "".join(_words(commands)) + TAIL
+    return HEAD.replace("COMMANDS", known) + "".join(_value_cases(commands)) + MIDDLE + "".join(_word_cases(commands)) + TAIL
 
 
-def _values(commands: Sequence[CommandText]) -> Iterator[str]:
+def _value_cases(commands: Sequence[CommandText]) -> Iterator[str]:
     """Yields a ``case`` branch for each flag that takes a value. It offers the choices, files or nothing, but never another flag."""
     for command in commands:
         for flag in command.flags:
             if flag.value:
-                yield f'        "{command.command} -{flag.name}") {_offer(flag)} return ;;\n'
+                yield f'        "{command.command} -{flag.name}") {_value_completion(flag)} return ;;\n'
 
 
-def _offer(flag: FlagText) -> str:
+def _value_completion(flag: FlagText) -> str:
     if flag.is_file:
         return 'compopt -o filenames 2>/dev/null; COMPREPLY=($(compgen -f -- "$word"));'
     return f'COMPREPLY=($(compgen -W "{" ".join(flag.choices)}" -- "$word"));' if flag.choices else ""
 
 
-def _words(commands: Sequence[CommandText]) -> Iterator[str]:
+def _word_cases(commands: Sequence[CommandText]) -> Iterator[str]:
     by_name = {command.command: command for command in commands}
     for prefix in prefixes(commands):
         command = by_name.get(prefix)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from rostra.cli.command_metadata import CommandText, FlagText
 from rostra.cli.completions import prefixes, values_listed, words_after
-from rostra.cli.described import CommandText, FlagText
 
 HEAD = """\
 # Completion of rostra for fish. Now: rostra completion fish | source
@@ -56,10 +56,10 @@ def _flags(commands: Sequence[CommandText]) -> Iterator[str]:
         is_group = bool(words_after(command.command, commands))
         where = f"{'__rostra_after' if is_group else '__rostra_in'} {command.command}"
         for flag in command.flags:
-            yield _line(where, f"-o {flag.name}{_offer(flag)} -d {_quoted(flag.text.partition('. ')[0].rstrip('.'))}")
+            yield _line(where, f"-o {flag.name}{_value_completion(flag)} -d {_quoted(flag.text.partition('. ')[0].rstrip('.'))}")
 
 
-def _offer(flag: FlagText) -> str:
+def _value_completion(flag: FlagText) -> str:
     if not flag.value:
         return ""
     if flag.is_file:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from rostra.cli.command_metadata import CommandText, FlagText
 from rostra.cli.completions import prefixes, values_listed, words_after
-from rostra.cli.described import CommandText, FlagText
 
 HEAD = """\
 #compdef rostra
@@ -56,23 +56,23 @@ fi
 
 def script(commands: Sequence[CommandText]) -> str:
     known = "|".join(f'"{prefix}"' for prefix in prefixes(commands) if prefix)
-    return HEAD.replace("COMMANDS", known) + "".join(_values(commands)) + MIDDLE + "".join(_words(commands)) + TAIL
+    return HEAD.replace("COMMANDS", known) + "".join(_value_cases(commands)) + MIDDLE + "".join(_word_cases(commands)) + TAIL
 
 
-def _values(commands: Sequence[CommandText]) -> Iterator[str]:
+def _value_cases(commands: Sequence[CommandText]) -> Iterator[str]:
     for command in commands:
         for flag in command.flags:
             if flag.value:
-                yield f'        ("{command.command} -{flag.name}") {_offer(flag)} ;;\n'
+                yield f'        ("{command.command} -{flag.name}") {_value_completion(flag)} ;;\n'
 
 
-def _offer(flag: FlagText) -> str:
+def _value_completion(flag: FlagText) -> str:
     if flag.is_file:
         return "_files; return"
     return f"compadd -- {' '.join(flag.choices)}; return" if flag.choices else f"_message {_quoted(flag.value)}; return"
 
 
-def _words(commands: Sequence[CommandText]) -> Iterator[str]:
+def _word_cases(commands: Sequence[CommandText]) -> Iterator[str]:
     by_name = {command.command: command for command in commands}
     for prefix in prefixes(commands):
         command = by_name.get(prefix)

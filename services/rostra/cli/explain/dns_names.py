@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias
 from rostra.cli import exits
 from rostra.cli.console_data import Row
 from rostra.cli.http_api import FORBIDDEN, NOT_FOUND, Api, Refused
-from rostra.cli.output import complain, print_json, print_text
+from rostra.cli.output import print_error, print_json, print_text
 from rostra.errors import NotFound
 
 FAILING: Final = "failing"
@@ -28,7 +28,7 @@ def look_up(api: Api, name: str) -> Lookup | None:
     except Refused as refused:
         if refused.code not in (FORBIDDEN, NOT_FOUND):
             raise
-        complain(f"It is unknown whether DNS responds: the agent refuses the test with status {refused.code}.")
+        print_error(f"It is unknown whether DNS responds: the agent refuses the test with status {refused.code}.")
         return None
     return found
 
@@ -42,7 +42,7 @@ def as_resolved(rows: Sequence[Row], found: Lookup | None) -> list[Row]:
     """Returns the rows, with all instances marked as not in DNS if the real query returned no record."""
     if found is None or (result := found["result"]) is None or result["answered"]:
         return list(rows)
-    return [_left_out(row, FAILING, _response(result)) if row["dns"] and row["dns"]["answered"] else row for row in rows]
+    return [_left_out(row, FAILING, _describe_result(result)) if row["dns"] and row["dns"]["answered"] else row for row in rows]
 
 
 def explain_other(name: str, found: Lookup, *, as_json: bool) -> int:
@@ -50,15 +50,15 @@ def explain_other(name: str, found: Lookup, *, as_json: bool) -> int:
     if (result := found["result"]) is None:
         raise NotFound(f'"{name}" is not visible: the token lacks {found["kind"]}:read on "{found["subject"]}"')
     if result["code"] == "NXDOMAIN" and not result["answered"]:
-        raise NotFound(f'"{name}" is not in DNS: {_response(result)}')
+        raise NotFound(f'"{name}" is not in DNS: {_describe_result(result)}')
     if as_json:
         print_json({"dns_name": name, **found})
     else:
-        print_text(f"{name} is in DNS\n" if result["answered"] else f"{name} is not in DNS: {_response(result)}\n")
+        print_text(f"{name} is in DNS\n" if result["answered"] else f"{name} is not in DNS: {_describe_result(result)}\n")
     return exits.OK if result["answered"] else exits.NO_MATCH
 
 
-def _response(result: Mapping[str, Any]) -> str:
+def _describe_result(result: Mapping[str, Any]) -> str:
     code = "no records" if result["code"] == "NOERROR" else result["code"]
     return f"{code} ({result['reason']})" if result["reason"] else code
 

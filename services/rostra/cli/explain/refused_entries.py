@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 
-MOST_SHOWN: Final = 10
+MAX_SHOWN: Final = 10
 NOT_SERVED: Final = 501
 
 
@@ -21,15 +21,15 @@ def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
         return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}, hints=False))
     except Refused as error:
         if error.code not in (NOT_FOUND, NOT_SERVED):
-            complain(f"It is unknown whether the agent has instances that it could not register: it answered {error.code}.")
+            print_error(f"It is unknown whether the agent has instances that it could not register: it answered {error.code}.")
         return []
 
 
 def refusals_text(entries: Sequence[Mapping[str, str]]) -> str:
     """Returns one line for each entry, followed by each distinct piece of advice."""
-    lines = [f"This agent could not register {_name(entry)}: {entry['Reason']}" for entry in entries[:MOST_SHOWN]]
-    if len(entries) > MOST_SHOWN:
-        lines.append(f"-format=json lists {len(entries) - MOST_SHOWN} more.")
+    lines = [f"This agent could not register {_name(entry)}: {entry['Reason']}" for entry in entries[:MAX_SHOWN]]
+    if len(entries) > MAX_SHOWN:
+        lines.append(f"-format=json lists {len(entries) - MAX_SHOWN} more.")
     lines += dict.fromkeys(entry["Advice"] for entry in entries if entry["Advice"])
     return "".join(f"{line}\n" for line in lines)
 

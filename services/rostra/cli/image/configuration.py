@@ -15,7 +15,7 @@ from typing import Final
 
 from rostra.cli.image import data_directory
 from rostra.cli.image.mounts import is_on_volume, require_readable
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.config.addresses.machine import first_usable, needs_zone, this_machine
 from rostra.config.etcd import is_on_etcd
 from rostra.config.key import LISTS, MAPS, VARIABLE_PREFIX
@@ -57,7 +57,9 @@ def _directory_flags(environ: Mapping[str, str]) -> list[str]:
     for path in (*directory.glob("*.json"), *directory.glob("*.hcl")):
         require_readable(path)
         if path.is_dir():
-            complain(f"rostra: {path} is a directory, and is not read. Docker creates one if the file to mount does not exist on the host")
+            print_error(
+                f"rostra: {path} is a directory, and is not read. Docker creates one if the file to mount does not exist on the host"
+            )
     return [f"-config-dir={directory}"]
 
 
@@ -68,7 +70,7 @@ def _interface_flags(flags: Sequence[str], environ: Mapping[str, str]) -> list[s
         if not (name := environ.get(variable)):
             continue
         if _position_after(flag, flags) or environ.get(own_variable):
-            complain(f"rostra: {variable} is overridden by -{flag} or {own_variable}")
+            print_error(f"rostra: {variable} is overridden by -{flag} or {own_variable}")
             continue
         addresses = this_machine().addresses
         address = first_usable(each.address for each in addresses if each.interface == name)
@@ -101,7 +103,7 @@ def _report_overrides(values: Sequence[RawValue]) -> None:
     for each in values:
         before = latest.get(each.key.path, each)
         if _file_of(each).stem == LOCAL_CONFIG and before.value != each.value and each.key.kind not in (*LISTS, *MAPS):
-            complain(f"rostra: {before.origin}: {each.key.path} is overridden by {LOCAL_CONFIG}")
+            print_error(f"rostra: {before.origin}: {each.key.path} is overridden by {LOCAL_CONFIG}")
         latest[each.key.path] = each
 
 
@@ -119,12 +121,12 @@ def _data_flags(command: str, values: Sequence[RawValue], named_files: Sequence[
         volume = Path(environ["CONSUL_DATA_DIR"]) if environ.get("CONSUL_DATA_DIR") else None
         directory = data_directory.select(configured, volume, is_explicit=bool(explicit))
         if configured not in (None, directory):
-            complain(f"rostra: storing data in {directory}. To use the configured data_dir instead, add -data-dir={configured}")
+            print_error(f"rostra: storing data in {directory}. To use the configured data_dir instead, add -data-dir={configured}")
     if directory is None:
         return []
     data_directory.require_usable(directory)
     if is_on_volume(data_directory.CONSUL_VOLUME) and not is_on_volume(directory):
-        complain(f"rostra: {directory} is lost with the container. To use the volume, set -data-dir={data_directory.CONSUL_VOLUME}")
+        print_error(f"rostra: {directory} is lost with the container. To use the volume, set -data-dir={data_directory.CONSUL_VOLUME}")
     return [] if given and given[-1].value == str(directory) else [f"-data-dir={directory}"]
 
 

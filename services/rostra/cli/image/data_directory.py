@@ -30,18 +30,18 @@ def select(configured: Path | None, volume: Path | None, *, is_explicit: bool) -
             return configured
         is_intended = is_on_volume(configured) or (is_explicit and is_writable(configured))
         if is_intended and not is_consuls(default):
-            return _unless_consuls(configured)
+            return _reject_consul_data(configured)
     if volume is None and not _has_rostra_data(default) and not is_consuls(default):
         is_only_mount = is_on_volume(ROSTRA_VOLUME) and not is_on_volume(default)
         if is_only_mount or _has_rostra_data(ROSTRA_VOLUME):
-            return _unless_consuls(ROSTRA_VOLUME)
-    return _unless_consuls(default)
+            return _reject_consul_data(ROSTRA_VOLUME)
+    return _reject_consul_data(default)
 
 
 def require_usable(directory: Path) -> None:
     """Raises ``RostraError`` with the fix if the directory is not writable."""
     if not is_writable(own := Path(own_directory(str(directory)))):
-        _unless_consuls(directory)
+        _reject_consul_data(directory)
         require_writable(own)
 
 
@@ -50,7 +50,7 @@ def _has_rostra_data(directory: Path) -> bool:
     return any(os.path.exists(own / name) for name in ("gossip", "gossip.lock", "consensus", "local"))
 
 
-def _unless_consuls(directory: Path) -> Path:
+def _reject_consul_data(directory: Path) -> Path:
     """Returns the directory. Raises ``RostraError`` if it holds Consul's data that has not been migrated."""
     if is_consuls(directory) and not _has_rostra_data(directory):
         owner = (directory / "serf").stat()

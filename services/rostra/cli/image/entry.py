@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from rostra.cli import entry, exits
 from rostra.cli.flags import HELP_FLAGS
 from rostra.cli.main import COMMANDS, MISSING, SERVERS
-from rostra.cli.output import complain
+from rostra.cli.output import print_error
 from rostra.errors import RostraError
 
 WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service")
@@ -24,24 +24,24 @@ WITH_LOW_PORTS = ("/opt/setpriv", "--inh-caps=+net_bind_service", "--ambient-cap
 def main() -> int:
     """Runs the command line, and returns the exit code."""
     if os.getpid() == 1:
-        from rostra.cli.image.init import continue_below_init
+        from rostra.cli.image.init import fork_init
 
-        continue_below_init()
+        fork_init()
     try:
         if os.path.basename(sys.argv[0]) == "entrypoint":
-            program, *arguments = full_command(sys.argv[1:])
-            if program != "rostra":
-                _replace_process([program, *arguments])
+            executable, *arguments = full_command(sys.argv[1:])
+            if executable != "rostra":
+                _replace_process([executable, *arguments])
             sys.argv[1:] = arguments
         if starts_server(sys.argv[1:]):
             return _run_server(sys.argv[1], sys.argv[2:])
     except RostraError as error:
-        complain(f"rostra: {error}")
+        print_error(f"rostra: {error}")
         return exits.FAILED
     except OSError as error:
         if error.filename is None:
             raise
-        complain(f"rostra: {error.filename}: {error.strerror}")
+        print_error(f"rostra: {error.filename}: {error.strerror}")
         return exits.FAILED
     return entry.main()
 
@@ -87,7 +87,7 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
         _restart_with_low_ports()
     if command != "up":
         hold_signals()
-        gc.set_threshold(entry.OBJECTS_AT_START)
+        gc.set_threshold(entry.STARTUP_GC_THRESHOLD)
         importlib.import_module("rostra.agent.main")  # It configures libraries before their first import.
     from rostra.cli.image.configuration import with_conventions
 
@@ -106,7 +106,7 @@ def _restart_with_low_ports() -> None:
     try:
         subprocess.run([*WITH_LOW_PORTS, "/bin/true"], check=True, capture_output=True)  # noqa: S603
     except (OSError, subprocess.CalledProcessError):
-        complain(
+        print_error(
             "rostra: CONSUL_ALLOW_PRIVILEGED_PORTS: the container denies the capability. "
             "If a port cannot be opened, add --cap-add=NET_BIND_SERVICE and remove no-new-privileges"
         )

@@ -21,7 +21,7 @@ SI_KERNEL: Final = 0x80
 """The ``si_code`` of a signal from the terminal. The whole foreground process group has received it, so it is not forwarded."""
 
 
-def continue_below_init() -> None:
+def fork_init() -> None:
     """Forks, and returns only in the child. The parent becomes the init process.
 
     It exits when the child has exited, or, if a forwarded signal killed the child, when the last of its orphans has.

@@ -17,7 +17,7 @@ from rostra.cli.flags import Namespace
 from rostra.cli.http_api import FILTERED_HEADER, Api
 from rostra.cli.kv.key_store import KeyStore, key_argument
 from rostra.cli.kv.line_diff import LineDiff
-from rostra.cli.output import complain, print_bytes, print_line, visible
+from rostra.cli.output import print_bytes, print_error, print_line, visible
 from rostra.client import history
 from rostra.client.arguments import Moment
 from rostra.client.errors import ClientError
@@ -25,7 +25,7 @@ from rostra.client.values import Difference, Entry
 from rostra.errors import BadRequest, NotFound, RostraError
 
 
-def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
+def run_dialogue(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result:
     """Sends the requests of the dialogue, and returns its result."""
     response, hides = None, False
     while True:
@@ -33,7 +33,7 @@ def talk(api: Api, dialogue: history.Dialogue[history.Result]) -> history.Result
             method, path, query, body = dialogue.send(response)
         except StopIteration as end:
             if hides:
-                complain("Keys that the token may not read are left out.")
+                print_error("Keys that the token may not read are left out.")
             return cast(history.Result, end.value)
         except (ClientError, json.JSONDecodeError) as error:
             raise RostraError(f"Error! {error}") from None
@@ -49,7 +49,7 @@ def key_of(api: Api, options: Namespace) -> str:
     return key
 
 
-def moment(flag: str, text: str) -> Moment:
+def parse_index_or_time(flag: str, text: str) -> Moment:
     """Parses a flag's value as a log index or a time. Rejects a local time that daylight saving time makes ambiguous."""
     try:
         if text.isdecimal():
@@ -69,7 +69,7 @@ def print_past(options: Namespace) -> None:
         raise BadRequest("Error! -at cannot be used with -keys or -detailed; kv history shows indexes and flags", field="at")
     api = Api(options)
     key = key_of(api, options)
-    found, _ = talk(api, history.entries(key, options.recurse, moment("at", options.at)))
+    found, _ = run_dialogue(api, history.entries(key, options.recurse, parse_index_or_time("at", options.at)))
     if not found and not options.recurse:
         raise NotFound(f"Error! No key existed at {options.at}: {key}")
     for entry in found:

@@ -33,7 +33,7 @@ class KeyValue:
         self.modify_index: int = record["ModifyIndex"]
 
 
-class Written:
+class PutResult:
     """The result of a conditional write.
 
     ``is_done`` says whether it was applied. ``free_in_s`` is the remaining lock delay, which only rostra's agents report, or else 0.
@@ -57,33 +57,33 @@ class KeyStore:
 
         With an ``index``, blocks until the result has changed since then.
         """
-        found, records = self._api.block(path_of_key(key), QUERYING, index, query, may_be_missing=True)
+        found, records = self._api.blocking_query(path_of_key(key), QUERYING, index, query, may_be_missing=True)
         return found, [KeyValue(record) for record in records or ()]
 
     def names(self, prefix: str, separator: str) -> list[str]:
         """Returns the names of the keys with the prefix, truncated after the next separator."""
         query = {"keys": "", "separator": separator}
-        return self._api.block(path_of_key(prefix), QUERYING, 0, query, may_be_missing=True)[1] or []
+        return self._api.blocking_query(path_of_key(prefix), QUERYING, 0, query, may_be_missing=True)[1] or []
 
     def name_of(self, argument: str, *, is_prefix: bool) -> str:
         """Returns the key or prefix that an argument refers to.
 
         A leading slash is removed, as in Consul, unless keys exist only under the name with the slash. The API can store such names.
         """
-        cut = argument.removeprefix("/")
-        if cut in (argument, ""):
-            return cut
+        stripped = argument.removeprefix("/")
+        if stripped in (argument, ""):
+            return stripped
         exists = partial(self.names, separator="/") if is_prefix else self.get
         try:
-            return argument if not exists(cut) and exists(argument) else cut
+            return argument if not exists(stripped) and exists(argument) else stripped
         except Refused:  # the actual request will report the error if it matters
-            return cut
+            return stripped
 
-    def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> Written:
+    def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> PutResult:
         """Writes the key. The query has flags and at most one condition: ``cas``, ``acquire`` or ``release``."""
         response = self._api.request("PUT", path_of_key(key), doing, query, value)
         delay = response.headers.get(DELAY_HEADER, "")
-        return Written(response.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
+        return PutResult(response.body.strip() == b"true", float(delay) if delay.replace(".", "", 1).isdecimal() else 0.0)
 
     def delete(self, key: str, query: Mapping[str, str] | None = None, doing: str = "deleting key") -> bool:
         """Deletes the key. Returns whether the condition in the query (``cas``) held."""

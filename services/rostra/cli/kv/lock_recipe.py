@@ -25,14 +25,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final, Self
 
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.kv.key_store import KeyStore, KeyValue, Written
+from rostra.cli.kv.key_store import KeyStore, KeyValue, PutResult
 from rostra.errors import Conflict, RostraError
 
 TTL_S: Final = 15
 """The TTL of the session. Without a renewal, it expires after one to two TTLs."""
-RENEW_S: Final = TTL_S / 6
+RENEW_INTERVAL_S: Final = TTL_S / 6
 """Kept short, because an outage can start just before a renewal. A lock survives an outage of the TTL minus this interval."""
-RESPONSE_S: Final = TTL_S / 3
+RENEW_TIMEOUT_S: Final = TTL_S / 3
 """Short enough that a hanging connection leaves time for another attempt."""
 RETRY_S: Final = 1.0
 """The pause before retrying a failed request, or a lock whose remaining lock delay is unknown."""
@@ -56,7 +56,7 @@ class Session:
 
     def renew(self) -> None:
         """Renews the session. Raises ``Refused`` with the code 404 if it no longer exists."""
-        self._api.request("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RESPONSE_S)
+        self._api.request("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RENEW_TIMEOUT_S)
 
     def destroy(self) -> None:
         self._api.request("PUT", path_of("session", "destroy", self.id), "ending the session")
@@ -74,7 +74,7 @@ class Lock(ABC):
         self._session = session
         self._retries = retries
         self._claiming = threading.Lock()
-        self._is_given_up = False
+        self._is_released = False
         self.was_held = False
 
     @abstractmethod
@@ -88,7 +88,7 @@ class Lock(ABC):
         If ``acquire`` runs in another thread, waits for its write in flight and prevents further ones. Otherwise the lock could be acquired
         after this release, and destroying the session would then start a lock delay.
         """
-        self._is_given_up = True
+        self._is_released = True
         with self._claiming:
             self._release()
 
@@ -96,7 +96,7 @@ class Lock(ABC):
     def _release(self) -> None: ...
 
     @abstractmethod
-    def tidy_up(self) -> bool:
+    def clean_up(self) -> bool:
         """Deletes the key of the lock, unless others use it. Returns whether it is gone."""
 
     @abstractmethod
@@ -109,10 +109,10 @@ class Lock(ABC):
         while is_held:
             is_held, index = self._is_held(index)
 
-    def _claim(self, key: str, value: bytes, query: Mapping[str, str]) -> Written:
+    def _claim(self, key: str, value: bytes, query: Mapping[str, str]) -> PutResult:
         """Writes a key for ``acquire``. Raises ``Conflict`` after ``release`` has been called."""
         with self._claiming:
-            if self._is_given_up:
+            if self._is_released:
                 raise Conflict("the lock was given up")
             written = self._store.put(key, value, query)
             self.was_held |= written.is_done and key == self.key
@@ -137,7 +137,7 @@ class Mutex(Lock):
 
     def __init__(self, store: KeyStore, prefix: str, session: str, retries: int = 3) -> None:
         super().__init__(store, session, retries)
-        self.key = joined(prefix, ".lock")
+        self.key = key_under(prefix, ".lock")
 
     def acquire(self, on_wait: Callable[[], None]) -> None:
         index = 0
@@ -167,7 +167,7 @@ class Mutex(Lock):
     def _release(self) -> None:
         self._store.put(self.key, b"", {"release": self._session, "flags": str(self.FLAGS)})
 
-    def tidy_up(self) -> bool:
+    def clean_up(self) -> bool:
         record = self._store.get(self.key)
         return record is None or (not record.session and self._store.delete(self.key, {"cas": str(record.modify_index)}))
 
@@ -183,9 +183,9 @@ class Semaphore(Lock):
 
     def __init__(self, store: KeyStore, prefix: str, session: str, limit: int, retries: int = 3) -> None:
         super().__init__(store, session, retries)
-        self.key = joined(prefix, ".lock")
-        self._prefix = joined(prefix, "")
-        self._contender = joined(prefix, session)
+        self.key = key_under(prefix, ".lock")
+        self._prefix = key_under(prefix, "")
+        self._contender = key_under(prefix, session)
         self._limit = limit
 
     def acquire(self, on_wait: Callable[[], None]) -> None:
@@ -193,34 +193,34 @@ class Semaphore(Lock):
         self._claim(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
         while True:
             index, records = self._read(self._prefix, index, {"recurse": "", **WAIT})
-            lock, holders = self._living(records)
+            lock, holders = self._live_holders(records)
             if len(holders) >= self._limit:
                 on_wait()
                 continue
-            if self._claim(self.key, *self._change(lock, holders | {self._session})).is_done:
+            if self._claim(self.key, *self._cas_write(lock, holders | {self._session})).is_done:
                 return
             index = 0  # another contender changed the key first
 
     def _is_held(self, index: int) -> tuple[bool, int]:
         index, records = self._read(self._prefix, index, {"recurse": "", "consistent": ""})
-        return self._session in self._living(records)[1], index
+        return self._session in self._live_holders(records)[1], index
 
     def _release(self) -> None:
         while True:
             lock = self._store.get(self.key)
             holders = self._holders(lock)
-            if self._session not in holders or self._store.put(self.key, *self._change(lock, holders - {self._session})).is_done:
+            if self._session not in holders or self._store.put(self.key, *self._cas_write(lock, holders - {self._session})).is_done:
                 break
         self._store.delete(self._contender)
 
-    def tidy_up(self) -> bool:
+    def clean_up(self) -> bool:
         _, records = self._store.read(self._prefix, query={"recurse": ""})
         lock = next((record for record in records if record.key == self.key), None)
         if any(record.session for record in records):
             return False
         return lock is None or self._store.delete(self.key, {"cas": str(lock.modify_index)})
 
-    def _living(self, records: Sequence[KeyValue]) -> tuple[KeyValue | None, set[str]]:
+    def _live_holders(self, records: Sequence[KeyValue]) -> tuple[KeyValue | None, set[str]]:
         """Returns the record of the lock key, and those of its holders whose sessions still exist."""
         lock = next((record for record in records if record.key == self.key), None)
         return lock, self._holders(lock) & {record.session for record in records}
@@ -240,12 +240,12 @@ class Semaphore(Lock):
             raise Conflict(f"semaphore limit conflict (lock: {limit}, local: {self._limit})")
         return holders
 
-    def _change(self, lock: KeyValue | None, holders: set[str]) -> tuple[bytes, Mapping[str, str]]:
+    def _cas_write(self, lock: KeyValue | None, holders: set[str]) -> tuple[bytes, Mapping[str, str]]:
         """Returns the value and the query for a check-and-set write of the holders."""
         value = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)}, separators=(",", ":"))
         return value.encode(), {"cas": str(lock.modify_index if lock else 0), "flags": str(self.FLAGS)}
 
 
-def joined(prefix: str, name: str) -> str:
+def key_under(prefix: str, name: str) -> str:
     """Returns the key ``PREFIX/NAME``, with exactly one slash between all parts."""
     return posixpath.join(posixpath.normpath(prefix.strip("/") or "."), name).removeprefix("./")

@@ -13,15 +13,15 @@ from typing import Any, Final, NamedTuple
 
 from rostra.cli import exits
 from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, NOT_FOUND, Api, Refused
-from rostra.cli.output import complain, print_line
+from rostra.cli.output import print_error, print_line
 from rostra.errors import Unavailable
 
 STEADY_S: Final = 20.0
 """Longer than the leader needs to detect any fault of a server. The slowest case is a port that serves no reads: 15 s, plus gossip."""
-LEAST_LIMIT_S: Final = 30.0
+MIN_LIMIT_S: Final = 30.0
 POLL_S: Final = 1.0
-RESPONSE_S: Final = 15.0
-REPEAT_S: Final = 5.0
+REQUEST_TIMEOUT_S: Final = 15.0
+PROGRESS_INTERVAL_S: Final = 5.0
 """The minimum time between two progress lines for the same outcome. A reason may contain a number that changes with every response."""
 NOT_IMPLEMENTED: Final = 501
 
@@ -32,7 +32,7 @@ class HealthPollResult(NamedTuple):
     text: str
     code: int | None = None
     """The exit code if this result lasts for ``STEADY_S``. None: wait for another result."""
-    history: object = None
+    stability_marker: object = None
     """A value that changes with each election, and whenever a server was unhealthy, even between two polls."""
 
 
@@ -41,9 +41,9 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
     since = time.monotonic()
     deadline = since + limit_s
     last: HealthPollResult | None = None
-    shown, shown_at = HealthPollResult(""), since - REPEAT_S
+    shown, shown_at = HealthPollResult(""), since - PROGRESS_INTERVAL_S
     while True:
-        timeout_s = min(RESPONSE_S, max(POLL_S, deadline - time.monotonic()))
+        timeout_s = min(REQUEST_TIMEOUT_S, max(POLL_S, deadline - time.monotonic()))
         result = _poll(api, timeout_s, is_own_datacenter=is_own_datacenter)
         now = time.monotonic()
         if result != last:
@@ -52,15 +52,17 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
             if result.code == exits.OK:
                 print_line(f"{result.text} The next server may be restarted.")
             else:
-                complain(f"Error: {result.text}")
+                print_error(f"Error: {result.text}")
             return result.code
         if now >= deadline:
             so_far = "" if result.code is None else f" That has lasted only {now - since:.0f} of {STEADY_S:.0f} s."
-            complain(f"The time is up. Do not restart the next server. {result.text}{so_far}")
-            return exits.FAILED if result.code == exits.FAILED else exits.NOT_WELL
-        if result != shown and (result.code != shown.code or now - shown_at >= REPEAT_S):
+            print_error(f"The time is up. Do not restart the next server. {result.text}{so_far}")
+            return exits.FAILED if result.code == exits.FAILED else exits.UNHEALTHY
+        if result != shown and (result.code != shown.code or now - shown_at >= PROGRESS_INTERVAL_S):
             shown, shown_at = result, now
-            complain(f"Waiting: {result.text}" + ("" if result.code is None else f" Checking that this remains true for {STEADY_S:.0f} s."))
+            print_error(
+                f"Waiting: {result.text}" + ("" if result.code is None else f" Checking that this remains true for {STEADY_S:.0f} s.")
+            )
         time.sleep(POLL_S)
 
 
@@ -74,7 +76,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
         cluster = get("/v1/console/cluster")
         if "operator" in cluster["hidden"]:
             return HealthPollResult(_permission_advice(api), exits.FAILED)
-        result = _of_cluster(cluster)
+        result = _evaluate_cluster(cluster)
         if result.code is not None and is_own_datacenter:
             status = get("/v1/console/status")
             if waiting := [role for each in status["services"] if each["state"] == "waiting" for role in each["roles"]]:
@@ -96,7 +98,7 @@ def _permission_advice(api: Api) -> str:
     return "The token needs operator:read." if api.has_token else f"A token with operator:read is needed. {HOW_TO_SIGN_IN}"
 
 
-def _of_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
+def _evaluate_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
     """Evaluates a response of ``/v1/console/cluster``."""
     if not cluster["from_leader"]:
         return HealthPollResult(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
@@ -109,8 +111,8 @@ def _of_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
         faults.append("The agent's gossip does not answer, so the expected number of servers is unknown.")
     if faults:
         return HealthPollResult(" ".join(faults))
-    history = (cluster["term"], cluster["leader"], [(each["id"], each["stable_since_ms"]) for each in servers])
+    stability_marker = (cluster["term"], cluster["leader"], [(each["id"], each["stable_since_ms"]) for each in servers])
     if not cluster["can_lose"]:
         text = f"All servers are healthy, but a cluster of {voters} tolerates no failure: writes stop while a server restarts."
-        return HealthPollResult(text, exits.NOT_WELL, history)
-    return HealthPollResult(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, history)
+        return HealthPollResult(text, exits.UNHEALTHY, stability_marker)
+    return HealthPollResult(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, stability_marker)

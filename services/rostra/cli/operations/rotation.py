@@ -1,6 +1,6 @@
 """Decides the steps of ``rostra rotate all``, which locks out an attacker (docs/design/admission.md#compromised-servers). Pure.
 
-A *holder* is a node, invitation, token or auth method with access to secrets. ``seen`` is always a response of ``GET
+A *holder* is a node, invitation, token or auth method with access to secrets. ``inventory`` is always a response of ``GET
 /v1/operator/secrets/holders``, which lists them.
 
 The attacker may still be active. The procedure therefore first repeats the *lockout*: it removes untrusted holders and changes the backup
@@ -18,7 +18,7 @@ from typing import Any, Final
 from rostra.errors import BadRequest, Conflict
 
 Holder = Mapping[str, Any]
-Seen = Mapping[str, Any]
+Inventory = Mapping[str, Any]
 
 NODES: Final = ("server", "client")
 MAX_ROUNDS: Final = 5
@@ -66,15 +66,15 @@ def key_of(holder: Holder) -> str:
     return f"{holder['Kind']} {holder['Name'].lower()}"
 
 
-def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earlier: Progress | None = None) -> Progress:
+def plan(inventory: Inventory, stolen: Collection[str], keep: Collection[str] | None, earlier: Progress | None = None) -> Progress:
     """Decides which holders to keep, and returns the progress to start from.
 
     Without ``keep``, it keeps all nodes that are not compromised, limited to those that an unfinished ``earlier`` run kept. The earlier run
     is continued, unless it kept different holders or a further node is now named as compromised: that node may know the run's new secrets.
     """
-    nodes = [each for each in seen["Holders"] if each["Kind"] in NODES and each["Index"]]
+    nodes = [each for each in inventory["Holders"] if each["Kind"] in NODES and each["Index"]]
     names = {each["Name"].lower() for each in nodes}
-    if seen["Open"]:
+    if inventory["Open"]:
         raise Conflict("Anybody may read the gossip key: first set acl.default_policy to deny, and disable report mode")
     if keep is not None:
         if both := sorted(set(keep) & set(stolen)):
@@ -83,52 +83,52 @@ def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earl
             raise BadRequest(f"-keep: {unknown[0]} is no member; rostra node list shows the names", field="keep")
     elif earlier is not None and not earlier.is_done:
         nodes = [each for each in nodes if earlier.kept.get(key_of(each)) == each["Index"]]
-    staying = [each for each in nodes if each["Name"].lower() in (names - set(stolen) if keep is None else keep)]
-    kept = {key_of(each): each["Index"] for each in (*staying, *(each for each in seen["Holders"] if each["Kind"] == "auth method"))}
+    to_keep = [each for each in nodes if each["Name"].lower() in (names - set(stolen) if keep is None else keep)]
+    kept = {key_of(each): each["Index"] for each in (*to_keep, *(each for each in inventory["Holders"] if each["Kind"] == "auth method"))}
     if (
         earlier is not None
         and set(stolen) <= set(earlier.stolen)
-        and (len(staying) == len(names) if earlier.is_done else kept == earlier.kept)
+        and (len(to_keep) == len(names) if earlier.is_done else kept == earlier.kept)
     ):
         return earlier
-    progress = Progress(kept, sorted(stolen), "" if seen["BackupKey"] else None)
-    has_replicas = any(each.get("Edge") and not each.get("Link") for each in seen["Holders"])
+    progress = Progress(kept, sorted(stolen), "" if inventory["BackupKey"] else None)
+    has_replicas = any(each.get("Edge") and not each.get("Link") for each in inventory["Holders"])
     progress.has_replicas = has_replicas or (earlier is not None and earlier.has_replicas)
-    _require_servers(progress, seen)
+    _require_servers(progress, inventory)
     return progress
 
 
-def unwanted(progress: Progress, seen: Seen) -> list[Holder]:
+def unwanted(progress: Progress, inventory: Inventory) -> list[Holder]:
     """Returns the holders to remove, in order.
 
     Anything that can admit a node comes first. Offline servers precede running ones, whose votes are still needed.
     """
-    found = (each for each in seen["Holders"] if progress.kept.get(key_of(each)) != each["Index"])
+    found = (each for each in inventory["Holders"] if progress.kept.get(key_of(each)) != each["Index"])
     return sorted(found, key=lambda each: (_REMOVAL_ORDER.index(each["Kind"]), each["Alive"]))
 
 
-def steps(progress: Progress, seen: Seen) -> Generator[Step, Seen, None]:
+def steps(progress: Progress, inventory: Inventory) -> Generator[Step, Inventory, None]:
     """Yields the steps. For each, the caller saves ``progress``, performs the step, and sends back the new list of holders."""
     rounds = 0
     while not progress.is_done:
-        _require_servers(progress, seen)
-        if not (_is_clean(progress, seen) and seen["WriteIndexes"][-1] == progress.closed_index):
+        _require_servers(progress, inventory)
+        if not (_is_clean(progress, inventory) and inventory["WriteIndexes"][-1] == progress.closed_index):
             if (rounds := rounds + 1) > MAX_ROUNDS:
                 raise Conflict(
                     "Nodes or tokens keep appearing. Block the compromised machine in the firewall, remove acl.tokens.initial_management "
                     "from the servers, and repeat the command"
                 )
-            seen = yield from _close(progress, seen)
-        elif seen["Fingerprints"][0] == progress.leaked_authority:
-            seen = yield Step.AUTHORITY
+            inventory = yield from _lock_out(progress, inventory)
+        elif inventory["Fingerprints"][0] == progress.leaked_authority:
+            inventory = yield Step.AUTHORITY
         elif not progress.has_gossip_key:
-            seen = yield Step.GOSSIP_KEY
+            inventory = yield Step.GOSSIP_KEY
             progress.has_gossip_key = True
         else:
             progress.is_done = True
 
 
-def _close(progress: Progress, seen: Seen) -> Generator[Step, Seen, Seen]:
+def _lock_out(progress: Progress, inventory: Inventory) -> Generator[Step, Inventory, Inventory]:
     """Yields the steps of one lockout attempt, and records in ``progress`` whether it succeeded.
 
     The backup key is changed before the token, because a backup contains the new token. The new token is safe only if no untrusted holder
@@ -136,28 +136,28 @@ def _close(progress: Progress, seen: Seen) -> Generator[Step, Seen, Seen]:
     """
     progress.closed_index, progress.has_gossip_key = 0, False
     for _ in range(MAX_SWEEPS):
-        if unwanted(progress, seen):
-            seen = yield Step.REMOVE
-    if not _has_backup_key(progress, seen):
-        seen = yield Step.BACKUP_KEY
-    before, seen = seen, (yield Step.TOKEN)
-    if _is_clean(progress, before) and seen["WriteIndexes"] == [before["WriteIndexes"][-1], seen["TokenIndex"]]:
-        progress.closed_index, progress.leaked_authority = seen["TokenIndex"], seen["Fingerprints"][0]
-    return seen
+        if unwanted(progress, inventory):
+            inventory = yield Step.REMOVE
+    if not _has_backup_key(progress, inventory):
+        inventory = yield Step.BACKUP_KEY
+    before, inventory = inventory, (yield Step.TOKEN)
+    if _is_clean(progress, before) and inventory["WriteIndexes"] == [before["WriteIndexes"][-1], inventory["TokenIndex"]]:
+        progress.closed_index, progress.leaked_authority = inventory["TokenIndex"], inventory["Fingerprints"][0]
+    return inventory
 
 
-def _is_clean(progress: Progress, seen: Seen) -> bool:
-    return not unwanted(progress, seen) and _has_backup_key(progress, seen)
+def _is_clean(progress: Progress, inventory: Inventory) -> bool:
+    return not unwanted(progress, inventory) and _has_backup_key(progress, inventory)
 
 
-def _has_backup_key(progress: Progress, seen: Seen) -> bool:
-    return progress.backup_key is None or "" != progress.backup_key == seen["BackupKey"]
+def _has_backup_key(progress: Progress, inventory: Inventory) -> bool:
+    return progress.backup_key is None or "" != progress.backup_key == inventory["BackupKey"]
 
 
-def _require_servers(progress: Progress, seen: Seen) -> None:
+def _require_servers(progress: Progress, inventory: Inventory) -> None:
     """Raises ``Conflict`` if a trusted server is offline, because with the compromised CA another machine could join Raft under its
     name."""
-    for each in seen["Holders"]:
-        if each["Kind"] == "server" and progress.kept.get(key_of(each)) == each["Index"] and not each["Alive"] and not seen["Engine"]:
+    for each in inventory["Holders"]:
+        if each["Kind"] == "server" and progress.kept.get(key_of(each)) == each["Index"] and not each["Alive"] and not inventory["Engine"]:
             name = each["Name"]
             raise Conflict(f"The server {name} does not run, or another machine has its name: start it, or remove it with -stolen {name}")

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager, nullcontext
 from typing import NamedTuple
 
 from rostra.cli.flags import Parser
-from rostra.cli.output import Progress, complain
+from rostra.cli.output import Progress, print_error
 from rostra.common.backup.sources import KEY_VARIABLE, Keys, StoredBackup, open_stored, parts_of, peek_seal, size_of
 
 STANDARD_INPUT = ("-", "/dev/stdin")
@@ -33,9 +33,9 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]
     keys = Keys(key_file)
     with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:
         for note in stored.notes:
-            complain(f"Warning: {note}")
+            print_error(f"Warning: {note}")
         if stored.name != path:
-            complain(f"The newest backup is {stored.name}")
+            print_error(f"The newest backup is {stored.name}")
 
         def parts() -> Generator[bytes]:
             with Progress(doing, stored.size) as progress:

@@ -40,16 +40,16 @@ class Child:
         self._group = os.getpgrp() if _is_in_foreground() else 0
         self._code: int | None = None
         self._waiting = threading.Lock()
-        self._socket, theirs = socket.socketpair()
+        self._socket, guard_socket = socket.socketpair()
         self._lines = self._socket.makefile("rb")
         try:
-            with theirs:
+            with guard_socket:
                 self._guard = subprocess.Popen(  # noqa: S603
-                    [sys.executable, "-I", "-S", GUARD, str(theirs.fileno()), str(self._group), str(GRACE_S), *command],
+                    [sys.executable, "-I", "-S", GUARD, str(guard_socket.fileno()), str(self._group), str(GRACE_S), *command],
                     bufsize=0,
                     stdin=stdin,
                     env={**os.environ, **variables},
-                    pass_fds=[theirs.fileno()],
+                    pass_fds=[guard_socket.fileno()],
                     process_group=0,  # a signal to the group of this process must not kill the guard too
                 )
             self.pid = int(self._lines.readline() or -errno.ECHILD)
@@ -67,7 +67,7 @@ class Child:
         if kind is None:
             with suppress(ConnectionError):  # the guard has exited
                 self._socket.send(b".")
-        self.end()
+        self.terminate()
         self._close()
 
     def feed(self, data: bytes) -> None:
@@ -92,7 +92,7 @@ class Child:
         with suppress(ProcessLookupError, PermissionError):
             os.kill(self.pid if self._group else -self.pid, number)
 
-    def end(self) -> bool:
+    def terminate(self) -> bool:
         """Terminates the child and all its descendants, and waits for them. Returns whether they exited within ``GRACE_S``, without
         SIGKILL."""
         with suppress(OSError):  # the guard has exited

@@ -34,29 +34,29 @@ IS_MACOS: bool = sys.platform == "darwin"
 class Guard:
     """Starts and supervises the child. Raises ``OSError`` if it cannot be started."""
 
-    def __init__(self, channel: int, group: int, program: list[str]) -> None:
+    def __init__(self, channel: int, group: int, argv: list[str]) -> None:
         self._channel = channel
-        self._command = os.getppid()
+        self._command_pid = os.getppid()
         self._group = group
         self._seen: dict[int, int] = {}
         """On macOS, the descendants at the last search, each with its process group."""
-        self._woken, wake = os.pipe()
+        self._wakeup_fd, wake = os.pipe()
         os.set_blocking(wake, False)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
         _prctl(PR_SET_CHILD_SUBREAPER, 1)
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
-        self._program = _start(program, group, mask)
+        self._child_pid = _start(argv, group, mask)
         for number in FORWARDED:  # set after the fork, so that the child ignores the same signals as the command
             signal.signal(number, self._forward)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         os.closerange(0, 2)  # the other end of a pipe must notice when the child closes it
-        _report(channel, self._program)
+        _report(channel, self._child_pid)
 
     def run(self, grace_s: float) -> int:
         """Supervises the child until the command releases it or requests termination. Returns the exit code of the guard."""
-        while self._channel not in select.select([self._channel, self._woken], [], [])[0]:
-            os.read(self._woken, 4096)
+        while self._channel not in select.select([self._channel, self._wakeup_fd], [], [])[0]:
+            os.read(self._wakeup_fd, 4096)
             self._reap()
         with suppress(ConnectionError):
             if os.read(self._channel, 1):
@@ -75,34 +75,34 @@ class Guard:
         """Reaps the children that have exited. Returns whether any are left."""
         with suppress(ChildProcessError):
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == self._program:
+                if ended[0] == self._child_pid:
                     _report(self._channel, os.waitstatus_to_exitcode(ended[1]))
             return True
         return False
 
     def _send(self, number: int) -> None:
         """Signals each descendant once. Parents come first, so that a script does not continue with its next line."""
-        found = (self._search() if IS_MACOS else _descendants()) or [(self._program, self._group or self._program)]
-        others = [process for process, group in found if group != self._program]
-        for target in (-self._program, *others):
+        found = (self._search() if IS_MACOS else _descendants()) or [(self._child_pid, self._group or self._child_pid)]
+        others = [process for process, group in found if group != self._child_pid]
+        for target in (-self._child_pid, *others):
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(target, number)
 
     def _search(self) -> list[tuple[int, int]]:
         """Replaces ``_descendants`` on macOS. Remembers the result, so that a process is still found after its parent has exited."""
         table = _process_table()
-        found = {pid: group for pid, parent, group in table if parent == os.getpid() or group == self._program or pid in self._seen}
+        found = {pid: group for pid, parent, group in table if parent == os.getpid() or group == self._child_pid or pid in self._seen}
         while children := {pid: group for pid, parent, group in table if parent in found and pid not in found}:
             found |= children
         self._seen = found
         return list(found.items())
 
     def _forward(self, number: int, _: object) -> None:
-        if os.getppid() == self._command:
-            os.kill(self._command, number)
+        if os.getppid() == self._command_pid:
+            os.kill(self._command_pid, number)
 
 
-def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> int:
+def _start(argv: list[str], group: int, mask: set[int | signal.Signals]) -> int:
     """Starts the child, and returns its process ID. A successful exec closes the pipe; otherwise the pipe carries the ``errno``."""
     reader, writer = os.pipe()
     if not (process := os.fork()):
@@ -112,7 +112,7 @@ def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> i
             for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
                 signal.signal(number, signal.SIG_DFL)
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-            os.execvp(program[0] or "/", program)  # noqa: S606
+            os.execvp(argv[0] or "/", argv)  # noqa: S606
         except OSError as error:
             _report(writer, error.errno or 1)
         finally:
@@ -160,11 +160,11 @@ def _report(channel: int, number: int) -> None:
         os.write(channel, b"%d\n" % number)
 
 
-def main(channel_text: str, group: str, grace: str, *program: str) -> int:
+def main(channel_text: str, group: str, grace: str, *argv: str) -> int:
     channel = int(channel_text)
     os.set_inheritable(channel, False)
     try:
-        guard = Guard(channel, int(group), list(program))
+        guard = Guard(channel, int(group), list(argv))
     except OSError as error:
         _report(channel, -(error.errno or 1))
         return 0

@@ -21,7 +21,7 @@ from msgspec import Struct
 from rostra.cli import exits
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api, Refused
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import print_error, reason_of
 from rostra.cli.processes import node_control
 from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.system import has_address, socket_directory
@@ -32,16 +32,16 @@ from rostra.errors import BadRequest, Unavailable
 PORT_STEP: Final = 10
 """Distance between the ports of nodes that share an address."""
 PORT_MAX: Final = 65_535
-MOST_SERVERS: Final = 7
-MOST_CLIENTS: Final = 20
+MAX_SERVERS: Final = 7
+MAX_CLIENTS: Final = 20
 POLL_S: Final = 0.25
-RESPONSE_S: Final = 2.0
+REQUEST_TIMEOUT_S: Final = 2.0
 START_LIMIT_S: Final = 60.0
 """How long ``-start`` waits for the HTTP port, and how long the first start may take before the missing nodes are reported."""
 LAST_LINES: Final = 10
 """The number of log lines that are shown when a node fails."""
 TAIL_BYTES: Final = 1 << 14
-OWN_KEYS: Final = {
+RESERVED_SETTINGS: Final = {
     "node_name": "-node", "node_id": "-node-id", "server": "-server", "roles": "-roles", "bind_addr": "-bind",
     "client_addr": "-client", "advertise_addr": "-advertise", "bootstrap": "-bootstrap", "bootstrap_expect": "-bootstrap-expect",
     "retry_join": "-retry-join", "start_join": "-join", "init": "-init", "init_from": "-init-from", "invite": "-invite",
@@ -69,13 +69,13 @@ class Node(Struct, frozen=True):
 
 def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
     """Runs the cluster until Ctrl-C, and returns the exit code. Every node gets the agent flags ``arguments``."""
-    for flag, count, least, most in (("-servers", servers, 1, MOST_SERVERS), ("-clients", clients, 0, MOST_CLIENTS)):
+    for flag, count, least, most in (("-servers", servers, 1, MAX_SERVERS), ("-clients", clients, 0, MAX_CLIENTS)):
         if not least <= count <= most:
             raise BadRequest(f"rostra up: {flag}: {count} is not a number from {least} to {most}")
     names = [*(f"server-{each + 1}" for each in range(servers)), *(f"client-{each + 1}" for each in range(clients))]
     nodes = [Node(name, f"127.0.0.{index + 1}", is_server=index < servers) for index, name in enumerate(names)]
     requested = review(arguments, os.environ)
-    if taken := [flag for key, flag in OWN_KEYS.items() if key in requested.given]:
+    if taken := [flag for key, flag in RESERVED_SETTINGS.items() if key in requested.given]:
         raise BadRequest(f"rostra up: {', '.join(taken)}: with -servers or -clients, the command sets this for each node; omit the flag")
     ports = {name: requested.values[f"ports.{name}"] for name in SERVER_PORTS}
     if not all(has_address(node.address) for node in nodes):
@@ -88,7 +88,7 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
         found = review(flags[nodes[0]], os.environ)
         if found.loaded is None:
             for problem in found.problems:
-                complain(f"rostra: {problem}")
+                print_error(f"rostra: {problem}")
             return exits.FAILED
         if found.loaded.settings.dev:
             raise BadRequest("rostra up: -dev: a node that starts again needs its data, and -dev keeps none; omit the flag")
@@ -164,18 +164,18 @@ class _Cluster(ProcessGroup):
         self._ports = ports
         self._directory = directory
         self._is_ready = False
-        self._endings: dict[str, asyncio.Task[str]] = {}
+        self._exit_tasks: dict[str, asyncio.Task[str]] = {}
         """For each node, the task that waits for its latest process. Its result describes how the process exited."""
         self._starting = asyncio.Lock()
         """Held while a process is created, so that no node starts twice, and none after the stop has started."""
 
     async def run(self, listener: socket.socket) -> int:
         """Returns the exit code: 1 if a node failed at the start, or did not stop in time."""
-        self._take_terminal()
-        self._say(f"starting {len(self._nodes)} node{'s' * (len(self._nodes) > 1)}; data and logs are in {self._directory}")
+        self._set_up_terminal()
+        self._print_status(f"starting {len(self._nodes)} node{'s' * (len(self._nodes) > 1)}; data and logs are in {self._directory}")
         for node in self._nodes.values():
             await self._start(node)
-        control = await node_control.serve(listener, self._obey)
+        control = await node_control.serve(listener, self._handle_request)
         progress = asyncio.create_task(self._show_progress())
         await self._stopping.wait()
         progress.cancel()
@@ -183,14 +183,14 @@ class _Cluster(ProcessGroup):
         async with self._starting:
             # stops without leaving the cluster, so that all nodes can rejoin
             await asyncio.gather(*(self._stop(name, signal.SIGUSR2) for name in self._running))
-        await asyncio.gather(*self._endings.values())
+        await asyncio.gather(*self._exit_tasks.values())
         return self._code
 
     async def _start(self, node: Node) -> None:
         process = await self._spawn(node.name, ["agent", *self._flags[node]], self._logs[node])
         location = node.endpoint(self._ports["http"]) if node.port_offset else node.address
-        self._say(f"{node.name} is process {process.pid}, at {location}")
-        self._endings[node.name] = asyncio.create_task(self._follow(node, process))
+        self._print_status(f"{node.name} is process {process.pid}, at {location}")
+        self._exit_tasks[node.name] = asyncio.create_task(self._follow(node, process))
 
     async def _follow(self, node: Node, process: asyncio.subprocess.Process) -> str:
         """Waits until a node's process exits. Prints and returns a description of how it exited."""
@@ -198,52 +198,56 @@ class _Cluster(ProcessGroup):
         if code > 0:
             self._show(node.name, await asyncio.to_thread(_last_lines, self._logs[node]))
         del self._running[node.name]
-        ending = f"{node.name} " + (
+        exit_message = f"{node.name} " + (
             f"was killed by signal {-code}" if code < 0 else f"failed with exit code {code}" if code else "has stopped"
         )
         if (code > 0 and not self._is_ready) or (code not in (0, -signal.SIGUSR2) and self._stopping.is_set()):
             self._code = exits.FAILED
             self._stopping.set()
-        self._say(ending if self._stopping.is_set() else f"{ending}; to start it again: {self._command('start', node.name)}")
-        return ending
+        self._print_status(
+            exit_message if self._stopping.is_set() else f"{exit_message}; to start it again: {self._command('start', node.name)}"
+        )
+        return exit_message
 
     async def _show_progress(self) -> None:
         """Reports each node as soon as it knows the leader, and then prints how to use the cluster."""
         loop = asyncio.get_running_loop()
         waiting, remind_at = list(self._nodes.values()), loop.time() + START_LIMIT_S
-        self._say("waiting for the servers to elect a leader")
+        self._print_status("waiting for the servers to elect a leader")
         while waiting:
             await asyncio.sleep(POLL_S)
             for node in tuple(waiting):
                 if leader := await self._leader_of(node):
                     waiting.remove(node)
                     names = (each.name for each in self._nodes.values() if each.endpoint(self._ports["server"]) == leader)
-                    self._say(f"{node.name} has joined; the leader is {next(names, leader)}")
+                    self._print_status(f"{node.name} has joined; the leader is {next(names, leader)}")
             if waiting and loop.time() > remind_at:
                 remind_at += START_LIMIT_S
-                self._say(f"still waiting for {', '.join(node.name for node in waiting)}; see the logs in {self._directory}")
+                self._print_status(f"still waiting for {', '.join(node.name for node in waiting)}; see the logs in {self._directory}")
         self._is_ready = True
         example = list(self._nodes)[min(1, len(self._nodes) - 1)]
-        self._say(f"the cluster is ready; the console is at http://127.0.0.1:{self._ports['http']}/ui/")
-        self._say("in another terminal:")
-        self._say(f"  leave gracefully:  {self._command('stop', example)}")
-        self._say(f"  crash:             {self._command('kill', example)}")
-        self._say(f"  start again:       {self._command('start', example)}")
-        self._say("commands connect to server-1; to use another node, add -http-addr with its address and port")
-        self._say("Ctrl-C stops all nodes")
+        self._print_status(f"the cluster is ready; the console is at http://127.0.0.1:{self._ports['http']}/ui/")
+        self._print_status("in another terminal:")
+        self._print_status(f"  leave gracefully:  {self._command('stop', example)}")
+        self._print_status(f"  crash:             {self._command('kill', example)}")
+        self._print_status(f"  start again:       {self._command('start', example)}")
+        self._print_status("commands connect to server-1; to use another node, add -http-addr with its address and port")
+        self._print_status("Ctrl-C stops all nodes")
 
     async def _leader_of(self, node: Node) -> str | None:
         """Returns the leader's address according to the node: an empty string if it knows no leader, and None if it does not respond."""
         api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
         try:
-            response = await asyncio.to_thread(api.request, "GET", "/v1/status/leader", "asking for the leader", timeout_s=RESPONSE_S)
+            response = await asyncio.to_thread(
+                api.request, "GET", "/v1/status/leader", "asking for the leader", timeout_s=REQUEST_TIMEOUT_S
+            )
         except Refused:
             return ""
         except Unavailable:
             return None
         return response.body.decode(errors="replace").strip().strip('"')
 
-    async def _obey(self, verb: str, name: str) -> str:
+    async def _handle_request(self, verb: str, name: str) -> str:
         """Stops, kills or starts a node, and returns when that is done."""
         if (node := self._nodes.get(name)) is None:
             raise BadRequest(f"there is no node {name!r}; the nodes are {', '.join(self._nodes)}")
@@ -251,9 +255,9 @@ class _Cluster(ProcessGroup):
             return await self._start_again(node)
         if name not in self._running:
             raise BadRequest(f"{name} does not run; to start it again: {self._command('start', name)}")
-        ending = self._endings[name]
+        exit_task = self._exit_tasks[name]
         await self._stop(name, signal.SIGKILL if verb == "kill" else signal.SIGINT)
-        return await asyncio.shield(ending)
+        return await asyncio.shield(exit_task)
 
     async def _start_again(self, node: Node) -> str:
         """Restarts a node. Waits only for its HTTP port, because there may be no leader until further servers are started."""
@@ -265,17 +269,17 @@ class _Cluster(ProcessGroup):
             _check_ports(node, self._ports)
             await self._start(node)
         loop = asyncio.get_running_loop()
-        ending, deadline = self._endings[node.name], loop.time() + START_LIMIT_S
+        exit_task, deadline = self._exit_tasks[node.name], loop.time() + START_LIMIT_S
         while await self._leader_of(node) is None:
-            if ending.done() or loop.time() > deadline:
-                problem = ending.result() if ending.done() else f"{node.name} runs, but does not answer yet"
+            if exit_task.done() or loop.time() > deadline:
+                problem = exit_task.result() if exit_task.done() else f"{node.name} runs, but does not answer yet"
                 raise Unavailable(f"{problem}; see {self._directory / node.name}.log")
             await asyncio.sleep(POLL_S)
         return f"{node.name} has started"
 
     def _reload(self) -> None:
         # a closed terminal also sends SIGHUP, and only a write detects that it is gone
-        self._say("the nodes are reloading their configuration")
+        self._print_status("the nodes are reloading their configuration")
         super()._reload()
 
     def _command(self, verb: str, name: str) -> str:

@@ -22,14 +22,14 @@ from rostra.common.system import peer_user, socket_address
 from rostra.errors import AddressTaken, BadRequest, RostraError, Unavailable
 
 VERBS: Final = ("stop", "kill", "start")
-USUAL_PORT: Final = 8500
-RESPONSE_S: Final = 120.0
+DEFAULT_HTTP_PORT: Final = 8500
+REQUEST_TIMEOUT_S: Final = 120.0
 """Longer than a node may take to stop or to start."""
 
 
 def command(port: int, verb: str, name: str) -> str:
     """Returns the command line that applies ``verb`` to a node of the cluster with this HTTP port."""
-    return f"rostra up -{verb} {name}" + ("" if port == USUAL_PORT else f" -http-port {port}")
+    return f"rostra up -{verb} {name}" + ("" if port == DEFAULT_HTTP_PORT else f" -http-port {port}")
 
 
 @contextmanager
@@ -54,8 +54,8 @@ def listen(port: int) -> Iterator[socket.socket]:
             remove_closed_socket(address)
 
 
-async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[str]]) -> asyncio.Server:
-    """Calls ``obey(verb, node)`` for each request. The response is its result, or its ``RostraError``."""
+async def serve(listener: socket.socket, handle: Callable[[str, str], Awaitable[str]]) -> asyncio.Server:
+    """Calls ``handle(verb, node)`` for each request. The response is its result, or its ``RostraError``."""
 
     async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -64,7 +64,7 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
                     return
                 verb, name = map(str, json.loads(await reader.readline()))
                 try:
-                    result = [True, await obey(verb, name)]
+                    result = [True, await handle(verb, name)]
                 except RostraError as error:
                     result = [False, str(error)]
                 writer.write(json.dumps(result).encode() + b"\n")
@@ -78,7 +78,7 @@ async def serve(listener: socket.socket, obey: Callable[[str, str], Awaitable[st
 def send_request(port: int, verb: str, name: str) -> str:
     """Sends a request, and returns the response text once it has been carried out. Raises ``RostraError`` on failure."""
     with socket.socket(socket.AF_UNIX) as connection:
-        connection.settimeout(RESPONSE_S)
+        connection.settimeout(REQUEST_TIMEOUT_S)
         try:
             connection.connect(_address(port))
             if not _is_own_user(connection):

@@ -49,7 +49,7 @@ class ProcessGroup:
         self._is_interrupted = False
         self._code = exits.OK
 
-    def _take_terminal(self) -> None:
+    def _set_up_terminal(self) -> None:
         """Sets up the output and the signal handlers. From now on, a stop signal or the loss of the terminal sets ``_stopping``."""
         loop = asyncio.get_running_loop()
         self._output = Writer("stdout", _Terminal(lambda: loop.call_soon_threadsafe(self._stopping.set)), plain_notice)
@@ -88,14 +88,14 @@ class ProcessGroup:
             self._send_all(signal.SIGKILL)
             return
         self._is_interrupted = True
-        self._say("stopping; a second Ctrl-C kills the processes")
+        self._print_status("stopping; a second Ctrl-C kills the processes")
         self._stopping.set()
 
     def _send_all(self, number: signal.Signals) -> None:
         for process in self._running.values():
             send(process, number)
 
-    def _say(self, text: str) -> None:
+    def _print_status(self, text: str) -> None:
         self._show("up", [os.fsencode(text)])
 
     def _show(self, label: str, lines: Sequence[bytes]) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rostra.cli import exits
-from rostra.cli.described import commands
+from rostra.cli.command_metadata import commands
 from rostra.cli.main import CLIENTS
 
 from ..conftest import FakeAgent, Rostra

@@ -157,7 +157,7 @@ def test_an_explanation_that_takes_longer_is_asked_for_again(rostra: Rostra, age
     monkeypatch.setattr(explain, "PAUSE_S", 0)
     show(agent, row("a", None))
     outcome = rostra("explain", "web")
-    assert (outcome.code, outcome.out, len(agent.requests)) == (exits.FAILED, "", explain.TRIES)
+    assert (outcome.code, outcome.out, len(agent.requests)) == (exits.FAILED, "", explain.MAX_ATTEMPTS)
     assert "try again" in outcome.err
     response = dict(agent.responses[PATH])
     tries = iter([[row("a", None)], [row("a", IN_DNS)]])

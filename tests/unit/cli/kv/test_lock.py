@@ -18,7 +18,7 @@ import pytest
 from rostra.cli import exits
 from rostra.cli.commands import lock
 from rostra.cli.kv import lock_recipe
-from rostra.cli.kv.lock_recipe import Mutex, joined
+from rostra.cli.kv.lock_recipe import Mutex, key_under
 
 from ..conftest import Rostra, Server
 
@@ -83,7 +83,7 @@ class Agent:
 @pytest.fixture
 def fragile(monkeypatch: pytest.MonkeyPatch) -> Iterator[Agent]:
     """An agent, and a command that renews every 20 ms and gives up after 300."""
-    monkeypatch.setattr(lock, "RENEW_S", 0.02)
+    monkeypatch.setattr(lock, "RENEW_INTERVAL_S", 0.02)
     monkeypatch.setattr(lock, "RETRY_S", 0.02)
     monkeypatch.setattr(lock, "TTL_S", 0.3)
     agent = Agent()
@@ -155,4 +155,4 @@ def test_a_program_on_a_terminal_can_ask_for_a_password(fragile: Agent) -> None:
     ("prefix", "key"), [("a", "a/.lock"), ("/a/", "a/.lock"), ("a//b/", "a/b/.lock"), ("", ".lock"), ("/", ".lock"), ("./a", "a/.lock")]
 )
 def test_the_key_of_a_lock_has_one_slash_between_its_parts(prefix: str, key: str) -> None:
-    assert joined(prefix, ".lock") == key
+    assert key_under(prefix, ".lock") == key

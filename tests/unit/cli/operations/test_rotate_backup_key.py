@@ -23,7 +23,7 @@ def status(**server):
 def test_the_file_keeps_its_keys(tmp_path, capsys, encoding):
     file = tmp_path / "backup.key"
     file.write_bytes(OLD_KEY.strip().replace("\n", "\r\n").encode(encoding))
-    rotate_backup_key.change(Agent(status(), status()), file)
+    rotate_backup_key.change_backup_key(Agent(status(), status()), file)
     old, new = map(recipient_of, read_keys(str(file)))
     assert (old, file.stat().st_mode & 0o777) == (OLD, 0o600)
     assert f"sealed to {new}." in capsys.readouterr().out
@@ -38,13 +38,13 @@ def test_a_refusal_leaves_the_file_alone(tmp_path, text, response, error):
     file = tmp_path / "backup.key"
     file.write_text(text)
     with pytest.raises(error):
-        rotate_backup_key.change(Agent(response), file)
+        rotate_backup_key.change_backup_key(Agent(response), file)
     assert file.read_text() == text
 
 
 def test_a_private_key_is_not_sent():
     with pytest.raises(BadRequest, match="public half"):
-        rotate_backup_key.change(Agent(), None, OLD_KEY.split()[-1])
+        rotate_backup_key.change_backup_key(Agent(), None, OLD_KEY.split()[-1])
 
 
 @pytest.mark.parametrize(

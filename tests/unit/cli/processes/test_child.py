@@ -137,7 +137,7 @@ def test_what_ignores_sigterm_is_killed(stack: ExitStack, monkeypatch: pytest.Mo
     monkeypatch.setattr(child, "GRACE_S", 0.05)
     started, daemon = start(stack, "setsid sh -c \"trap '' TERM; echo \\$\\$ >&3; exec sleep 100\" & wait")
     with started:
-        assert not started.end()
+        assert not started.terminate()
         assert started.wait() == -signal.SIGTERM
     assert have_ended([daemon])
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.cli.processes.local_cluster import OWN_KEYS, Node, on_one_address
+from rostra.cli.processes.local_cluster import RESERVED_SETTINGS, Node, on_one_address
 from rostra.config.load import review
 from rostra.errors import BadRequest
 from tests.support.ports import Ports
@@ -53,7 +53,7 @@ def test_a_wrong_flag_of_a_cluster_is_named(rostra: Rostra, words: str, named: s
 
 
 def test_the_settings_that_the_cluster_decides_exist() -> None:
-    assert set(OWN_KEYS) <= set(review([], {}).values)
+    assert set(RESERVED_SETTINGS) <= set(review([], {}).values)
 
 
 def test_a_taken_port_of_any_node_is_named_before_one_starts(rostra: Rostra, tmp_path: Path) -> None:

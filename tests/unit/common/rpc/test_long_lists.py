@@ -8,7 +8,7 @@ from pathlib import PurePath
 
 from google.protobuf import descriptor_pool
 
-from rostra.cli.commands.proto import BETWEEN_AGENTS
+from rostra.cli.commands.proto import INTERNAL_FILES
 from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.rpc.pages import CLIENT_BYTES
 from rostra.xds import endpoints
@@ -66,7 +66,7 @@ def public_methods():
     for path in offered(ListenerKind.GRPC_PORT):
         if path.startswith("/rostra.v1."):
             method = descriptor_pool.Default().FindMethodByName(path[1:].replace("/", "."))
-            if PurePath(method.containing_service.file.name).name not in BETWEEN_AGENTS:
+            if PurePath(method.containing_service.file.name).name not in INTERNAL_FILES:
                 yield method
 
 

@@ -17,9 +17,9 @@ from typing import Final
 import msgspec
 
 from rostra.cli.http_api import Api, Refused
-from rostra.cli.moving.differences import Difference, How
-from rostra.cli.moving.sources import Source
-from rostra.cli.output import tracked
+from rostra.cli.migration.differences import Difference, DifferenceKind
+from rostra.cli.migration.sources import Source
+from rostra.cli.output import with_progress
 from rostra.common.access import Resource, read_rules
 from rostra.common.access.authorization_checks import MAX_AUTHORIZATION_CHECKS
 from rostra.common.access.levels import NAMED
@@ -28,7 +28,7 @@ from rostra.common.model.access import Policy, Role, Token
 from rostra.errors import BadRequest
 
 ANY_NAME: Final = "~"
-SHOWN: Final = 3
+MAX_EXAMPLES: Final = 3
 _RESOURCES: Final = frozenset({*NAMED, Resource.ACL, Resource.KEYRING, Resource.OPERATOR})
 
 Subject = tuple[str, str]
@@ -51,7 +51,7 @@ class PermissionComparison:
         database.execute("CREATE TABLE grants (id PRIMARY KEY, content)")
         database.execute("CREATE TABLE tokens (side, accessor, secret, name, content, PRIMARY KEY (side, accessor))")
 
-    def noting(self, side: str, records: Iterable[Record]) -> Iterator[Record]:
+    def collecting(self, side: str, records: Iterable[Record]) -> Iterator[Record]:
         """Yields the records unchanged, and stores the policies, roles and unexpired tokens among them."""
         for record in records:
             if isinstance(record, Policy | Role):
@@ -61,24 +61,26 @@ class PermissionComparison:
                 self._database.execute("INSERT OR REPLACE INTO tokens VALUES (?, ?, ?, ?, ?)", row)
             yield record
 
-    def found(self, first: Source, second: Source) -> Iterator[Difference]:
+    def find(self, first: Source, second: Source) -> Iterator[Difference]:
         """Yields a difference for each group of equal tokens whose permissions differ between the clusters, or cannot be checked."""
         groups = self._database.execute("""
             SELECT min(a.rowid), count(*) FROM tokens a JOIN tokens b USING (accessor, secret, content)
             WHERE a.side = 'first' AND b.side = 'second' GROUP BY a.content
         """).fetchall()
-        for row, count in tracked(groups, "Comparing rights"):
+        for row, count in with_progress(groups, "Comparing rights"):
             secret, name, content = self._database.execute("SELECT secret, name, content FROM tokens WHERE rowid = ?", (row,)).fetchone()
             name += f" and {count - 1} more with its links" if count > 1 else ""
             checks = self._authorization_checks(content)
             try:
-                ours, theirs = (_authorize(source.api(secret), checks) for source in (first, second))
+                first_results, second_results = (_authorize(source.api(secret), checks) for source in (first, second))
             except (Refused, BadRequest) as error:
-                yield Difference("rights of token", name, How.UNKNOWN, shown(str(error).replace(secret, "…")))
+                yield Difference("rights of token", name, DifferenceKind.UNKNOWN, shown(str(error).replace(secret, "…")))
                 continue
-            if unequal := [check for check, one, other in zip(checks, ours, theirs, strict=True) if one != other]:
-                examples = ", ".join("{Resource} {Segment!r} {Access}".format(**each) for each in unequal[:SHOWN])
-                yield Difference("rights of token", name, How.DIFFERS, shown(examples + (", …" if len(unequal) > SHOWN else "")))
+            if unequal := [check for check, one, other in zip(checks, first_results, second_results, strict=True) if one != other]:
+                examples = ", ".join("{Resource} {Segment!r} {Access}".format(**each) for each in unequal[:MAX_EXAMPLES])
+                yield Difference(
+                    "rights of token", name, DifferenceKind.DIFFERS, shown(examples + (", …" if len(unequal) > MAX_EXAMPLES else ""))
+                )
 
     def _authorization_checks(self, content: bytes) -> list[dict[str, str]]:
         subjects = {(resource.value, ANY_NAME if resource in NAMED else "") for resource in _RESOURCES}

@@ -11,8 +11,8 @@ from msgspec import Struct
 
 from rostra.agent.consul.files import live_members
 from rostra.agent.consul.registrations import Registrations
-from rostra.cli.moving.differences import has_ttl
-from rostra.cli.moving.sources import Source
+from rostra.cli.migration.differences import has_ttl
+from rostra.cli.migration.sources import Source
 from rostra.common.agent_api.rules import is_script
 from rostra.common.backup.records import advised_first_index, shown
 from rostra.common.files.shared_directory import is_in_consuls
@@ -28,7 +28,7 @@ RECORDS_PER_S: Final = 2_000
 BYTES_PER_S: Final = 5 << 20
 """The throughput of a save, a restore and a comparison together, on one core."""
 MIB: Final = 1 << 20
-TRANSACTION_BYTES: Final = 4096
+TRANSACTION_OVERHEAD_BYTES: Final = 4096
 """The size of a transaction in addition to its base64 value."""
 
 
@@ -84,10 +84,10 @@ class Forecast(Struct, rename="pascal"):
         self.lost += [str(finding) for finding in reader.findings if not finding.is_internal]
         if reader.unlisted:
             self.lost.append(f"{reader.unlisted} further records")
-        theirs, ours = reader.meta.datacenter, values.get("datacenter")
-        self.other_datacenters.discard(theirs)
-        if theirs and ours and theirs != ours:
-            self.refused.append(f"the snapshot is of the datacenter {shown(theirs)}, and the configuration is of {ours}")
+        in_snapshot, configured = reader.meta.datacenter, values.get("datacenter")
+        self.other_datacenters.discard(in_snapshot)
+        if in_snapshot and configured and in_snapshot != configured:
+            self.refused.append(f"the snapshot is of the datacenter {shown(in_snapshot)}, and the configuration is of {configured}")
         if with_ttl:
             self.warnings.append(f"{with_ttl} sessions have a TTL: each expires and releases its locks if the pause exceeds its TTL")
         self._advise(reader.meta.index, largest, values)
@@ -105,7 +105,7 @@ class Forecast(Struct, rename="pascal"):
         if "raft_first_index" in self.settings:
             self.settings["bootstrap_expect"] = 1
         if largest > SMALL_VALUE_BYTES:
-            needs = {"limits.kv_max_value_size": largest, "limits.txn_max_req_len": largest * 4 // 3 + TRANSACTION_BYTES}
+            needs = {"limits.kv_max_value_size": largest, "limits.txn_max_req_len": largest * 4 // 3 + TRANSACTION_OVERHEAD_BYTES}
             for key, size in needs.items():
                 if values.get(key, 0) < min(size, MAX_VALUE_BYTES):
                     self.settings[key] = min(math.ceil(size / MIB) * MIB, MAX_VALUE_BYTES)

@@ -13,7 +13,7 @@ from rostra.cli.main import COMMANDS, SERVERS, function_of
 from rostra.config.key import Kind
 from rostra.config.keys import GROUPS
 
-FILES = ("path", "FILE", "FOLDER")
+FILE_METAVARS = ("path", "FILE", "FOLDER")
 """Placeholders in a usage text which indicate that the value is a path."""
 FILE_FLAGS = ("config-file", "config-dir", "data-dir", "log-file", "pid-file")
 
@@ -38,14 +38,14 @@ class CommandText(NamedTuple):
 
     @property
     def takes_files(self) -> bool:
-        return any(word in self.arguments for word in FILES)
+        return any(word in self.arguments for word in FILE_METAVARS)
 
 
 def commands() -> Iterator[CommandText]:
     """Yields every command in the order of ``rostra -h``, which lists the server commands first."""
-    of_servers = tuple(sorted(_server_flags()))
+    server_flags = tuple(sorted(_server_flags()))
     for name, summary in SERVERS.items():
-        yield CommandText(name, summary, of_servers)
+        yield CommandText(name, summary, server_flags)
     for name, summary in COMMANDS.items():
         if name == "help":  # its arguments name the command to describe
             yield CommandText(name, summary, (), "[COMMAND]")
@@ -65,7 +65,7 @@ def parser_of(command: str) -> Parser:
 
 def _flags(parser: Parser) -> Iterator[FlagText]:
     for flag in parser.flags.values():
-        yield FlagText(flag.name, flag.text, flag.metavar, tuple(flag.choices), flag.metavar in FILES)
+        yield FlagText(flag.name, flag.text, flag.metavar, tuple(flag.choices), flag.metavar in FILE_METAVARS)
 
 
 def _server_flags() -> Iterator[FlagText]:

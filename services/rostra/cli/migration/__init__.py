@@ -2,7 +2,7 @@
 
 ``sources``      reads a snapshot file, or the snapshot of a running cluster, as a stream of records
 ``forecast``     predicts what a migration would lose, which settings it needs, and its downtime
-``compared``     reduces a record to the fields that matter in a comparison
+``comparable_records``     reduces a record to the fields that matter in a comparison
 ``differences``  stores the records of two sources in a temporary database, and finds their differences
 ``permissions``  compares what each token may do in two running clusters
 """

@@ -21,43 +21,43 @@ from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
 
 _INDEXES: Final = ("CreateIndex", "ModifyIndex")
-_MAPS_OF_USERS: Final = ("Meta", "NodeMeta", "ServiceMeta")
+_USER_DEFINED_MAPS: Final = ("Meta", "NodeMeta", "ServiceMeta")
 """In these maps, a key with an empty value differs from an absent key."""
 
 
-class Compared(NamedTuple):
+class ComparableRecord(NamedTuple):
     """The fields to compare. ``key`` identifies the record among those of its kind."""
 
     key: bytes
     fields: dict[str, Any]
 
 
-def compared(record: Record) -> Compared | None:
+def to_comparable(record: Record) -> ComparableRecord | None:
     """Returns the comparable form of a record, or None if the record is not compared."""
     match record:
         case KeyValue():
-            return Compared(record.key, _without_empty(to_consul(record)))
+            return ComparableRecord(record.key, _without_empty(to_consul(record)))
         case Node():
             meta = {name: value for name, value in record.meta.items() if not name.startswith("consul-")}
-            return _of(replace(record, meta=meta), record.name.lower())
+            return _comparable(replace(record, meta=meta), record.name.lower())
         case ServiceOnNode() if record.service.id != CONSUL_SERVICE:
-            return _of(record.service, node_entry_key(record.node, record.service.id))
+            return _comparable(record.service, node_entry_key(record.node, record.service.id))
         case Check():
-            return _of(replace(record, output="", service_tags=(), status_since_ns=0), node_entry_key(record.node, record.check_id))
+            return _comparable(replace(record, output="", service_tags=(), status_since_ns=0), node_entry_key(record.node, record.check_id))
         case Policy() if record.id in (MANAGEMENT_POLICY, READ_ONLY_POLICY):
             return None
         case PreparedQuery():
-            return _of(replace(record, service=replace(record.service, written_empty=())), record.id)
+            return _comparable(replace(record, service=replace(record.service, written_empty=())), record.id)
         case Session() | Policy() | Role() | BindingRule():
-            return _of(record, record.id)
+            return _comparable(record, record.id)
         case Token():
-            return _of(record, record.accessor_id)
+            return _comparable(record, record.accessor_id)
         case AuthMethod():
-            return _of(record, record.name)
+            return _comparable(record, record.name)
         case AutopilotConfiguration():
-            return _of(record, "")
+            return _comparable(record, "")
         case Bootstrap():
-            return Compared(b"", {})
+            return ComparableRecord(b"", {})
         case _:
             return None
 
@@ -67,13 +67,15 @@ def node_entry_key(node: str, entry_id: str) -> str:
     return f"{node}\0{entry_id}".lower()
 
 
-def _of(record: Any, key: str) -> Compared:
-    return Compared(key.encode(), _without_empty({name: value for name, value in to_consul(record).items() if name not in _INDEXES}))
+def _comparable(record: Any, key: str) -> ComparableRecord:
+    return ComparableRecord(
+        key.encode(), _without_empty({name: value for name, value in to_consul(record).items() if name not in _INDEXES})
+    )
 
 
 def _without_empty(value: Any, *, keeps_empty: bool = False) -> Any:
     """Returns the value with all empty fields removed and all maps sorted, recursively."""
     if isinstance(value, dict):
-        pairs = ((name, _without_empty(each, keeps_empty=name in _MAPS_OF_USERS)) for name, each in sorted(value.items()))
+        pairs = ((name, _without_empty(each, keeps_empty=name in _USER_DEFINED_MAPS)) for name, each in sorted(value.items()))
         return {name: each for name, each in pairs if each or keeps_empty}
     return [_without_empty(each) for each in value] if isinstance(value, list) else value

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgpack
 from msgspec import Struct
 
-from rostra.cli.moving.compared import compared, node_entry_key
+from rostra.cli.migration.comparable_records import node_entry_key, to_comparable
 from rostra.common.backup.records import KINDS, Record, identify
 from rostra.common.model.access import Token
 from rostra.common.model.catalog import Check, HealthStatus
@@ -36,7 +36,7 @@ _UNEQUAL: Final = """
 """
 
 
-class How(enum.Enum):
+class DifferenceKind(enum.Enum):
     """How a record differs. ``EXPIRED`` means that elapsed time alone explains it, and ``UNKNOWN`` that it could not be compared."""
 
     ONLY_FIRST = "only in the first"
@@ -51,7 +51,7 @@ class Difference(Struct, frozen=True, rename="pascal"):
 
     kind: str
     name: str
-    how: How
+    how: DifferenceKind
     detail: str = ""
 
     def __str__(self) -> str:
@@ -73,7 +73,7 @@ class Differences:
         rows = filter(None, map(_row, records))
         return self._database.executemany(f"INSERT OR REPLACE INTO {side} VALUES (?, ?, ?, ?, ?, ?)", rows).rowcount  # noqa: S608
 
-    def found(self, *, expired_at_ns: int | None) -> Iterator[Difference]:
+    def find(self, *, expired_at_ns: int | None) -> Iterator[Difference]:
         """Yields the differences. If ``expired_at_ns`` gives the current time, those that elapsed time explains are marked ``EXPIRED``."""
         for _, key, kind, name, *packed in self._database.execute(_UNEQUAL):
             first, second, before, after = (None if each is None else msgpack.unpackb(each) for each in packed)
@@ -83,15 +83,18 @@ class Differences:
                 if not fields:
                     continue
             if expired_at_ns is not None and before is not None and self._has_expired(kind, key, before, after, fields, expired_at_ns):
-                yield Difference(kind, name, How.EXPIRED, "its lock" if kind == "key" else "")
+                yield Difference(kind, name, DifferenceKind.EXPIRED, "its lock" if kind == "key" else "")
             else:
-                how = How.ONLY_SECOND if first is None else How.ONLY_FIRST if second is None else How.DIFFERS
+                how = (
+                    DifferenceKind.ONLY_SECOND if first is None else DifferenceKind.ONLY_FIRST if second is None else DifferenceKind.DIFFERS
+                )
                 yield Difference(kind, name, how, ", ".join(sorted(fields)))
 
     def _has_expired(self, kind: str, key: bytes, before: Any, after: Any, fields: list[str], now_ns: int) -> bool:
         """Whether expiry explains a difference.
 
-        ``before`` and ``after`` are the ``_facts`` of the first and second side. ``after`` is None if the second side lacks the record.
+        ``before`` and ``after`` are the ``_expiry_facts`` of the first and second side. ``after`` is None if the second side lacks the
+        record.
         """
         match kind:
             case "check" if fields == ["Status"] and after["is_critical"] and (before["is_ttl"] or after["is_ttl"]):
@@ -113,14 +116,14 @@ class Differences:
 
 
 def _row(record: Record) -> tuple[object, ...] | None:
-    found = compared(record)
+    found = to_comparable(record)
     if found is None:
         return None
     digests = {name: hashlib.blake2b(msgpack.packb(value), digest_size=12).digest() for name, value in found.fields.items()}
-    return _RANKS[type(record)], found.key, *identify(record), msgpack.packb(digests), msgpack.packb(_facts(record))
+    return _RANKS[type(record)], found.key, *identify(record), msgpack.packb(digests), msgpack.packb(_expiry_facts(record))
 
 
-def _facts(record: Record) -> dict[str, object]:
+def _expiry_facts(record: Record) -> dict[str, object]:
     """Returns the properties that decide whether the record can expire."""
     match record:
         case Check():
