@@ -13,7 +13,7 @@ docs/guides/use/python.md has more.
 ``agent``       services and checks of the agent's node
 ``catalog``     nodes and names of services
 ``health``      instances of services; ``choosing`` chooses one
-``httpx``       transports that call a service by its name, and need httpx; ``calling`` is their retry policy
+``httpx``       transports that call a service by its name, and need httpx; ``retry_policy`` is their retry policy
 ``httpx2``      the same for httpx2
 ``keys``        keys and values; ``history`` reads and restores old ones, with ``transactions``; ``key_settings`` follows settings
 ``locks``       locks and elections, with ``sessions``
@@ -24,7 +24,7 @@ docs/guides/use/python.md has more.
 ``sync``        the synchronous client, run by ``portal`` in one of the ``threads``
 ``serving``     registers servers in two lines
 
-``following``   cached values that a watch keeps up to date, for ``choose`` and ``keys.settings``
+``watched_cache``   cached values that a watch keeps up to date, for ``choose`` and ``keys.settings``
 ``watching``    blocking queries
 ``http``        requests, timeouts and retries
 ``pool``        the connection pool; ``connection`` is one connection; ``forks`` protects them from forked children

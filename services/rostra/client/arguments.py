@@ -27,7 +27,7 @@ Moment: TypeAlias = int | datetime
 """A point in the key history: a log index or a time. A time without a zone is local time."""
 
 UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
+DURATION_PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
 """The pattern for one number and unit in a duration such as ``1m30s``."""
 
 
@@ -37,14 +37,14 @@ def checked(function: Function) -> Function:
 
     def call(*args: Any, **options: Any) -> Any:
         converters = _converters(function)
-        first = [converters[name](name, value) for name, value in zip(names, args, strict=False)]
-        named = {name: converters.get(name, _as_it_is)(name, value) for name, value in options.items()}
-        return function(*first, *args[len(names) :], **named)
+        positional = [converters[name](name, value) for name, value in zip(names, args, strict=False)]
+        keywords = {name: converters.get(name, _unchanged)(name, value) for name, value in options.items()}
+        return function(*positional, *args[len(names) :], **keywords)
 
-    async def awaiting(*args: Any, **options: Any) -> Any:
+    async def async_call(*args: Any, **options: Any) -> Any:
         return await call(*args, **options)
 
-    return cast(Function, wraps(function)(awaiting if inspect.iscoroutinefunction(function) else call))
+    return cast(Function, wraps(function)(async_call if inspect.iscoroutinefunction(function) else call))
 
 
 def check_fields(value: Any) -> None:
@@ -57,8 +57,8 @@ def seconds(name: str, value: Any) -> float:
     """Converts a number, a ``timedelta``, or text such as ``"10"`` and ``"1m30s"`` to seconds."""
     if hasattr(value, "total_seconds"):
         return float(value.total_seconds())
-    if isinstance(value, str) and re.fullmatch(f"(?:{PART})+", value):
-        return sum(float(number) * UNITS_S[unit] for number, unit in re.findall(PART, value))
+    if isinstance(value, str) and re.fullmatch(f"(?:{DURATION_PART})+", value):
+        return sum(float(number) * UNITS_S[unit] for number, unit in re.findall(DURATION_PART, value))
     with suppress(TypeError, ValueError, OverflowError):
         if not math.isnan(number := float(value)):
             return value if isinstance(value, int) else number
@@ -75,10 +75,10 @@ def _whole_number(name: str, value: Any) -> int:
 def _moment(name: str, value: Any) -> Moment:
     with suppress(BadSetting):
         return value if isinstance(value, datetime) else _whole_number(name, value)
-    raise _wrong(name, "an index or a datetime", value)
+    raise _wrong_type(name, "an index or a datetime", value)
 
 
-def _truth(name: str, value: Any) -> bool:
+def _boolean(name: str, value: Any) -> bool:
     if isinstance(value, str | bytes):  # "false" would be true
         raise BadSetting(f"{name}: expected True or False, not {value!r:.60}")
     return bool(value)
@@ -90,15 +90,15 @@ def _text(name: str, value: Any) -> str:
     with suppress(TypeError, UnicodeError):
         plain: str | bytes = os.fspath(value)
         return plain if isinstance(plain, str) else plain.decode()
-    raise _wrong(name, "text", value)
+    raise _wrong_type(name, "text", value)
 
 
-def _data(name: str, value: Any) -> bytes:
+def _bytes(name: str, value: Any) -> bytes:
     if isinstance(value, bytes):
         return value
     with suppress(TypeError, UnicodeError):
         return value.encode() if isinstance(value, str) else bytes(memoryview(value))
-    raise _wrong(name, "bytes or text", value)
+    raise _wrong_type(name, "bytes or text", value)
 
 
 def _status(name: str, value: Any) -> Any:
@@ -107,12 +107,12 @@ def _status(name: str, value: Any) -> Any:
     return value
 
 
-def _mapping(each: Convert, name: str, value: Any) -> Mapping[str, Any]:
+def _mapping(convert_item: Convert, name: str, value: Any) -> Mapping[str, Any]:
     try:
         given = dict(value)
     except (TypeError, ValueError):
-        raise _wrong(name, "a dictionary", value) from None
-    converted = {key: item if item is None else each(f"{name}[{key!r}]", item) for key, item in given.items()}
+        raise _wrong_type(name, "a dictionary", value) from None
+    converted = {key: item if item is None else convert_item(f"{name}[{key!r}]", item) for key, item in given.items()}
     return value if isinstance(value, Mapping) and converted == given else converted
 
 
@@ -126,33 +126,33 @@ def _json(name: str, value: Any) -> Any:
     return value
 
 
-def _several(each: Convert, name: str, value: Any) -> Any:
+def _sequence(convert_item: Convert, name: str, value: Any) -> Any:
     """Converts a single item or an iterable to a tuple. A list that needs no conversion stays a list, so that it compares as the caller
     expects."""
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
-        return () if value == "" else (each(name, value),)
+        return () if value == "" else (convert_item(name, value),)
     given = tuple(value)
-    converted = tuple(each(f"{name}[{position}]", item) for position, item in enumerate(given))
+    converted = tuple(convert_item(f"{name}[{position}]", item) for position, item in enumerate(given))
     return value if isinstance(value, list) and converted == given else converted
 
 
-def _one_of(kinds: tuple[type, ...], name: str, value: Any) -> Any:
+def _instance_of(kinds: tuple[type, ...], name: str, value: Any) -> Any:
     if not isinstance(value, kinds):
         module = "rostra.client.sync" if kinds[0].__module__.endswith(".sync") else "rostra.client"
-        raise _wrong(name, f"{module}.{kinds[0].__name__}", value)
+        raise _wrong_type(name, f"{module}.{kinds[0].__name__}", value)
     return value
 
 
-def _as_it_is(name: str, value: Any) -> Any:
+def _unchanged(name: str, value: Any) -> Any:
     return value
 
 
-def _wrong(name: str, expected: str, value: object) -> BadSetting:
+def _wrong_type(name: str, expected: str, value: object) -> BadSetting:
     return BadSetting(f"{name}: expected {expected}, not {'None' if value is None else type(value).__name__}")
 
 
-PLAIN: Final[Mapping[str, Convert]] = {
-    "float": seconds, "int": _whole_number, "bool": _truth, "str": _text, "bytes | str": _data, "Status": _status,
+SIMPLE_CONVERTERS: Final[Mapping[str, Convert]] = {
+    "float": seconds, "int": _whole_number, "bool": _boolean, "str": _text, "bytes | str": _bytes, "Status": _status,
     "Mapping[str, str]": partial(_mapping, _text), "Mapping[str, Any]": partial(_mapping, _json), "Moment": _moment,
 }  # fmt: skip
 """The converters for simple types, by the text of the annotation. Any other annotation is ``Sequence[…]``, or names classes in the
@@ -170,7 +170,7 @@ def _converter(parameter: inspect.Parameter, module: Any) -> Convert:
     """Returns the converter for one parameter. It replaces None with the parameter's default, if there is one."""
     annotation, default = parameter.annotation, parameter.default
     if annotation is parameter.empty or annotation == "Any":
-        return _as_it_is
+        return _unchanged
     convert = _by_annotation(annotation.removesuffix(" | None"), module)
     if annotation == "bool":
         return convert
@@ -184,8 +184,8 @@ def _converter(parameter: inspect.Parameter, module: Any) -> Convert:
 
 
 def _by_annotation(annotation: str, module: Any) -> Convert:
-    if annotation in PLAIN:
-        return PLAIN[annotation]
+    if annotation in SIMPLE_CONVERTERS:
+        return SIMPLE_CONVERTERS[annotation]
     if annotation.startswith("Sequence["):
-        return partial(_several, _by_annotation(annotation.removeprefix("Sequence[").removesuffix("]"), module))
-    return partial(_one_of, tuple(reduce(getattr, kind.split("."), module) for kind in annotation.split(" | ")))
+        return partial(_sequence, _by_annotation(annotation.removeprefix("Sequence[").removesuffix("]"), module))
+    return partial(_instance_of, tuple(reduce(getattr, kind.split("."), module) for kind in annotation.split(" | ")))

@@ -1,6 +1,6 @@
 """Client-side load balancing: chooses a healthy instance of a service, for ``client.health.choose`` and the httpx transports.
 
-The instances of each service are cached, and a watch keeps the cache up to date (see ``following``).
+The instances of each service are cached, and a watch keeps the cache up to date (see ``watched_cache``).
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import TypeAlias
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import NotFound
-from rostra.client.following import Copies, Copy
 from rostra.client.http import Http, path_of
 from rostra.client.values import CRITICAL, Instance, Known
+from rostra.client.watched_cache import WatchedCache, WatchedValue
 from rostra.client.watching import Watcher
 
 Endpoint: TypeAlias = tuple[str, int]
@@ -41,7 +41,9 @@ class Chooser:
 
     def __init__(self, http: Http) -> None:
         self._http = http
-        self._lists = Copies[tuple[str, str], _List](lambda name: Copy(f"instances of {name[0]}", watch_service(http, *name), _List.of))
+        self._lists = WatchedCache[tuple[str, str], _HealthyInstances](
+            lambda name: WatchedValue(f"instances of {name[0]}", watch_service(http, *name), _HealthyInstances.of)
+        )
         self._avoided: dict[tuple[str, str], float] = {}
         """The monotonic time until which each instance is avoided, by its identity."""
 
@@ -49,14 +51,14 @@ class Chooser:
         """Returns an instance from the cached list without waiting, or None if the list is missing or empty. An endpoint in ``tried`` is
         chosen only if all have been tried."""
         found = self._lists.get_nowait((service, tag))
-        return self._one_of(found, tried) if found else None
+        return self._pick(found, tried) if found else None
 
     async def choose(self, service: str, tag: str, timeout: float | None) -> Instance:
         found, _ = await self._list(service, tag, timeout)
         if not found:
             hint = "; the token may not read all of them" if found.is_filtered else ""
             raise NotFound(f"no healthy instance of {service}" + (f" with the tag {tag}" if tag else "") + hint, 404)
-        return self._one_of(found, ())
+        return self._pick(found, ())
 
     async def known(self, service: str, tag: str, timeout: float | None) -> Known:
         found, is_old = await self._list(service, tag, timeout)
@@ -73,39 +75,39 @@ class Chooser:
     async def close(self) -> None:
         await self._lists.close()
 
-    async def _list(self, service: str, tag: str, timeout: float | None) -> tuple[_List, bool]:
+    async def _list(self, service: str, tag: str, timeout: float | None) -> tuple[_HealthyInstances, bool]:
         return await self._lists.get((service, tag), self._http.timeout if timeout is None else timeout)
 
-    def _one_of(self, found: _List, tried: Collection[Endpoint]) -> Instance:
+    def _pick(self, found: _HealthyInstances, tried: Collection[Endpoint]) -> Instance:
         if not self._avoided and not tried:
-            return random.choices(found.instances, cum_weights=found.summed_weights)[0]
+            return random.choices(found.instances, cum_weights=found.cumulative_weights)[0]
         now = time.monotonic()
-        for identity, end in list(self._avoided.items()):
-            if end <= now:
+        for identity, avoided_until in list(self._avoided.items()):
+            if avoided_until <= now:
                 self._avoided.pop(identity, None)
         untried = [instance for instance in found.instances if endpoint_of(instance) not in tried] or found.instances
         best = [instance for instance in untried if instance.identity not in self._avoided] or untried
-        return random.choices(best, cum_weights=_summed_weights(best))[0]
+        return random.choices(best, cum_weights=_cumulative_weights(best))[0]
 
 
 @dataclass(frozen=True, slots=True)
-class _List:
+class _HealthyInstances:
     """The healthy instances of a service. ``is_filtered`` is true if the agent omitted instances that the token may not read."""
 
     instances: tuple[Instance, ...]
-    summed_weights: Sequence[int]
+    cumulative_weights: Sequence[int]
     is_filtered: bool
 
     @classmethod
-    def of(cls, response: RawResponse) -> _List:
+    def of(cls, response: RawResponse) -> _HealthyInstances:
         instances = instances_in(response, only_healthy=True)
-        return cls(instances, _summed_weights(instances), response.is_filtered)
+        return cls(instances, _cumulative_weights(instances), response.is_filtered)
 
     def __bool__(self) -> bool:
         return bool(self.instances)
 
 
-def _summed_weights(instances: Sequence[Instance]) -> Sequence[int]:
+def _cumulative_weights(instances: Sequence[Instance]) -> Sequence[int]:
     """Returns the running totals of the weights. If all weights are 0, each instance gets the same weight."""
     sums = list(accumulate(instance.weight for instance in instances))
     return sums if sums and sums[-1] else range(1, len(sums) + 1)

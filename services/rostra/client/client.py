@@ -59,7 +59,7 @@ class Client:
         from rostra.client.choosing import Chooser
         from rostra.client.health import Health
         from rostra.client.http import Http
-        from rostra.client.key_settings import settings_copies
+        from rostra.client.key_settings import new_settings_cache
         from rostra.client.keys import Keys
         from rostra.client.sessions import Sessions
         from rostra.client.settings import Settings
@@ -79,7 +79,7 @@ class Client:
         )
         self._http = Http(settings)
         self._chooser = Chooser(self._http)
-        self._settings = settings_copies(self._http)
+        self._settings = new_settings_cache(self._http)
         self.agent = Agent(self._http)
         self.catalog = Catalog(self._http)
         self.health = Health(self._http, self._chooser)

@@ -17,7 +17,7 @@ from rostra.client.settings import Settings
 from rostra.connecting.streams import open_streams, write_if_open
 
 HEAD_SIZE_MAX: Final = 65536
-LARGE: Final = 512 * 1024
+LARGE_BODY_SIZE: Final = 512 * 1024
 """Agents refuse larger bodies by default, so these are announced with ``Expect: 100-continue`` (RFC 9110, section 10.1.1). An agent that
 refuses closes the connection, and its error message would be lost if the body were still being sent."""
 
@@ -68,35 +68,35 @@ class Connection:
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
         self._writer = writer
-        self._is_kept = True
+        self._is_keep_alive = True
         self.loop = asyncio.get_running_loop()
         self.idle_since = 0.0
         name = writer.get_extra_info("sockname")
         self.local_address: str = name[0].partition("%")[0] if isinstance(name, tuple) else ""
         """The IP address of this end; empty for a unix socket."""
-        _ALL[id(self)] = self
+        _OPEN_CONNECTIONS[id(self)] = self
 
     @classmethod
     async def open(cls, settings: Settings, tls: Any) -> Self:
         agent = settings.agent
         if sys.platform != "win32" and agent.socket_path:
             return cls(*await asyncio.open_unix_connection(agent.socket_path, limit=HEAD_SIZE_MAX))
-        secured = {"ssl": tls, "server_hostname": settings.server_name} if tls else {}
-        return cls(*await open_streams(agent.host, agent.port, limit=HEAD_SIZE_MAX, **secured))
+        tls_options = {"ssl": tls, "server_hostname": settings.server_name} if tls else {}
+        return cls(*await open_streams(agent.host, agent.port, limit=HEAD_SIZE_MAX, **tls_options))
 
     @property
     def is_reusable(self) -> bool:
-        return self._is_kept and not self._reader.at_eof() and not self._writer.is_closing()
+        return self._is_keep_alive and not self._reader.at_eof() and not self._writer.is_closing()
 
     def close(self) -> None:
         """Closes the connection immediately, without waiting for a response or for the TLS shutdown."""
-        self._is_kept = False
-        _ALL.pop(id(self), None)
+        self._is_keep_alive = False
+        _OPEN_CONNECTIONS.pop(id(self), None)
         self._writer.transport.abort()
 
     def leave_to_parent(self) -> None:
         """Makes the connection unusable in a forked child, without any effect on the parent."""
-        self._is_kept = False
+        self._is_keep_alive = False
         if not self._writer.is_closing() and (inherited := self._writer.get_extra_info("socket")) is not None:
             forks.disconnect(inherited.fileno(), self)
 
@@ -105,18 +105,18 @@ class Connection:
         fields = dict(headers)
         if method != "GET":
             fields["Content-Length"] = str(len(body))
-        if expects_continue := len(body) > LARGE:
+        if expects_continue := len(body) > LARGE_BODY_SIZE:
             fields["Expect"] = "100-continue"
         lines = [f"{method} {target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items()), "\r\n"]
         write_if_open(self._writer, "\r\n".join(lines).encode() + (b"" if expects_continue else body))
-        status, found = await self._head()
+        status, response_headers = await self._head()
         if status == 100 and expects_continue:
             write_if_open(self._writer, body)
             await self._writer.drain()
         while status < 200:  # an interim response (RFC 9110, section 15.2)
-            status, found = await self._head()
-        self._is_kept = found.get("connection", "").lower() != "close"
-        return RawResponse(status, found, await self._body(status, found, answer_size_max))
+            status, response_headers = await self._head()
+        self._is_keep_alive = response_headers.get("connection", "").lower() != "close"
+        return RawResponse(status, response_headers, await self._body(status, response_headers, answer_size_max))
 
     async def _head(self) -> tuple[int, dict[str, str]]:
         try:
@@ -136,7 +136,7 @@ class Connection:
             return await self._chunks(size_max)
         if "content-length" in headers:
             return await self._reader.readexactly(_size(headers["content-length"], 10, size_max))
-        self._is_kept = False  # the body ends with the connection (RFC 9112, section 6.3)
+        self._is_keep_alive = False  # the body ends with the connection (RFC 9112, section 6.3)
         body = bytearray()
         while part := await self._reader.read(HEAD_SIZE_MAX):
             body += part
@@ -161,18 +161,18 @@ class Connection:
 
 def close_all(loop: asyncio.AbstractEventLoop) -> None:
     """Closes the connections of an event loop that is about to stop."""
-    for reference in _ALL.valuerefs():  # an atomic copy: other threads may open connections
+    for reference in _OPEN_CONNECTIONS.valuerefs():  # an atomic copy: other threads may open connections
         if (connection := reference()) is not None and connection.loop is loop:
             connection.close()
 
 
 def _leave_all_to_parent() -> None:
-    for connection in _ALL.values():
+    for connection in _OPEN_CONNECTIONS.values():
         connection.leave_to_parent()
-    _ALL.clear()
+    _OPEN_CONNECTIONS.clear()
 
 
-_ALL: Final[WeakValueDictionary[int, Connection]] = WeakValueDictionary()
+_OPEN_CONNECTIONS: Final[WeakValueDictionary[int, Connection]] = WeakValueDictionary()
 forks.in_child(_leave_all_to_parent)
 
 

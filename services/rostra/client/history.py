@@ -18,7 +18,7 @@ from rostra.client.transactions import BODY_SIZE_MAX, Batch, Write, batches
 from rostra.client.values import Difference, Entry, Rollback
 
 OPERATIONS_MAX: Final = 128
-FILTERED: Final = "x-consul-results-filtered-by-acls"
+FILTERED_HEADER: Final = "x-consul-results-filtered-by-acls"
 NOT_UTF8: Final = "\ufffd"
 """The character that replaces each byte of a key name that is not valid UTF-8, in JSON responses. Writing to that name would create a
 different key."""
@@ -59,7 +59,7 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
     """Returns the keys as they were at the moment ``at``, or the current keys if it is None, and the response headers."""
     if at is not None:
-        past, headers = yield from _past(key, recurse, at)
+        past, headers = yield from _versions_at(key, recurse, at)
         return _entries(past), headers
     response = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
     found = map(Entry.from_json, [] if response.status == 404 else json.loads(response.body))
@@ -67,18 +67,18 @@ def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[E
     return [entry for entry in found if entry.key.startswith(key)], response.headers
 
 
-def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
+def _versions_at(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
     """Returns the versions that the keys had at ``moment``, and the response headers.
 
     The exact index or time of a version selects that version, even if the leader's clock was set back later. For a single key, that version
     may be older than the point from which the history is complete.
     """
-    named = yield from _named(key, recurse, moment)
-    if not named:
-        return (yield from versions(key, recurse, _at(moment)))
+    matches = yield from _exact_matches(key, recurse, moment)
+    if not matches:
+        return (yield from versions(key, recurse, _at_query(moment)))
     if recurse:
-        return (yield from versions(key, recurse, _at(max(each["Index"] for each in named))))
-    version = max(named, key=lambda each: each["Index"])  # concurrent writes can have the same time
+        return (yield from versions(key, recurse, _at_query(max(each["Index"] for each in matches))))
+    version = max(matches, key=lambda each: each["Index"])  # concurrent writes can have the same time
     found, headers = yield from versions(key, recurse, {"version": str(version["Index"])})
     same = [each for each in found["Versions"] if each["Time"] == version["Time"]]
     if not same:
@@ -86,25 +86,25 @@ def _past(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict[str, A
     return {**found, "Versions": [each for each in same if not each["Deleted"]]}, headers
 
 
-def _named(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, Any]]]:
+def _exact_matches(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dict[str, Any]]]:
     """Returns the versions with exactly this index or time, without their values. Raises ``Conflict`` if the moment is ambiguous."""
     if recurse and isinstance(moment, int):
         return []  # for a prefix, an index always refers to this cluster's log, never to a restored backup
     known, headers = yield from versions(key, recurse, {"no-values": ""})
     if isinstance(moment, int):
-        named = [each for each in known["Versions"] if each["Index"] == moment]
+        matches = [each for each in known["Versions"] if each["Index"] == moment]
         is_in_log = known["CompleteFrom"] <= moment <= int(headers["x-consul-index"])
-        if len(named) > 1 or (is_in_log and any(each["Restored"] for each in named)):
+        if len(matches) > 1 or (is_in_log and any(each["Restored"] for each in matches)):
             raise Conflict(f'the index {moment} was used again after "{key}" came from a backup: give the time of the version', 409)
-        return [] if is_in_log else named
+        return [] if is_in_log else matches
     time = moment.astimezone(UTC)
-    named = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
-    if recurse and any(each["Restored"] for each in named):
+    matches = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
+    if recurse and any(each["Restored"] for each in matches):
         raise Conflict(f'the history of "{key}" is complete only from index {known["CompleteFrom"]} on', 409)
-    return named
+    return matches
 
 
-def _at(moment: Moment) -> dict[str, str]:
+def _at_query(moment: Moment) -> dict[str, str]:
     """Returns the ``at`` query parameter. The log has nanoseconds, so a time is extended to the last nanosecond of its microsecond; the
     time of a version then finds that version."""
     return {"at": str(moment) if isinstance(moment, int) else f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}999Z"}
@@ -119,8 +119,8 @@ def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) ->
     change if ``until`` is None too."""
     if since is None:
         indexes = yield from _indexes_of_change(key, recurse, until)
-        old, _ = yield from versions(key, recurse, _at(max(min(indexes) - 1, 0)))
-        new, _ = yield from versions(key, recurse, _at(max(indexes)))
+        old, _ = yield from versions(key, recurse, _at_query(max(min(indexes) - 1, 0)))
+        new, _ = yield from versions(key, recurse, _at_query(max(indexes)))
         return _differences(_entries(old), _entries(new))
     before, _ = yield from entries(key, recurse, since)
     after, _ = yield from entries(key, recurse, until)
@@ -136,14 +136,14 @@ def _indexes_of_change(key: str, recurse: bool, moment: Moment | None) -> Dialog
         if last is None:
             raise Conflict(f'no change of "{key}" is known since index {known["CompleteFrom"]}', 409)
         return [last]
-    named = yield from _named(key, recurse, moment)
-    if any(each["Restored"] for each in named):
+    matches = yield from _exact_matches(key, recurse, moment)
+    if any(each["Restored"] for each in matches):
         raise Conflict("a difference that ends at a version from a backup needs a beginning too", 409)
     if isinstance(moment, int):
         return [moment]
-    if not named:
+    if not matches:
         raise BadSetting("no version has exactly this time, so the difference needs a beginning too")
-    return [each["Index"] for each in named]
+    return [each["Index"] for each in matches]
 
 
 def _differences(before: Iterable[Entry], after: Iterable[Entry]) -> tuple[Difference, ...]:
@@ -159,18 +159,18 @@ def _content(entry: Entry | None) -> tuple[bytes, int] | None:
 def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
     """Plans a rollback. Returns what it would change, its transactions, and the reasons why it may be partial. Raises ``Conflict`` if one
     of the keys is locked."""
-    present, _ = yield from entries(key, recurse, None)
-    history, headers = yield from _past(key, recurse, to)
+    current, _ = yield from entries(key, recurse, None)
+    history, headers = yield from _versions_at(key, recurse, to)
     past = _entries(history)
-    differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
+    differences = tuple(each for each in _differences(current, past) if NOT_UTF8 not in each.key)
     steps = list(batches(map(_write, differences), OPERATIONS_MAX))
     risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
-    if headers.get(FILTERED) == "true":
+    if headers.get(FILTERED_HEADER) == "true":
         risks.append("keys that the token may not read stay as they are")
-    if any(NOT_UTF8 in entry.key for entry in present + past):
+    if any(NOT_UTF8 in entry.key for entry in current + past):
         risks.append("keys whose names are not UTF-8 stay as they are")
-    is_final = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion evicts no version from the history
-    return Rollback(differences, None if is_final else int(headers["x-consul-index"])), steps, risks
+    is_irreversible = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion evicts no version from the history
+    return Rollback(differences, None if is_irreversible else int(headers["x-consul-index"])), steps, risks
 
 
 def future_warning(moment: Moment) -> str:

@@ -31,16 +31,16 @@ QUEUE_FULL: Final = "too many writes are waiting"
 QUEUE_PAUSE_MAX_S: Final = 0.25
 """The longest pause if the server's write queue is full. The queue frees slots continuously, and a write that gets one needs several
 seconds of its timeout to wait there."""
-UNANSWERED: Final = frozenset({502, 504})
+NO_UPSTREAM_RESPONSE: Final = frozenset({502, 504})
 """The statuses of a load balancer that forwarded the request and got no response."""
-UNDONE: Final = (
+NOT_APPLIED_ERRORS: Final = (
     "No cluster leader", "No known Consul servers", "failed to get conn", "rpc error getting client",
     "No known servers", "no catalog answers", "no catalog has answered",
     "Missing node registration", "Missing check 'serfHealth' registration",
 )  # fmt: skip
 """Error texts (status 500) which mean that the request was not applied: the agent had no server to send it to, or its own node is not
-registered yet. Texts that are neither here nor in ``UNKNOWN`` are about the request itself."""
-UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "may or may not have been applied")
+registered yet. Texts that are neither here nor in ``OUTCOME_UNKNOWN_ERRORS`` are about the request itself."""
+OUTCOME_UNKNOWN_ERRORS: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "may or may not have been applied")
 """Error texts (status 500) which mean that the agent forwarded the request and got no response."""
 REFUSALS: Final = {403: Forbidden, 404: NotFound}
 REASON_SIZE_MAX: Final = 500
@@ -57,7 +57,7 @@ class _Call:
     method: str
     target: str
     body: bytes
-    may_be_done: bool = False
+    may_be_applied: bool = False
     failure: str = "no connection in time"
     last_error: str = ""
     """The last error that the agent returned. It is kept because a later attempt may get no response at all."""
@@ -123,7 +123,7 @@ class Http:
         try:
             async with asyncio.timeout(self.timeout if timeout is None else timeout):
                 while (response := await self._try(call, is_blocking)) is None:
-                    if is_blocking or (call.may_be_done and not is_repeatable):
+                    if is_blocking or (call.may_be_applied and not is_repeatable):
                         raise self._failed(call)
                     await asyncio.sleep(random.uniform(pause / 2, pause))
                     pause = min(2 * pause, QUEUE_PAUSE_MAX_S if QUEUE_FULL in call.failure else PAUSE_MAX_S)
@@ -138,10 +138,10 @@ class Http:
 
     async def _try(self, call: _Call, is_blocking: bool) -> RawResponse | None:
         """Makes one attempt. Returns the response, or None if a retry might have a different outcome."""
-        was_maybe_done = call.may_be_done
+        was_maybe_applied = call.may_be_applied
         try:
             async with self._connections().connection(is_blocking=is_blocking) as connection:
-                call.may_be_done, call.failure = True, "no answer in time"
+                call.may_be_applied, call.failure = True, "no answer in time"
                 token = self._token
                 headers = self._settings.headers(token)
                 response = await connection.exchange(call.method, call.target, headers, call.body, self._settings.answer_size_max)
@@ -150,15 +150,17 @@ class Http:
         except ssl.SSLCertVerificationError as error:
             raise NotReachable(f"{call.name}: {self._agent.url}: wrong certificate: {error.verify_message}") from error
         except (OSError, EOFError) as error:
-            call.failure = _in_words(error)
+            call.failure = _describe_error(error)
             return None
         if response.status < 400:
             return response
         text = _text(response)
-        is_undone = response.status in OVERLOADED or (response.status == 500 and any(part in text for part in UNDONE))
-        is_unknown = response.status in UNANSWERED or (response.status == 500 and any(part in text for part in UNKNOWN))
-        if is_undone or (response.status == 403 and self._has_new_token(token)):
-            call.may_be_done = was_maybe_done
+        is_not_applied = response.status in OVERLOADED or (response.status == 500 and any(part in text for part in NOT_APPLIED_ERRORS))
+        is_unknown = response.status in NO_UPSTREAM_RESPONSE or (
+            response.status == 500 and any(part in text for part in OUTCOME_UNKNOWN_ERRORS)
+        )
+        if is_not_applied or (response.status == 403 and self._has_new_token(token)):
+            call.may_be_applied = was_maybe_applied
         elif not is_unknown:
             return response
         call.failure = call.last_error = f"{response.status} {text}"
@@ -182,7 +184,7 @@ class Http:
         text = f"{call.name}: {self._agent.url}: {call.failure}"
         if call.last_error not in ("", call.failure):
             text += f" (before that: {call.last_error})"
-        if call.may_be_done and call.method != "GET":
+        if call.may_be_applied and call.method != "GET":
             return OutcomeUnknown(f"{text}; it may have been done")
         return NotReachable(text)
 
@@ -197,7 +199,7 @@ def path_of_key(key: str) -> str:
     return "/v1/kv/" + quote(key)
 
 
-def _in_words(error: OSError | EOFError) -> str:
+def _describe_error(error: OSError | EOFError) -> str:
     """Returns a readable description of a connection error. asyncio's own messages mention byte counts and internal calls."""
     if isinstance(error, EOFError | ConnectionResetError | BrokenPipeError):
         return "the agent has closed the connection"

@@ -25,9 +25,9 @@ from weakref import WeakSet
 
 from rostra.client import forks, portal, sync
 from rostra.client.arguments import checked
-from rostra.client.calling import IDEMPOTENT, Call, Failure, Limits, service_in
 from rostra.client.client import Client
 from rostra.client.errors import ClientError, NotFound
+from rostra.client.retry_policy import IDEMPOTENT, Call, Failure, Limits, service_in
 from rostra.client.values import Instance
 
 if TYPE_CHECKING or __name__ != "rostra.client.httpx2":
@@ -37,31 +37,31 @@ else:
 
 __all__ = ["AsyncTransport", "Transport"]
 
-POOL: Final = httpx.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=1.5)
+POOL_LIMITS: Final = httpx.Limits(max_connections=100, max_keepalive_connections=20, keepalive_expiry=1.5)
 """The default limits of httpx, except that idle connections are closed before gunicorn (2 s) or uvicorn (5 s) would close them. A POST that
 races with such a close is lost."""
-UNREACHED: Final = (httpx.ConnectError, httpx.ConnectTimeout)
-BROKEN: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
-FAILURES: Final = (*UNREACHED, *BROKEN, httpx.ReadTimeout, httpx.WriteTimeout)
+CONNECT_ERRORS: Final = (httpx.ConnectError, httpx.ConnectTimeout)
+BROKEN_CONNECTION_ERRORS: Final = (httpx.ReadError, httpx.WriteError, httpx.RemoteProtocolError)
+INSTANCE_ERRORS: Final = (*CONNECT_ERRORS, *BROKEN_CONNECTION_ERRORS, httpx.ReadTimeout, httpx.WriteTimeout)
 """The errors that are blamed on an instance. Other errors, such as a full pool, originate in the caller's process."""
 
 Pool = TypeVar("Pool", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
 
-class _Base(Generic[Pool]):
+class _BaseTransport(Generic[Pool]):
     """The non-blocking logic that the synchronous and the asynchronous transport share."""
 
-    def __init__(self, kind: type[Pool], client: Client | None, limits: Limits, options: dict[str, Any]) -> None:
-        self._kind: type[Pool] = kind
-        self._given = client
-        self._own: Client | None = None
+    def __init__(self, pool_class: type[Pool], client: Client | None, limits: Limits, options: dict[str, Any]) -> None:
+        self._pool_class: type[Pool] = pool_class
+        self._given_client = client
+        self._own_client: Client | None = None
         self._limits = limits
         self._trusts_environment = options.get("trust_env", True)
         verify = options.get("verify", True)
         if not isinstance(verify, ssl.SSLContext):  # create it once for all pools, because it reads many certificates
             verify = httpx.create_ssl_context(verify, options.pop("cert", None), self._trusts_environment)
-        self._options = {"limits": POOL, **options, "verify": verify}
-        kind(**self._options)  # an unknown option fails here, not at the first request
+        self._options = {"limits": POOL_LIMITS, **options, "verify": verify}
+        pool_class(**self._options)  # an unknown option fails here, not at the first request
         self._pools: dict[tuple[str, str], Pool] = {}
         self._owner: object = None
         self._calls: WeakSet[Call] = WeakSet()
@@ -85,10 +85,10 @@ class _Base(Generic[Pool]):
         address is read from the environment only then."""
         with self._lock.of_this_process():
             try:
-                self._own = self._own or (None if self._given else Client())
+                self._own_client = self._own_client or (None if self._given_client else Client())
             except ClientError as error:
                 raise httpx.ConnectError(str(error)) from error
-            return cast(Client, self._given or self._own)
+            return cast(Client, self._given_client or self._own_client)
 
     def _pool_for_service(self, request: httpx.Request) -> Pool:
         """Returns the connection pool for the request's TLS server name. A pool reuses any connection to the same address, but a
@@ -108,29 +108,29 @@ class _Base(Generic[Pool]):
         with self._lock.of_this_process():
             self._forget_foreign_pools()
             if (server_name, proxy) not in self._pools:
-                self._pools[server_name, proxy] = self._kind(**self._options, **({"proxy": proxy} if proxy else {}))  # type: ignore[arg-type]
+                self._pools[server_name, proxy] = self._pool_class(**self._options, **({"proxy": proxy} if proxy else {}))  # type: ignore[arg-type]
             return self._pools[server_name, proxy]
 
     def _forget_foreign_pools(self) -> None:
         """Drops the pools of another process or event loop. Their connections are unusable in a forked child, or in a new loop such as that
         of the next test."""
-        owner = os.getpid(), asyncio.get_running_loop() if self._kind is httpx.AsyncHTTPTransport else None
+        owner = os.getpid(), asyncio.get_running_loop() if self._pool_class is httpx.AsyncHTTPTransport else None
         if owner != self._owner:
             self._pools, self._owner = {}, owner
 
-    def _give_up_all(self) -> tuple[list[Pool], Client | None]:
+    def _detach_all(self) -> tuple[list[Pool], Client | None]:
         """Resets the transport, and returns the pools and the client that the caller must close. Requests in progress are not retried; a
         later request creates new pools."""
         with self._lock.of_this_process():
             self._forget_foreign_pools()
             for call in self._calls:
-                call.is_ended = True
-            pools, own = list(self._pools.values()), self._own
-            self._pools, self._own = {}, None
+                call.is_closed = True
+            pools, own = list(self._pools.values()), self._own_client
+            self._pools, self._own_client = {}, None
         return pools, own
 
 
-class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
+class Transport(_BaseTransport[httpx.HTTPTransport], httpx.BaseTransport):
     """A transport for ``httpx.Client``. Sends a request for ``http://NAME/`` to a healthy instance of that service, and to another one if
     that fails and it is safe. Hosts with a dot or a port other than the scheme's, and ``localhost``, are reached as usual. It raises only
     the errors of httpx.
@@ -151,7 +151,7 @@ class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
         return self._pool_for_others(request.url).handle_request(request) if call is None else self._send(call, request)
 
     def close(self) -> None:
-        pools, own = self._give_up_all()
+        pools, own = self._detach_all()
         for pool in pools:
             pool.close()
         if own is not None:
@@ -160,19 +160,19 @@ class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
     @portal.in_use()  # keeps the watch running, because a failover needs the list of instances
     def _send(self, call: Call, request: httpx.Request) -> httpx.Response:
         while True:
-            attempt = _Try(call, request, call.next_instance() or _wait_for_instance(call, request))
+            attempt = _Attempt(call, request, call.next_instance() or _wait_for_instance(call, request))
             try:
                 sent = attempt.request()
                 response = self._pool_for_service(sent).handle_request(sent)
-            except FAILURES as error:
+            except INSTANCE_ERRORS as error:
                 time.sleep(attempt.pause_after(error))
                 continue
-            if not attempt.is_repeated_after(response):
+            if not attempt.should_retry_after(response):
                 return _Response(response, attempt, lambda: self._send(call, request))
             response.close()
 
 
-class AsyncTransport(_Base[httpx.AsyncHTTPTransport], httpx.AsyncBaseTransport):
+class AsyncTransport(_BaseTransport[httpx.AsyncHTTPTransport], httpx.AsyncBaseTransport):
     """Like ``Transport``, for ``httpx.AsyncClient`` under asyncio."""
 
     @checked
@@ -184,7 +184,7 @@ class AsyncTransport(_Base[httpx.AsyncHTTPTransport], httpx.AsyncBaseTransport):
         return await (self._pool_for_others(request.url).handle_async_request(request) if call is None else self._send(call, request))
 
     async def aclose(self) -> None:
-        pools, own = self._give_up_all()
+        pools, own = self._detach_all()
         for pool in pools:
             await pool.aclose()
         if own is not None:
@@ -192,15 +192,15 @@ class AsyncTransport(_Base[httpx.AsyncHTTPTransport], httpx.AsyncBaseTransport):
 
     async def _send(self, call: Call, request: httpx.Request) -> httpx.Response:
         while True:
-            attempt = _Try(call, request, call.next_instance() or await _await_instance(call, request))
+            attempt = _Attempt(call, request, call.next_instance() or await _await_instance(call, request))
             try:
                 sent = attempt.request()
                 with _as_errors_of_httpx():
                     response = await self._pool_for_service(sent).handle_async_request(sent)
-            except FAILURES as error:
+            except INSTANCE_ERRORS as error:
                 await asyncio.sleep(attempt.pause_after(error))
                 continue
-            if not attempt.is_repeated_after(response):
+            if not attempt.should_retry_after(response):
                 return _Response(response, attempt, lambda: self._send(call, request))
             await response.aclose()
 
@@ -238,7 +238,7 @@ def _as_errors_of_httpx() -> Iterator[None]:
         raise
 
 
-class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
+class _Attempt(httpx.SyncByteStream, httpx.AsyncByteStream):
     """One attempt to send a request to one instance. It also wraps the request body, to detect whether any of it was consumed."""
 
     def __init__(self, call: Call, request: httpx.Request, instance: Instance) -> None:
@@ -270,16 +270,18 @@ class _Try(httpx.SyncByteStream, httpx.AsyncByteStream):
         """Returns the seconds to pause before the next attempt. If there is no retry, raises the error again, naming the service and the
         instance."""
         # the iterator that produces the body can raise these errors too
-        is_unreached = isinstance(error, UNREACHED) and not self._is_body_started
-        failure = Failure.UNREACHED if is_unreached else Failure.BROKEN if isinstance(error, BROKEN) else Failure.UNABLE
+        is_unreached = isinstance(error, CONNECT_ERRORS) and not self._is_body_started
+        failure = (
+            Failure.UNREACHED if is_unreached else Failure.BROKEN if isinstance(error, BROKEN_CONNECTION_ERRORS) else Failure.UNAVAILABLE
+        )
         if (pause := self._call.pause_after(self._instance, failure)) is None:
             where = f"{self._call.service} at {self._instance.address} port {self._instance.port}"
             raise type(error)(f"{where}: {str(error) or type(error).__name__}", request=self._request) from error
         return pause
 
-    def is_repeated_after(self, response: httpx.Response) -> bool:
-        is_unable = response.status_code == httpx.codes.SERVICE_UNAVAILABLE
-        return is_unable and self._call.pause_after(self._instance, Failure.UNABLE) is not None
+    def should_retry_after(self, response: httpx.Response) -> bool:
+        is_unavailable = response.status_code == httpx.codes.SERVICE_UNAVAILABLE
+        return is_unavailable and self._call.pause_after(self._instance, Failure.UNAVAILABLE) is not None
 
 
 class _Response(httpx.Response):
@@ -289,7 +291,7 @@ class _Response(httpx.Response):
     stream. By then httpx has acted on the status, so only a response with the same status can replace this one.
     """
 
-    def __init__(self, head: httpx.Response, attempt: _Try, send: Callable[[], httpx.Response | Awaitable[httpx.Response]]) -> None:
+    def __init__(self, head: httpx.Response, attempt: _Attempt, send: Callable[[], httpx.Response | Awaitable[httpx.Response]]) -> None:
         super().__init__(head.status_code, headers=head.headers, stream=head.stream, extensions=head.extensions)
         self._attempt = attempt
         self._send = send
@@ -300,14 +302,14 @@ class _Response(httpx.Response):
     def read(self) -> bytes:
         try:
             return super().read()
-        except FAILURES as error:
+        except INSTANCE_ERRORS as error:
             self.close()
             self._attempt.pause_after(error)
             other = cast(httpx.Response, self._send())
             try:
                 if other.status_code != self.status_code:
                     raise
-                return self._become(other, other.read())
+                return self._replace_with(other, other.read())
             finally:
                 other.close()
 
@@ -315,17 +317,17 @@ class _Response(httpx.Response):
         try:
             with _as_errors_of_httpx():
                 return await super().aread()
-        except FAILURES as error:
+        except INSTANCE_ERRORS as error:
             await self.aclose()
             self._attempt.pause_after(error)
             other = await cast(Awaitable[httpx.Response], self._send())
             try:
                 if other.status_code != self.status_code:
                     raise
-                return self._become(other, await other.aread())
+                return self._replace_with(other, await other.aread())
             finally:
                 await other.aclose()
 
-    def _become(self, other: httpx.Response, content: bytes) -> bytes:
+    def _replace_with(self, other: httpx.Response, content: bytes) -> bytes:
         self.headers, self.extensions, self._content = other.headers, other.extensions, content
         return content

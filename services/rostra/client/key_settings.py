@@ -14,9 +14,9 @@ from typing import TypeAlias
 
 from rostra.client.connection import RawResponse
 from rostra.client.errors import Forbidden
-from rostra.client.following import Copies, Copy
 from rostra.client.http import Http, path_of_key
 from rostra.client.values import Entry
+from rostra.client.watched_cache import WatchedCache, WatchedValue
 from rostra.client.watching import Watcher
 
 log = logging.getLogger("rostra.client")
@@ -29,24 +29,24 @@ class SettingValues:
     by_name: Mapping[str, str]
     is_filtered: bool
     """Whether the token lacks the permission to read some keys below the prefix."""
-    kept: frozenset[str] = frozenset()
+    retained: frozenset[str] = frozenset()
     """The names of keys that the token may no longer read, and whose last values are retained."""
 
     def __bool__(self) -> bool:
         return bool(self.by_name)
 
 
-SettingsCopies: TypeAlias = Copies[str, SettingValues]
+SettingsCache: TypeAlias = WatchedCache[str, SettingValues]
 
 
-def settings_copies(http: Http) -> SettingsCopies:
+def new_settings_cache(http: Http) -> SettingsCache:
     """Returns the cache that ``Keys.settings`` reads. The caller must close it."""
 
-    def create_entry(prefix: str) -> Copy[SettingValues]:
+    def create_entry(prefix: str) -> WatchedValue[SettingValues]:
         watcher = Watcher(http, path_of_key(prefix), {"recurse": ""}, warns=False)
-        return Copy(f"settings below {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
+        return WatchedValue(f"settings below {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
 
-    return Copies(create_entry)
+    return WatchedCache(create_entry)
 
 
 def _parse(prefix: str, response: RawResponse) -> SettingValues:
@@ -69,12 +69,12 @@ async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new:
         return new
     last = last or SettingValues({}, is_filtered=False)
     kept = {name: value for name, value in last.by_name.items() if name not in new.by_name and not await _is_deleted(http, prefix + name)}
-    if lost := kept.keys() - last.kept:
+    if lost := kept.keys() - last.retained:
         log.warning("settings below %s: the token may no longer read %d of them; they keep their last values", prefix, len(lost))
     elif not last.is_filtered:
         state = "some may be hidden" if new else "none was found, and all may be hidden"
         log.warning('settings below %s: %s: the token needs key_prefix "%s" { policy = "read" }', prefix, state, prefix)
-    return replace(new, by_name={**new.by_name, **kept}, kept=frozenset(kept))
+    return replace(new, by_name={**new.by_name, **kept}, retained=frozenset(kept))
 
 
 async def _is_deleted(http: Http, key: str) -> bool:

@@ -12,7 +12,7 @@ from rostra.client.arguments import Moment, checked
 from rostra.client.errors import BadAnswer, BadSetting, Conflict, Forbidden
 from rostra.client.history import Dialogue, Result
 from rostra.client.http import Http, path_of_key
-from rostra.client.key_settings import SettingsCopies
+from rostra.client.key_settings import SettingsCache
 from rostra.client.values import Anything, Difference, Entry, History, KeyChange, KnownSettings, Rollback, Version
 from rostra.client.watching import Watcher, difference
 
@@ -25,7 +25,7 @@ class Keys:
     """``client.keys``. Slashes in keys are like those of paths, but a prefix is plain text: ``a/b`` matches ``a/bc`` too. A ``stale`` read
     needs no leader, and may be outdated."""
 
-    def __init__(self, http: Http, settings: SettingsCopies) -> None:
+    def __init__(self, http: Http, settings: SettingsCache) -> None:
         self._http = http
         self._settings = settings
 
@@ -55,7 +55,7 @@ class Keys:
         found, is_old = await self._settings.get(full_prefix, self._http.timeout if timeout is None else timeout, strict=strict)
         if strict and found.is_filtered:
             raise Forbidden(f"settings below {full_prefix}: the token may not read all keys with this prefix", 403)
-        return KnownSettings(found.by_name, is_old or bool(found.kept))
+        return KnownSettings(found.by_name, is_old or bool(found.retained))
 
     @checked
     async def put(

@@ -33,21 +33,21 @@ from rostra.client.watching import WAIT_S
 
 log = logging.getLogger("rostra.client")
 
-FLAGS: Final = 0x2DDCCBC058A50C18
+LOCK_FLAGS: Final = 0x2DDCCBC058A50C18
 """The flags that mark a key as a lock, so that an ordinary key is not mistaken for one."""
-USUAL_DELAY_S: Final = 15.0
+DEFAULT_DELAY_S: Final = 15.0
 MAX_DELAY_S: Final = 60.0
 """The longest lock delay that rostra and Consul apply."""
 RETRY_S: Final = 1.0
-RESPONSE_S: Final = 10.0
+REQUEST_TIMEOUT_S: Final = 10.0
 """The timeout of one request while a lock is acquired, held or released. It exceeds the 7 s that an agent waits for a leader, so that the
 outcome of a write is known."""
-LOST_S: Final = 0.5
+LOST_CLEANUP_TIMEOUT_S: Final = 0.5
 """The timeout for destroying the session of a lost lock. It is short, because the holder must learn of the loss soon."""
-SHARE: Final = 3
+WAITS_PER_LEASE: Final = 3
 """A read or a renewal waits at most the lease divided by this number. A caller that waits for the lock renews its session at the same
 interval."""
-RENEWALS: Final = 12
+RENEWALS_PER_LEASE: Final = 12
 """How often the holder renews its session per lease. An outage can start just before a renewal and end just after an attempt, so the
 longest outage that the lock survives is two renewal intervals shorter than the lease."""
 
@@ -67,62 +67,62 @@ class Lock:
         self._value = value
         self._ttl = ttl
         needed_delay = min(ttl, MAX_DELAY_S)
-        self._lock_delay = max(needed_delay, USUAL_DELAY_S) if lock_delay is None else lock_delay
+        self._lock_delay = max(needed_delay, DEFAULT_DELAY_S) if lock_delay is None else lock_delay
         self._lease = needed_delay if self._lock_delay >= needed_delay else ttl
         """How long the holder trusts a renewal. A caller that chose a shorter lock delay relies on the ``ttl`` alone."""
         self._wait = wait
-        self._process = 0
+        self._pid = 0
         self._is_entering = False
         self._session = ""
         self._clock = time.monotonic
         self._renewed_at = 0.0
         self._index = 0
         self._entry: Entry | None = None
-        self._is_over = asyncio.Event()
+        self._is_released_or_lost = asyncio.Event()
         self._was_lost = False
-        self._taking: asyncio.Task[None] | None = None
-        self._holding: asyncio.Task[None] | None = None
-        self._block: _Block | None = None
+        self._pending_write: asyncio.Task[None] | None = None
+        self._hold_task: asyncio.Task[None] | None = None
+        self._block: _GuardedBlock | None = None
 
     @property
     def is_held(self) -> bool:
-        return self._holding is not None and not self._is_over.is_set() and self._process == os.getpid() and not self._is_overdue
+        return self._hold_task is not None and not self._is_released_or_lost.is_set() and self._pid == os.getpid() and not self._is_overdue
 
     async def lost(self) -> None:
         """Returns when the lock is lost or released."""
-        if self._process in (0, os.getpid()):  # a forked child does not hold its parent's lock
-            await self._is_over.wait()
+        if self._pid in (0, os.getpid()):  # a forked child does not hold its parent's lock
+            await self._is_released_or_lost.wait()
 
     async def __aenter__(self) -> Self:
-        if self._is_entering or self._holding or self._session:
+        if self._is_entering or self._hold_task or self._session:
             raise ClientError(f"{self.key}: this lock is in use: create another one")
         self._is_entering = True
-        if self._is_over.is_set():
-            self._is_over = asyncio.Event()  # the last one may belong to another event loop
+        if self._is_released_or_lost.is_set():
+            self._is_released_or_lost = asyncio.Event()  # the last one may belong to another event loop
         self._was_lost = False
         self._clock = asyncio.get_running_loop().time
         try:
             await self._acquire()
         except BaseException:
-            await _finish(self._give_back())
+            await _run_to_completion(self._release())
             raise
         finally:
             self._is_entering = False
-        self._process = os.getpid()
-        self._block = _Block()
-        self._holding = asyncio.create_task(self._hold(self._block), name=f"lock {self.key}")
+        self._pid = os.getpid()
+        self._block = _GuardedBlock()
+        self._hold_task = asyncio.create_task(self._hold(self._block), name=f"lock {self.key}")
         return self
 
     async def __aexit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
-        if self._process != os.getpid():
+        if self._pid != os.getpid():
             return  # a forked child: the lock belongs to its parent
-        assert self._holding is not None
+        assert self._hold_task is not None
         assert self._block is not None
-        self._holding.cancel()
-        late, is_cancelled = await self._block.end(error)
-        await _finish(self._leave())
-        if late is not None and is_cancelled:
-            raise late
+        self._hold_task.cancel()
+        late_cancellation, is_cancelled = await self._block.end(error)
+        await _run_to_completion(self._release_after_block())
+        if late_cancellation is not None and is_cancelled:
+            raise late_cancellation
         if self._was_lost and not is_cancelled and (error is None or isinstance(error, asyncio.CancelledError)):
             raise LockLost(f"{self.key}: the lock was lost") from error
 
@@ -138,46 +138,46 @@ class Lock:
 
     async def _acquire(self) -> None:
         """Waits until the session holds the lock. The first attempt is always completed, however short ``wait`` is."""
-        end = math.inf if self._wait is None else self._clock() + self._wait
+        deadline = math.inf if self._wait is None else self._clock() + self._wait
         self._index = 0
         # Waits for an agent with a leader. Unlike the write that follows, this read can be cancelled immediately.
         await self._http.request("GET", path_of_key(self.key), accepted=(200, 404))
         while True:
             try:
-                if await self._try(end):
+                if await self._try_acquire(deadline):
                     return
             except NotReachable:
-                if not self._session or self._clock() >= end:
+                if not self._session or self._clock() >= deadline:
                     raise
                 await self._pause()
             except Refused as error:
                 if not self._session or (not isinstance(error, NotFound) and "invalid session" not in str(error)):
                     raise
                 self._session, self._index = "", 0  # the session expired while the agent was unreachable
-            if self._clock() >= end:
+            if self._clock() >= deadline:
                 raise LockTaken(f"{self.key}: somebody else holds the lock")
 
-    async def _try(self, end: float) -> bool:
+    async def _try_acquire(self, deadline: float) -> bool:
         """Waits for a change of the key, at most until the deadline, and acquires the lock if it is free. Returns whether the session holds
         it."""
         if not self._session:
-            await self._take_step(self._create_session())
-        await self._renew_if_older(self._lease / SHARE)
-        await self._read(min(self._lease / SHARE, max(end - self._clock(), 0.001)))
+            await self._shielded_write(self._create_session())
+        await self._renew_if_older(self._lease / WAITS_PER_LEASE)
+        await self._read(min(self._lease / WAITS_PER_LEASE, max(deadline - self._clock(), 0.001)))
         if self._entry is None or not self._entry.session:
-            await self._take_step(self._claim())
+            await self._shielded_write(self._claim())
         if self._entry is None or not self._entry.session:  # a lock delay is running, and Consul does not report how long it lasts
             self._index = 0
-            await asyncio.sleep(min(random.uniform(RETRY_S / 2, RETRY_S), end - self._clock()))
+            await asyncio.sleep(min(random.uniform(RETRY_S / 2, RETRY_S), deadline - self._clock()))
         elif self._is_ours:
             self.fence = self._entry.index
-            await self._renew_if_older(self._lease / RENEWALS)  # the holder starts with a full lease, however long it has waited
+            await self._renew_if_older(self._lease / RENEWALS_PER_LEASE)  # the holder starts with a full lease, however long it has waited
         return self._is_ours
 
-    async def _take_step(self, step: Coroutine[Any, Any, None]) -> None:
-        """Awaits a write, which continues if the caller is cancelled. ``_give_back`` then waits for it."""
-        self._taking = asyncio.create_task(step, name=f"lock {self.key}: write")
-        await asyncio.shield(self._taking)
+    async def _shielded_write(self, step: Coroutine[Any, Any, None]) -> None:
+        """Awaits a write, which continues if the caller is cancelled. ``_release`` then waits for it."""
+        self._pending_write = asyncio.create_task(step, name=f"lock {self.key}: write")
+        await asyncio.shield(self._pending_write)
 
     async def _create_session(self) -> None:
         self._renewed_at = self._clock()
@@ -186,19 +186,19 @@ class Lock:
 
     async def _claim(self) -> None:
         """Tries to acquire a free lock, then reads which session holds it."""
-        if self._entry is not None and self._entry.flags != FLAGS:
+        if self._entry is not None and self._entry.flags != LOCK_FLAGS:
             raise ClientError(f"{self.key}: the key exists, and is no lock")
         self._index = 0
         await self._put("acquire")
         await self._read()
 
-    async def _hold(self, block: _Block) -> None:
+    async def _hold(self, block: _GuardedBlock) -> None:
         """Renews the session and watches the key. Cancels the caller's block when the lock is lost, or may have been lost."""
         with suppress(Exception):
             async with asyncio.timeout_at(self._renewed_at + self._ttl) as deadline, asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._keep_session(deadline), name=f"lock {self.key}: session")
                 tasks.create_task(self._watch(), name=f"lock {self.key}: key")
-        self._is_over.set()
+        self._is_released_or_lost.set()
         block.cancel()
         self._note_loss()
 
@@ -212,11 +212,11 @@ class Lock:
         exists."""
         sent_at = self._renewed_at
         while True:
-            await asyncio.sleep(sent_at + self._lease / RENEWALS - self._clock())
+            await asyncio.sleep(sent_at + self._lease / RENEWALS_PER_LEASE - self._clock())
             is_first_try = sent_at <= self._renewed_at
             sent_at = self._clock()
             if is_first_try:  # after a blocked event loop, this try may still find the session alive
-                end = max(self._renewed_at + self._lease, sent_at + RESPONSE_S)
+                end = max(self._renewed_at + self._lease, sent_at + REQUEST_TIMEOUT_S)
                 deadline.reschedule(min(end, self._renewed_at + self._ttl))
             try:
                 await self._renew_if_older(0.0)
@@ -230,7 +230,7 @@ class Lock:
         """Raises ``LockLost`` when the session no longer holds the key."""
         while self._is_ours:
             try:
-                await self._read(self._lease / SHARE)
+                await self._read(self._lease / WAITS_PER_LEASE)
             except ClientError:
                 await self._pause()
         raise LockLost
@@ -242,7 +242,9 @@ class Lock:
         """
         sent_at = self._clock()
         if sent_at - self._renewed_at >= age:
-            await self._http.request("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / SHARE)
+            await self._http.request(
+                "PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._lease / WAITS_PER_LEASE
+            )
             self._renewed_at = sent_at
 
     async def _read(self, wait: float = 0.0) -> None:
@@ -250,21 +252,21 @@ class Lock:
         wait = min(wait, WAIT_S)
         blocking = {"index": str(self._index), "wait": duration(wait)} if self._index and wait else {}
         query = {"consistent": "", **blocking}
-        timeout = wait + RESPONSE_S
+        timeout = wait + REQUEST_TIMEOUT_S
         response = await self._http.request("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
         self._index = response.index if response.index >= self._index else 0
         self._entry = next(iter(response.each(Entry.from_json)), None)
 
     async def _put(self, action: str) -> None:
         """Acquires or releases the key."""
-        query = {action: self._session, "flags": str(FLAGS)}
-        await self._http.request("PUT", path_of_key(self.key), query, self._value, timeout=RESPONSE_S)
+        query = {action: self._session, "flags": str(LOCK_FLAGS)}
+        await self._http.request("PUT", path_of_key(self.key), query, self._value, timeout=REQUEST_TIMEOUT_S)
 
     async def _pause(self) -> None:
         self._index = 0
         await asyncio.sleep(random.uniform(RETRY_S / 4, RETRY_S / 2))
 
-    async def _leave(self) -> None:
+    async def _release_after_block(self) -> None:
         """Releases the lock after the caller's block. If that code blocked the event loop for a whole lease, first reads the key to see
         whether the lock was lost."""
         if self._is_overdue and not self._was_lost:
@@ -273,24 +275,24 @@ class Lock:
                 await self._read()
             if not self._is_ours:
                 self._note_loss()
-        await self._give_back()
+        await self._release()
 
-    async def _give_back(self) -> None:
+    async def _release(self) -> None:
         """Deletes the key, so that the next caller gets the lock immediately, and destroys the session. If the agent is unreachable, the
         session expires automatically."""
-        if self._taking is not None:
-            await asyncio.gather(self._taking, return_exceptions=True)
+        if self._pending_write is not None:
+            await asyncio.gather(self._pending_write, return_exceptions=True)
         session, entry = self._session, self._entry
         with suppress(ClientError):
             if session and not self._was_lost:
                 cas = {"cas": str(entry.index)} if entry and entry.session == session else {}
-                is_gone = cas and (await self._http.request("DELETE", path_of_key(self.key), cas, timeout=RESPONSE_S)).json()
+                is_gone = cas and (await self._http.request("DELETE", path_of_key(self.key), cas, timeout=REQUEST_TIMEOUT_S)).json()
                 if not is_gone:  # another client wrote the key, or this session may not hold it
                     await self._put("release")
             if session:
-                await self._sessions.end(session, timeout=LOST_S if self._was_lost else RESPONSE_S)
-        self._is_over.set()
-        self._session, self._entry, self._taking, self._holding = "", None, None, None
+                await self._sessions.end(session, timeout=LOST_CLEANUP_TIMEOUT_S if self._was_lost else REQUEST_TIMEOUT_S)
+        self._is_released_or_lost.set()
+        self._session, self._entry, self._pending_write, self._hold_task = "", None, None, None
 
 
 class Election(Lock):
@@ -303,12 +305,12 @@ class Election(Lock):
         return entry.value if entry is not None and entry.session else None
 
 
-class _Block:
+class _GuardedBlock:
     """The caller's code within ``async with``. It is cancelled in the same way as by ``asyncio.timeout``."""
 
     def __init__(self) -> None:
         self._task = asyncio.current_task()
-        self._others = self._task.cancelling() if self._task else 0
+        self._earlier_cancellations = self._task.cancelling() if self._task else 0
         self._is_cancelled = self._has_ended = False
 
     def cancel(self) -> None:
@@ -323,16 +325,16 @@ class _Block:
         self._has_ended = True
         if not self._is_cancelled or self._task is None:
             return None, isinstance(error, asyncio.CancelledError)
-        late = None
+        late_cancellation = None
         if not isinstance(error, asyncio.CancelledError):
             try:
                 await asyncio.sleep(0)
             except asyncio.CancelledError as found:
-                late = found
-        return late, self._task.uncancel() > self._others
+                late_cancellation = found
+        return late_cancellation, self._task.uncancel() > self._earlier_cancellations
 
 
-async def _finish(work: Coroutine[Any, Any, None]) -> None:
+async def _run_to_completion(work: Coroutine[Any, Any, None]) -> None:
     """Runs the coroutine to completion, even if the caller is cancelled."""
     task = asyncio.create_task(work)
     try:

@@ -22,7 +22,7 @@ class Pool:
     def __init__(self, connect: Callable[[], Awaitable[Connection]]) -> None:
         self.loop = asyncio.get_running_loop()
         self._connect = connect
-        self._turns = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._request_slots = asyncio.Semaphore(CONNECTIONS_MAX)
         self._idle: list[Connection] = []
         self._busy: set[Connection] = set()
 
@@ -31,7 +31,7 @@ class Pool:
         """Yields a connection for one request. The connection is closed if the request fails or is cancelled."""
         async with AsyncExitStack() as turn:
             if not is_blocking:
-                await turn.enter_async_context(self._turns)
+                await turn.enter_async_context(self._request_slots)
             connection = self._take() or await self._connect()
             self._busy.add(connection)
             try:

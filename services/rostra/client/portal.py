@@ -72,7 +72,7 @@ class _Portal:
     def __init__(self) -> None:
         self.users: set[object] = set()
         """The calls in progress, the held locks and the registrations."""
-        self._process = os.getpid()
+        self._pid = os.getpid()
         self._lock = forks.ThreadLock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.thread: threading.Thread | None = None
@@ -80,17 +80,17 @@ class _Portal:
     def run(self, work: Coroutine[Any, Any, Result]) -> Result:
         ended = threading.Event()
 
-        async def whole() -> Result:
+        async def run_and_signal() -> Result:
             try:
                 return await work
             finally:
                 ended.set()
 
-        future = asyncio.run_coroutine_threadsafe(whole(), self._running_loop())
+        future = asyncio.run_coroutine_threadsafe(run_and_signal(), self._running_loop())
         try:
             return self._result(future)
         except BaseException:
-            if not future.done() and self._process == os.getpid():
+            if not future.done() and self._pid == os.getpid():
                 future.cancel()
                 ended.wait(CLEANUP_S)
             raise
@@ -113,7 +113,7 @@ class _Portal:
 
     def _result(self, future: Future[Result]) -> Result:
         while not future.done():
-            if self._process != os.getpid():
+            if self._pid != os.getpid():
                 raise Forked("the process has forked during this call, which continues only in the parent")
             with suppress(TimeoutError):
                 future.exception(FORK_CHECK_S)

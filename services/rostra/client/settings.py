@@ -19,7 +19,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
 
-ADDRESS = "127.0.0.1:8500"
+DEFAULT_ADDRESS = "127.0.0.1:8500"
 
 
 class Settings:
@@ -41,8 +41,8 @@ class Settings:
         answer_size_max: int = 0,
         environ: Mapping[str, str] = os.environ,
     ) -> None:
-        self.address = address or environ.get("CONSUL_HTTP_ADDR") or ADDRESS
-        self.agent = Agent(self.address, is_tls_required=_says_yes(environ.get("CONSUL_HTTP_SSL", "")))
+        self.address = address or environ.get("CONSUL_HTTP_ADDR") or DEFAULT_ADDRESS
+        self.agent = AgentAddress(self.address, is_tls_required=_is_true(environ.get("CONSUL_HTTP_SSL", "")))
         self.datacenter = datacenter
         self.timeout = timeout
         self.answer_size_max = answer_size_max
@@ -65,7 +65,7 @@ class Settings:
 
     def read_token(self) -> str:
         """Returns the token for the Python client. Reads the file on every call, because tokens are replaced while applications run."""
-        token, _ = self.find_token(_content)
+        token, _ = self.find_token(_read_token_file)
         if not token.isprintable() or not token.isascii():
             raise BadSetting("token: it has a line end or another character that no token has")
         return token
@@ -90,7 +90,7 @@ class Settings:
         # The same flags as in rostra.common.net.client_tls, which explains them: every Python version accepts the same certificates, and
         # each loaded certificate is a trust anchor.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-        if not _says_yes(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
+        if not _is_true(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         try:
@@ -111,7 +111,7 @@ class Settings:
         return context
 
 
-class Agent:
+class AgentAddress:
     """The parsed address of an agent: ``host:port``, ``http://``, ``https://`` or ``unix://``.
 
     ``prefix`` is a path before ``/v1``, for agents behind a proxy. If TLS is required, ``http://`` means ``https://``, because a token must
@@ -158,7 +158,7 @@ def _split(address: str) -> tuple[str, int | None, str]:
     return parts.hostname or "", parts.port, parts.path
 
 
-def _content(path: str) -> str:
+def _read_token_file(path: str) -> str:
     try:
         with open(path, "rb") as file:
             data = file.read()
@@ -172,5 +172,5 @@ def _files(directory: str) -> list[str]:
     return [os.path.join(path, name) for path, _, names in os.walk(directory) for name in sorted(names)]
 
 
-def _says_yes(text: str) -> bool:
+def _is_true(text: str) -> bool:
     return text.lower() not in ("", "0", "f", "false")

@@ -47,13 +47,13 @@ class Server:
         return own
 
     @asynccontextmanager
-    async def connected(self, patience_s: float) -> AsyncIterator[Connection]:
-        """Yields a stream that is closed when the block exits. The server must respond to each message within ``patience_s``."""
+    async def connected(self, timeout_s: float) -> AsyncIterator[Connection]:
+        """Yields a stream that is closed when the block exits. The server must respond to each message within ``timeout_s``."""
         token = self._settings.read_token()
         async with self._channel() as channel:
             call = RegistrationServiceStub(channel).RegisterProgram(metadata=(("x-consul-token", token),) if token else None)
             try:
-                yield Connection(call, self._settings, patience_s)
+                yield Connection(call, self._settings, timeout_s)
             finally:
                 call.cancel()
 
@@ -90,12 +90,12 @@ class Server:
 class Connection:
     """An open ``RegisterProgram`` stream."""
 
-    def __init__(self, call: Any, settings: Settings, patience_s: float) -> None:
+    def __init__(self, call: Any, settings: Settings, timeout_s: float) -> None:
         self._call = call
         self._settings = settings
-        self._patience_s = patience_s
+        self._timeout_s = timeout_s
 
-    async def say(self, program: Program | None, *, is_leaving: bool) -> float:
+    async def send(self, program: Program | None, *, is_leaving: bool) -> float:
         """Sends the application's current state, or only a heartbeat if ``program`` is None. Waits until the catalog has it, and returns
         the seconds until the next message is due."""
         request = registration_pb2.RegisterProgramRequest(leaves=is_leaving)
@@ -104,7 +104,7 @@ class Connection:
             request.registration.CopyFrom(message_of(program))
             request.grace_ms = round(program.grace * 1000)
         try:
-            async with asyncio.timeout(self._patience_s):
+            async with asyncio.timeout(self._timeout_s):
                 await self._call.write(request)
                 response = await self._call.read()
         except TimeoutError:

@@ -20,11 +20,11 @@ from typing import Any
 def start(run: Callable[[], object], name: str) -> threading.Thread:
     """Starts a daemon thread, which does not delay the exit of the process."""
 
-    def whole() -> None:
+    def thread_main() -> None:
         with _own_running_loop() if _is_gevent() else nullcontext():
             run()
 
-    thread = threading.Thread(target=whole, name=name, daemon=True)
+    thread = threading.Thread(target=thread_main, name=name, daemon=True)
     thread.start()
     return thread
 
@@ -55,26 +55,26 @@ def _is_gevent() -> bool:
 def _own_running_loop() -> Iterator[None]:
     """Swaps asyncio's running loop at each switch to and from the calling greenlet, so that other greenlets do not see its loop."""
     greenlet = sys.modules["greenlet"]
-    ours, hidden, is_over = greenlet.getcurrent(), None, False
+    own_greenlet, saved_loop, is_over = greenlet.getcurrent(), None, False
 
-    def exchange() -> None:
-        nonlocal hidden
+    def swap_loops() -> None:
+        nonlocal saved_loop
         running = asyncio._get_running_loop()
-        asyncio._set_running_loop(hidden)
-        hidden = running
+        asyncio._set_running_loop(saved_loop)
+        saved_loop = running
 
     def on_switch(event: str, between: tuple[Any, Any]) -> None:
-        if ours in between and between[0] is not between[1] and not is_over:
-            exchange()
-        if theirs is not None:
-            theirs(event, between)
+        if own_greenlet in between and between[0] is not between[1] and not is_over:
+            swap_loops()
+        if previous_tracer is not None:
+            previous_tracer(event, between)
 
-    exchange()
-    theirs = greenlet.settrace(on_switch)
+    swap_loops()
+    previous_tracer = greenlet.settrace(on_switch)
     try:
         yield
     finally:
         is_over = True
-        exchange()
+        swap_loops()
         if greenlet.gettrace() is on_switch:
-            greenlet.settrace(theirs)
+            greenlet.settrace(previous_tracer)

@@ -20,7 +20,7 @@ from rostra.client.http import Http, Query
 WAIT_S: Final = 45.0
 """How long a query waits for a change; the agent adds up to a sixteenth. In a cluster that was restored from a backup, Consul may hide a
 change for this long. Even with 7 s of waiting for a leader, a query stays below the usual proxy timeout of 60 s."""
-RESPONSE_S: Final = 10.0
+RESPONSE_GRACE_S: Final = 10.0
 """If no response arrives this long after the wait time, the connection counts as lost."""
 QUICK_S: Final = 1.0
 """A response without a change that arrives faster than this causes a pause."""
@@ -65,7 +65,7 @@ class Watcher:
             else:
                 pause = PAUSE_MIN_S
 
-    def start_over(self) -> None:
+    def reset(self) -> None:
         """Makes ``next`` return the current response, even if it is the same as the last one."""
         self._index, self._last = 0, None
 
@@ -76,13 +76,13 @@ class Watcher:
     async def _query_once(self, wait: float) -> RawResponse | None:
         blocking = {"index": str(self._index), "wait": f"{wait:.0f}s"} if self._index else {}
         try:
-            response = await self._get({**self._query, **blocking}, timeout=wait + wait / 16 + RESPONSE_S)
+            response = await self._get({**self._query, **blocking}, timeout=wait + wait / 16 + RESPONSE_GRACE_S)
         except (NotReachable, Refused) as error:
-            is_last_word = isinstance(error, Refused) and error.status < 500
-            if self.is_current and not is_last_word:
+            is_permanent = isinstance(error, Refused) and error.status < 500
+            if self.is_current and not is_permanent:
                 log.warning("a watch is interrupted and tries again: %s", error)
             self._index, self.is_current, self.failure = 0, False, str(error)
-            if is_last_word:
+            if is_permanent:
                 raise
             return None
         self._index = response.index if response.index >= self._index else 0

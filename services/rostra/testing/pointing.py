@@ -59,7 +59,7 @@ def pointed_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
     before = {client: (client._http._settings, client._http._tls, client._http._token) for client in found}
     for client, (old, _, _) in before.items():
         new = copy.copy(old)
-        new.address, new.agent, new._environ = agent.http_address, settings.Agent(agent.url, is_tls_required=False), variables
+        new.address, new.agent, new._environ = agent.http_address, settings.AgentAddress(agent.url, is_tls_required=False), variables
         _move(client, new, None, new.read_token())
     try:
         yield
@@ -78,7 +78,7 @@ def _clients() -> list[Client]:
 
 def _has_no_address(old: Settings, outside: str | None) -> bool:
     """Whether the client was created without an explicit address. ``is`` distinguishes the default from an argument with the same text."""
-    return isinstance(old._environ, _Variables) or old.address is settings.ADDRESS or old.address == outside
+    return isinstance(old._environ, _Variables) or old.address is settings.DEFAULT_ADDRESS or old.address == outside
 
 
 def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str) -> None:
@@ -94,8 +94,8 @@ def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str)
     if pool is not None and not pool.loop.is_closed():
         _run(forget(), pool.loop)
     else:  # the watches have stopped with their loop, but their last values would serve as a fallback
-        client._chooser._lists._copies.clear()
-        client.keys._settings._copies.clear()
+        client._chooser._lists._entries.clear()
+        client.keys._settings._entries.clear()
     client._chooser._avoided.clear()
     http._settings, http._agent, http._tls, http._token, http._pool = new, new.agent, tls, token, None
 

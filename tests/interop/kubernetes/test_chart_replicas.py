@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from rostra.cli.acl.programs import LOCAL_AGENT, recipe_of
-from rostra.client.settings import Agent
+from rostra.client.settings import AgentAddress
 from tests.interop.kubernetes.chart import REPLICAS, pods_in, rendered
 
 POLICY = "--set=networkPolicy.enabled=true,clients.enabled=false"
@@ -98,7 +98,7 @@ def test_agentless_values_configure_the_gateways_the_runners_and_their_token(rol
 
 def test_the_runners_token_has_the_rules_of_rostra_grant():
     script = runpy.run_path(str(Path(__file__).parents[3] / "deploy/helm/files/pods_token.py"))
-    recipe = recipe_of("external-checks", {"for": "agentless"}, Agent(LOCAL_AGENT, is_tls_required=False))
+    recipe = recipe_of("external-checks", {"for": "agentless"}, AgentAddress(LOCAL_AGENT, is_tls_required=False))
     assert script["RULES"]["runners"].split() == recipe.rules.split()
 
 

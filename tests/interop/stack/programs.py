@@ -20,7 +20,7 @@ import httpx
 import yaml
 
 from rostra.cli.acl.programs import PLACEHOLDER, Recipe, recipe_of
-from rostra.client.settings import Agent
+from rostra.client.settings import AgentAddress
 from tests.support.pressure import stretched
 from tests.support.users import as_user
 from tests.support.waiting import eventually
@@ -45,7 +45,7 @@ WEB_JOB: Final = Path(__file__).with_name("web.nomad").read_text()
 
 def recipe(program: str, agent: str = AGENT, token: str = "") -> Recipe:
     """What ``rostra grant -program`` prints, with this token."""
-    found = recipe_of(program, {}, Agent(agent, is_tls_required=False))
+    found = recipe_of(program, {}, AgentAddress(agent, is_tls_required=False))
     return found._replace(settings=found.settings.replace(PLACEHOLDER, token))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.client.http import UNDONE
+from rostra.client.http import NOT_APPLIED_ERRORS
 from tests.support.waiting import eventually
 
 from ..harness.deployment import TRUSTING, Deployment
@@ -38,4 +38,4 @@ def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
     assert {path: status(one, "dc2", f"/v1/{path}?dc=dc2") for path in HERE} == dict.fromkeys(HERE, REFUSED)
     two.kill()
     unchecked = ask(one, "not seen before", "/v1/kv/there?dc=dc2", within_s=30.0)
-    assert (unchecked.status_code, any(text in unchecked.text for text in UNDONE)) == (500, True), unchecked.text
+    assert (unchecked.status_code, any(text in unchecked.text for text in NOT_APPLIED_ERRORS)) == (500, True), unchecked.text

@@ -275,7 +275,7 @@ def test_https_to_a_plain_port_says_what_to_check(agent: FakeAgent) -> None:
     ("address", "gossip", "is_named"), [("", "gossip", True), ("", "", False), ("", "unix:a", False), ("127.0.0.1:1", "gossip", False)]
 )
 def test_a_command_in_another_container_names_the_gateway(monkeypatch, address, gossip, is_named):
-    monkeypatch.setattr("rostra.client.settings.ADDRESS", "127.0.0.1:1")
+    monkeypatch.setattr("rostra.client.settings.DEFAULT_ADDRESS", "127.0.0.1:1")
     with pytest.raises(Unavailable, match="connection refused") as failure:
         api(address, {"ROSTRA_UPSTREAMS_GOSSIP": gossip}).get("/v1/x", DOING, list)
     assert ("gateway:8500" in str(failure.value)) is is_named

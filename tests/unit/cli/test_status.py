@@ -127,7 +127,7 @@ def test_in_a_pipe_the_services_row_is_aligned_and_repeats_no_details(rostra, ag
 def test_a_dead_gateway_is_critical_except_on_the_host_of_another_service(monkeypatch, tmp_path, capsys, roles, state, names_address):
     if roles:
         DataDirectory(tmp_path / "data", roles).release()
-    monkeypatch.setattr("rostra.client.settings.ADDRESS", "127.0.0.1:1")
+    monkeypatch.setattr("rostra.client.settings.DEFAULT_ADDRESS", "127.0.0.1:1")
     monkeypatch.delenv("CONSUL_HTTP_ADDR", raising=False)
     monkeypatch.setenv("ROSTRA_UPSTREAMS_GOSSIP", "gossip")
     monkeypatch.setenv("ROSTRA_DATA_DIR", str(tmp_path / "data"))

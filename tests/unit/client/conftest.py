@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rostra.client import Client, following
+from rostra.client import Client, watched_cache
 
 from .small_agent import SmallAgent, small_agent
 
@@ -21,7 +21,7 @@ def _no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def _no_stale_reads(monkeypatch: pytest.MonkeyPatch) -> None:
     """A stalled test must not look like a cluster without servers."""
-    monkeypatch.setattr(following, "PATIENCE_S", 3600.0)
+    monkeypatch.setattr(watched_cache, "STALE_FALLBACK_AFTER_S", 3600.0)
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from rostra.client import Check, Refused, Service
-from rostra.client.serving.replacement import ENDED, remove_predecessors
+from rostra.client.serving.replacement import EXITED_OUTPUT, remove_predecessors
 
 from .small_agent import answer
 
@@ -33,7 +33,7 @@ async def test_a_worker_removes_only_the_predecessor_at_its_own_address(agent, c
     services = {
         name: {"ID": name, "Service": "web", "Address": address, "Port": 80, "Tags": [], "Meta": {}} for name, address in addresses.items()
     }
-    ended = {"Node": "agentless", "Name": "beat", "Status": "passing", "Output": ENDED}
+    ended = {"Node": "agentless", "Name": "beat", "Status": "passing", "Output": EXITED_OUTPUT}
     checks = {name: {**ended, "CheckID": name, "ServiceID": name} for name in ("remote", "old")}
     agent.script(answer(services), answer(checks), answer(b""))
     await remove_predecessors(client.agent, Service("web", id="own", port=80, checks=[Check(name="beat", ttl=10)]))

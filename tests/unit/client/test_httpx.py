@@ -21,7 +21,7 @@ import uvloop
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
 from rostra.client import BadSetting, Client, Forbidden, NotFound, NotReachable, sync
-from rostra.client.calling import service_in
+from rostra.client.retry_policy import service_in
 from tests.support.waiting import until
 
 from .blocking_catalog import Catalog

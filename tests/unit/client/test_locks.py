@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from rostra.client import Client, LockLost, NotReachable
-from rostra.client.locks import FLAGS
+from rostra.client.locks import LOCK_FLAGS
 from tests.support.waiting import until
 
 from .small_agent import Hangup, Request, SmallAgent, answer
@@ -40,7 +40,13 @@ class Keeper:
             case "PUT" | "DELETE":
                 self._hold("")
             case _:
-                entry = {"Key": "a", "Value": b64encode(b"").decode(), "Flags": FLAGS, "ModifyIndex": self.index, "Session": self.holder}
+                entry = {
+                    "Key": "a",
+                    "Value": b64encode(b"").decode(),
+                    "Flags": LOCK_FLAGS,
+                    "ModifyIndex": self.index,
+                    "Session": self.holder,
+                }
                 return answer([entry] if self.holder else b"", 200 if self.holder else 404, index=self.index)
         return answer(True)
 

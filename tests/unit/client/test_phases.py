@@ -12,7 +12,7 @@ import pytest
 from rostra.catalog.discovery.applications import report_interval_s
 from rostra.client import Client, LockLost, LockTaken, NotReachable, Service, sync
 from rostra.client.connection import Connection
-from rostra.client.locks import FLAGS, Lock
+from rostra.client.locks import LOCK_FLAGS, Lock
 from rostra.client.pool import CONNECTIONS_MAX
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import Registration
@@ -59,7 +59,7 @@ def later(seconds: float, call: Callable[..., object], *arguments: object) -> No
 def test_no_hand_over_loses_the_lock(connect: Connect, kind: str, count: int) -> None:
     async def hand_over(phase: float) -> bool:
         agent, client = connect()
-        later(phase, agent.hold("k", FLAGS))
+        later(phase, agent.hold("k", LOCK_FLAGS))
         return await is_lost(getattr(client, kind)("k"), 16)
 
     assert sum(sweep(hand_over, 10.0, count)) == 0
@@ -70,7 +70,7 @@ def test_no_hand_over_loses_the_lock(connect: Connect, kind: str, count: int) ->
 def test_a_lock_survives_an_outage_of_four_fifths_of_its_ttl(connect: Connect, outage: str, ttl: float, outage_s: float) -> None:
     async def work(phase: float) -> bool:
         agent, client = connect()
-        later(4.9, agent.hold("k", FLAGS))  # it has waited, so its last renewal is old
+        later(4.9, agent.hold("k", LOCK_FLAGS))  # it has waited, so its last renewal is old
         return await is_lost(client.lock("k", ttl=ttl), ttl + 7, lambda: later(phase, agent.outage.begin, outage, outage_s))
 
     assert sum(sweep(work, 5.0, 47)) == 0
@@ -128,7 +128,7 @@ def test_a_block_that_blocks_the_event_loop_learns_whether_it_has_lost_the_lock(
                 session.timer.cancel()  # by default, a cluster waits twice as long
             asyncio.get_running_loop()._virtual.now += 16
             if is_taken:
-                agent.hold("k", FLAGS)
+                agent.hold("k", LOCK_FLAGS)
             assert not lock.is_held
 
         try:
@@ -177,7 +177,7 @@ def test_the_wait_is_only_for_another_holder(connect: Connect, wait: float) -> N
     async def work(_: float) -> None:
         agent, client = connect()
         assert not await is_lost(client.lock("k", wait=wait), 0)
-        agent.hold("held", FLAGS)
+        agent.hold("held", LOCK_FLAGS)
         agent.delayed_until["delayed"] = now() + 15
         for key in ("held", "delayed"):
             began = now()
@@ -222,8 +222,8 @@ def test_heartbeats_come_in_time_around_short_trouble(connect: Connect, trouble:
         application, registration = Application(), Registration(Service("web", port=80))
         presence = Presence.__new__(Presence)  # without its thread
         vars(presence).update(_registration=registration, _application=application, _loop=asyncio.get_running_loop(), _complaint="")
-        presence._known = asyncio.Event()
-        staying = asyncio.create_task(presence._stay(client.agent, registration.at([])))
+        presence._registered = asyncio.Event()
+        staying = asyncio.create_task(presence._keep_registered(client.agent, registration.instance_at([])))
         await asyncio.sleep(1 + phase)
         if trouble == "stuck":
             application.stuck_until = now() + seconds

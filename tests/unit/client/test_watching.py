@@ -10,7 +10,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from rostra.client import Client, Forbidden, NotFound, NotReachable
-from rostra.client import following as copies
+from rostra.client import watched_cache as copies
 from tests.support.waiting import until
 
 from .blocking_catalog import Catalog, instance
@@ -163,7 +163,7 @@ async def test_a_list_that_is_refused_says_so_to_every_caller_with_one_request(a
 async def test_without_servers_choose_takes_what_the_agent_knows_until_they_are_back(
     agent: SmallAgent, catalog: Catalog, client: Client, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(copies, "PATIENCE_S", 0.001)
+    monkeypatch.setattr(copies, "STALE_FALLBACK_AFTER_S", 0.001)
     with_servers, are_back = agent.reply, asyncio.Event()
 
     async def reply(request: Request) -> bytes:
@@ -241,35 +241,35 @@ async def test_a_watch_stays_below_the_proxy_timeout(agent: SmallAgent, catalog:
 
 
 async def test_a_stale_read_replaces_the_value_of_an_earlier_event_loop(monkeypatch):
-    monkeypatch.setattr(copies, "PATIENCE_S", 0.0)
+    monkeypatch.setattr(copies, "STALE_FALLBACK_AFTER_S", 0.0)
     leaderless = Mock(next=lambda _: asyncio.Future(), stale=AsyncMock(side_effect=["retired", "current", NotReachable("down")]))
-    known = copies.Copies(lambda name: copies.Copy(name, leaderless, str))
+    known = copies.WatchedCache(lambda name: copies.WatchedValue(name, leaderless, str))
     for expected in ("retired", "current", "current"):
         value, _ = await asyncio.to_thread(asyncio.run, known.get("a", None))
         assert value == expected
 
 
 async def test_a_copy_is_read_again_if_its_event_loop_has_only_stopped() -> None:
-    def begin(name: str) -> copies.Copy[str]:
+    def begin(name: str) -> copies.WatchedValue[str]:
         responses = asyncio.Queue[str]()
         responses.put_nowait(next(values))
-        return copies.Copy(name, Mock(next=lambda _: responses.get()), str)
+        return copies.WatchedValue(name, Mock(next=lambda _: responses.get()), str)
 
     def read_in_two_loops() -> list[str]:
         with asyncio.Runner() as first, asyncio.Runner() as second:
             return [runner.run(known.get("a", None))[0] for runner in (first, first, second)]
 
     values = iter(["retired", "current"])
-    known = copies.Copies(begin)
+    known = copies.WatchedCache(begin)
     assert await asyncio.to_thread(read_in_two_loops) == ["retired", "retired", "current"]
 
 
 async def test_more_first_calls_than_copies_all_get_a_result(catalog: Catalog, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(copies, "COPIES_MAX", 2)
+    monkeypatch.setattr(copies, "CACHE_ENTRIES_MAX", 2)
     await catalog.set(instance("a"))
     found = await asyncio.gather(*(client.health.choose(f"web{number}") for number in range(4)))
     assert [each.id for each in found] == ["a"] * 4
-    assert len(client._chooser._lists._copies) == 2
+    assert len(client._chooser._lists._entries) == 2
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from string import Template
 from textwrap import dedent
 from typing import Final, NamedTuple
 
-from rostra.client.settings import Agent
+from rostra.client.settings import AgentAddress
 from rostra.errors import BadRequest
 
 LOCAL_AGENT: Final = "http://127.0.0.1:8500"
@@ -225,7 +225,7 @@ _WIDE: Final[Mapping[str, Program]] = {
 with them."""
 
 
-def recipe_of(name: str, flags: Mapping[str, str], agent: Agent, *, is_wide: bool = False) -> Recipe:
+def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wide: bool = False) -> Recipe:
     """Returns an application's rules and settings. ``flags`` holds those of ``FLAGS`` that were given. Raises ``BadRequest``."""
     program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:

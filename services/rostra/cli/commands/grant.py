@@ -21,7 +21,7 @@ from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
 from rostra.cli.output import print_error, print_line
 from rostra.client.errors import BadSetting
-from rostra.client.settings import Agent
+from rostra.client.settings import AgentAddress
 from rostra.common.text.durations import format_duration
 from rostra.errors import BadRequest, Conflict, RostraError, Unavailable
 
@@ -235,9 +235,9 @@ def _rules_of(policies: AccessObjects, name: str) -> str | None:
     return None if found is None else str(policies.read(found["ID"])["Rules"])
 
 
-def _parse_address(address: str) -> Agent:
+def _parse_address(address: str) -> AgentAddress:
     try:
-        agent = Agent(address if "://" in address else f"https://{address}", is_tls_required=False)
+        agent = AgentAddress(address if "://" in address else f"https://{address}", is_tls_required=False)
     except BadSetting as error:
         raise BadRequest(str(error).replace("address", "-addr", 1), field="addr") from None
     if not agent.url.isprintable():
@@ -247,7 +247,7 @@ def _parse_address(address: str) -> Agent:
     return agent
 
 
-def _find_endpoint(api: Api, given: Agent | None) -> Endpoint:
+def _find_endpoint(api: Api, given: AgentAddress | None) -> Endpoint:
     """Returns the first address that works with the settings that the user will have.
 
     An address from ``-addr`` may be unreachable from this machine, so its failure is only a warning.
@@ -292,7 +292,7 @@ def _candidates(api: Api, agent_info: Object) -> Iterator[str]:
         yield used.url
     for address in configuration.get("HTTPSAddrs") or ():
         if address.startswith("tcp://"):
-            listener = Agent(address.removeprefix("tcp://"), is_tls_required=True)
+            listener = AgentAddress(address.removeprefix("tcp://"), is_tls_required=True)
             if ip_address(listener.host).is_unspecified or listener.host == advertised:
                 yield _url(advertised, listener.port)
             elif not _is_loopback(listener.host):

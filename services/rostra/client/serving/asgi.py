@@ -5,8 +5,8 @@ uvicorn, also as a gunicorn worker::
 
     app = registered(app, "web")
 
-The wrapper uses the ASGI lifespan events to start and stop a ``Presence``, which keeps the instance registered. ``Hold`` delays SIGTERM
-until clients have noticed the deregistration. With ``uvicorn --reload``, the process does not wait for clients.
+The wrapper uses the ASGI lifespan events to start and stop a ``Presence``, which keeps the instance registered. ``SigtermDelay`` delays
+SIGTERM until clients have noticed the deregistration. With ``uvicorn --reload``, the process does not wait for clients.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 from rostra.client import Service
-from rostra.client.serving.disguise import App, disguised
-from rostra.client.serving.holding import Hold
-from rostra.client.serving.listening import by_process, by_uvicorn, is_gunicorn, uvicorn_server
+from rostra.client.serving.disguise import App, transparent_wrapper
+from rostra.client.serving.holding import SigtermDelay
+from rostra.client.serving.listening import is_gunicorn, process_sockets, uvicorn_server, uvicorn_sockets
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registration
 
@@ -36,7 +36,7 @@ Application: TypeAlias = Callable[[Message, Receive, Send], Awaitable[None]]
 def registered(app: App, service: str | Service, *, wait: float = WAIT_S, ttl: float = TTL_S, client: AnyClient | None = None) -> App:
     """Returns the same application, with its class and attributes. Each of its processes is registered as an instance of ``service`` while
     it serves. A test client registers nothing. ``client`` selects the agent; by default its address comes from the environment."""
-    return disguised(_Registered(app, Registration.of(service, wait, ttl, client)), app)
+    return transparent_wrapper(_Registered(app, Registration.of(service, wait, ttl, client)), app)
 
 
 class _Registered:
@@ -46,30 +46,30 @@ class _Registered:
         self._app = app
         self._registration = registration
         self._presence: Presence | None = None
-        self._is_new = True
+        self._is_first_call = True
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
-        is_new, self._is_new = self._is_new, False
+        is_first_call, self._is_first_call = self._is_first_call, False
         if scope["type"] == "lifespan":
             is_server = "asgi" in scope  # servers must state their version of ASGI; test clients do not
-            await (self._live if is_server else self._app)(scope, receive, send)
+            await (self._run_lifespan if is_server else self._app)(scope, receive, send)
             return
-        if is_new:
+        if is_first_call:
             self._start_without_lifespan()
         if self._presence is not None and self._presence.is_leaving and scope["type"] == "http" and scope["http_version"] < "2":
-            send = _closing(send)
+            send = _with_connection_close(send)
         await self._app(scope, receive, send)
 
-    async def _live(self, scope: Message, receive: Receive, send: Send) -> None:
+    async def _run_lifespan(self, scope: Message, receive: Receive, send: Send) -> None:
         has_responded = False
 
-        async def receive_first() -> Message:
+        async def intercept_receive() -> Message:
             message = await receive()
             if message["type"] == "lifespan.shutdown":
-                await self._end()
+                await self._deregister()
             return message
 
-        async def send_first(message: Message) -> None:
+        async def intercept_send(message: Message) -> None:
             nonlocal has_responded
             has_responded = True
             await send(message)
@@ -77,7 +77,7 @@ class _Registered:
                 self._register()
 
         try:
-            await self._app(scope, receive_first, send_first)
+            await self._app(scope, intercept_receive, intercept_send)
         except Exception:
             if not has_responded:  # the application does not support lifespan events (Django), but is served anyway
                 self._register()
@@ -98,34 +98,34 @@ class _Registered:
     def _register(self) -> None:
         registration, server, loop = self._registration, uvicorn_server(), asyncio._get_running_loop()  # none under trio
         if server is None:
-            self._presence = Presence(registration, by_process, loop)
+            self._presence = Presence(registration, process_sockets, loop)
         else:
             registration = replace(registration, wait=0) if server.config.reload else registration
-            self._presence = Presence(registration, by_uvicorn(server), loop, lambda: [each.close() for each in server.servers])
-            _end_before(server, self._presence)
-        Hold(self._presence)
+            self._presence = Presence(registration, uvicorn_sockets(server), loop, lambda: [each.close() for each in server.servers])
+            _deregister_before_shutdown(server, self._presence)
+        SigtermDelay(self._presence)
 
-    async def _end(self) -> None:
+    async def _deregister(self) -> None:
         if self._presence is not None and asyncio._get_running_loop() is None:
-            self._presence.end()
+            self._presence.stop()
         elif self._presence is not None:
-            await self._presence.ended()
+            await self._presence.stop_async()
 
 
-def _end_before(server: Any, presence: Presence) -> None:
+def _deregister_before_shutdown(server: Any, presence: Presence) -> None:
     """Patches uvicorn to deregister the instance before it closes its port. The lifespan's shutdown event comes only after the last
     request, and for Django never."""
-    theirs = server.shutdown
+    original_shutdown = server.shutdown
 
     async def shutdown(*arguments: Any, **options: Any) -> None:
-        is_spent = not server.should_exit  # the only reason why uvicorn stops without a signal
-        await presence.ended(is_replaced=is_spent and (is_gunicorn() or server.config.workers > 1))
-        await theirs(*arguments, **options)
+        reached_request_limit = not server.should_exit  # the only reason why uvicorn stops without a signal
+        await presence.stop_async(is_replaced=reached_request_limit and (is_gunicorn() or server.config.workers > 1))
+        await original_shutdown(*arguments, **options)
 
     server.shutdown = shutdown
 
 
-def _closing(send: Send) -> Send:
+def _with_connection_close(send: Send) -> Send:
     """Wraps ``send`` to add ``Connection: close``, so that clients do not reuse a connection that the server is about to close."""
 
     async def send_closing(message: Message) -> None:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar, cast
 App = TypeVar("App", bound=Callable[..., Awaitable[None]])
 
 
-def disguised(wrapper: Callable[..., Awaitable[None]], app: App) -> App:
+def transparent_wrapper(wrapper: Callable[..., Awaitable[None]], app: App) -> App:
     """Returns an object that calls ``wrapper``. Its attributes are those of ``app``, and so is the class that ``isinstance`` sees."""
 
     async def function(scope: Any, receive: Any, send: Any) -> None:

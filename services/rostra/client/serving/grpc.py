@@ -17,8 +17,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final
 
 from rostra.client import Service
-from rostra.client.serving.holding import Hold
-from rostra.client.serving.listening import by_process
+from rostra.client.serving.holding import SigtermDelay
+from rostra.client.serving.listening import process_sockets
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registration
 from rostra.connecting.stopping import draining
@@ -57,14 +57,14 @@ class Registered:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self._hold.release()
-        self._presence.end()
+        self._presence.stop()
 
     async def __aenter__(self) -> None:
         self._start(asyncio.get_running_loop())
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self._hold.release()
-        await self._presence.ended()
+        await self._presence.stop_async()
 
     def _start(self, loop: asyncio.AbstractEventLoop | None) -> None:
         server: Any = self._server
@@ -77,8 +77,8 @@ class Registered:
             else:
                 asyncio.run_coroutine_threadsafe(_stop(server, self._grace), loop)
 
-        self._presence = Presence(self._registration, by_process, loop)
-        self._hold = Hold(self._presence, stop)
+        self._presence = Presence(self._registration, process_sockets, loop)
+        self._hold = SigtermDelay(self._presence, stop)
 
 
 async def _stop(server: grpc.aio.Server, grace: float | None) -> None:

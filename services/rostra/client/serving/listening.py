@@ -12,16 +12,16 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, TypeAlias
 
-Listening: TypeAlias = Callable[[], Iterable[Any]]
+GetListeningSockets: TypeAlias = Callable[[], Iterable[Any]]
 """A function that returns the listening sockets. It returns none until the server accepts connections."""
 
 
-def by_uvicorn(server: Any) -> Listening:
+def uvicorn_sockets(server: Any) -> GetListeningSockets:
     """Returns a function that lists the sockets of a ``uvicorn.Server``."""
     return lambda: [each for listener in getattr(server, "servers", ()) for each in listener.sockets or ()]
 
 
-def by_process() -> Iterable[Any]:
+def process_sockets() -> Iterable[Any]:
     """Yields all listening sockets of this process, for a server that does not expose its own. Raises ``NotImplementedError`` except on
     Linux.
 
@@ -56,7 +56,7 @@ def is_gunicorn() -> bool:
     return "gunicorn.arbiter" in sys.modules
 
 
-def is_kept_by_gunicorn(listening: Listening) -> bool:
+def is_kept_by_gunicorn(listening: GetListeningSockets) -> bool:
     """Whether gunicorn's master still listens on these sockets, which means that it is only replacing its workers. Before a shutdown it
     closes them.
 

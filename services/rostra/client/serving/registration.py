@@ -70,7 +70,7 @@ class Registration:
         """Returns a separate HTTP client for the agent, so that the application can keep using its own."""
         return Http((self.client or Client())._http._settings)
 
-    def at(self, sockets: Collection[SocketAddress] | None) -> Service:
+    def instance_at(self, sockets: Collection[SocketAddress] | None) -> Service:
         """Returns the instance to register for this process, with a new ID on each call. The argument lists the addresses on which the
         server listens, or is None if they are unknown."""
         port = self.service.port or _only_port(sockets)

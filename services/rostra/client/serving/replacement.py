@@ -18,28 +18,28 @@ from typing import Final
 from rostra.client import CRITICAL, PASSING, CheckResult, Service
 from rostra.client.agent import Agent
 from rostra.client.errors import ClientError
-from rostra.client.serving.listening import Listening, is_kept_by_gunicorn
+from rostra.client.serving.listening import GetListeningSockets, is_kept_by_gunicorn
 
-LEAVING: Final = "leaves as soon as there is another instance at its port"
+LEAVING_OUTPUT: Final = "leaves as soon as there is another instance at its port"
 """The heartbeat output of a stopping worker, so that workers that stop together do not take each other for successors."""
-ENDED: Final = "has ended, and is removed by the next worker at its port"
+EXITED_OUTPUT: Final = "has ended, and is removed by the next worker at its port"
 POLL_INTERVAL_S: Final = 0.25
 SUCCESSOR_MAX_S: Final = 60.0
 """The longest wait for a successor. The new workers may run a version of the application that does not register."""
 
 
-async def await_successor(agent: Agent, service: Service, listening: Listening, hurried: asyncio.Event) -> bool:
+async def await_successor(agent: Agent, service: Service, listening: GetListeningSockets, skip_wait: asyncio.Event) -> bool:
     """Waits until another process serves the same port, and returns whether one does. Does not wait if the server is shutting down, if
-    ``hurried`` is set, or if the agent is unreachable."""
+    ``skip_wait`` is set, or if the agent is unreachable."""
     deadline = asyncio.get_running_loop().time() + SUCCESSOR_MAX_S
-    while not hurried.is_set() and is_kept_by_gunicorn(listening) and asyncio.get_running_loop().time() < deadline:
+    while not skip_wait.is_set() and is_kept_by_gunicorn(listening) and asyncio.get_running_loop().time() < deadline:
         try:
-            await agent.report(service.checks[0].id, PASSING, LEAVING)
+            await agent.report(service.checks[0].id, PASSING, LEAVING_OUTPUT)
             if await _has_successor(agent, service):
                 return True
         except ClientError:
             break
-        if await is_set_within(hurried, POLL_INTERVAL_S):
+        if await is_set_within(skip_wait, POLL_INTERVAL_S):
             break
     return False
 
@@ -49,7 +49,8 @@ async def leave_behind(agent: Agent, service: Service, within: float) -> bool:
     its port."""
     with suppress(ClientError, TimeoutError):
         async with asyncio.timeout(within):
-            await agent.report(service.checks[0].id, PASSING, ENDED)  # first, so that a successor that is starting right now sees it
+            # first, so that a successor that is starting right now sees it
+            await agent.report(service.checks[0].id, PASSING, EXITED_OUTPUT)
             return not await _has_successor(agent, service)
     return False
 
@@ -61,11 +62,11 @@ async def remove_predecessors(agent: Agent, service: Service) -> None:
         while True:
             heartbeats = await _heartbeats_at_port(agent, service)
             is_critical = any(each.service_id == service.id and each.status == CRITICAL for each in heartbeats)
-            if not is_critical or {each.output for each in heartbeats if each.status == PASSING} != {ENDED}:
+            if not is_critical or {each.output for each in heartbeats if each.status == PASSING} != {EXITED_OUTPUT}:
                 break
             await asyncio.sleep(POLL_INTERVAL_S)
         for heartbeat in heartbeats:
-            if heartbeat.output.endswith(ENDED):  # the agent adds a prefix when the TTL has expired
+            if heartbeat.output.endswith(EXITED_OUTPUT):  # the agent adds a prefix when the TTL has expired
                 await agent.deregister(heartbeat.service_id)
 
 
@@ -79,7 +80,9 @@ async def is_set_within(event: asyncio.Event, seconds: float) -> bool:
 
 
 async def _has_successor(agent: Agent, service: Service) -> bool:
-    return any(each.status == PASSING and each.output not in (LEAVING, ENDED) for each in await _heartbeats_at_port(agent, service))
+    return any(
+        each.status == PASSING and each.output not in (LEAVING_OUTPUT, EXITED_OUTPUT) for each in await _heartbeats_at_port(agent, service)
+    )
 
 
 async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResult]:
@@ -91,10 +94,10 @@ async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResul
     services = await agent.services()
     own = services.get(service.id, service)  # registration at a gateway replica may have added an address
     endpoint = own.name, own.address, own.port
-    there = {other.id for other in services.values() if (other.name, other.address, other.port) == endpoint}
-    checks = [check for check in (await agent.checks()).values() if check.service_id in there]
+    ids_at_port = {other.id for other in services.values() if (other.name, other.address, other.port) == endpoint}
+    checks = [check for check in (await agent.checks()).values() if check.service_id in ids_at_port]
     unhealthy = {check.service_id for check in checks if check.status == CRITICAL}
     heartbeats = [check for check in checks if check.name == service.checks[0].name]
-    if unhealthy == there:  # waiting would keep nothing in discovery, and would delay a reload that may repair the service
+    if unhealthy == ids_at_port:  # waiting would keep nothing in discovery, and would delay a reload that may repair the service
         return heartbeats
     return [replace(check, status=CRITICAL) if check.service_id in unhealthy else check for check in heartbeats]

@@ -13,7 +13,7 @@ from typing import Any
 
 from rostra.client import Service
 from rostra.client.errors import BadSetting
-from rostra.client.serving.holding import Hold
+from rostra.client.serving.holding import SigtermDelay
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import TTL_S, WAIT_S, AnyClient, Registration
 
@@ -29,12 +29,12 @@ def registered(
         if getattr(signal.getsignal(signal.SIGTERM), "__self__", None) != worker:
             raise BadSetting(f"post_worker_init: {worker.cfg.worker_class_str} runs ASGI applications: use rostra.client.serving.asgi")
         presence = Presence(registration, lambda: worker.sockets)
-        Hold(presence)
-        theirs = worker.cfg.worker_exit
+        SigtermDelay(presence)
+        original_worker_exit = worker.cfg.worker_exit
 
         def worker_exit(server: Any, worker: Any) -> None:
-            presence.end(is_replaced=worker.nr >= worker.max_requests)
-            theirs(server, worker)
+            presence.stop(is_replaced=worker.nr >= worker.max_requests)
+            original_worker_exit(server, worker)
 
         worker.cfg.set("worker_exit", worker_exit)
 

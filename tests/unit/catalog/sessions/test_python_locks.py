@@ -32,7 +32,7 @@ async def set_health(world: World, node: str, status: HealthStatus) -> None:
 
 
 async def acquire(world: World, key: str, session: str) -> None:
-    await world.keys.write(KeyOperation(KeyVerb.LOCK, key.encode(), b"value", locks.FLAGS, session=session))
+    await world.keys.write(KeyOperation(KeyVerb.LOCK, key.encode(), b"value", locks.LOCK_FLAGS, session=session))
 
 
 async def hold(world: World, lock: locks.Lock) -> str:
@@ -69,7 +69,7 @@ async def test_a_failed_node_does_not_shorten_the_ttl(leader: World) -> None:
 
 async def test_the_entries_of_an_early_release_by_version_0_7_still_apply(leader: World) -> None:
     session = await hold(leader, Client().lock("lock", ttl=300))
-    for command in (KeyOperation(KeyVerb.UNLOCK, b"lock", b"value", locks.FLAGS, session=session), DestroySession(session)):
+    for command in (KeyOperation(KeyVerb.UNLOCK, b"lock", b"value", locks.LOCK_FLAGS, session=session), DestroySession(session)):
         await leader.role.writes.write(command, author=EXPIRY)
     rival, _ = await leader.sessions.create(Session("", "lock"))
     await acquire(leader, "lock", rival)

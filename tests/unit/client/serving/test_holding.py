@@ -1,4 +1,4 @@
-"""What ``Hold`` does where no server is needed to see it."""
+"""What ``SigtermDelay`` does where no server is needed to see it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_a_sigterm_within_a_second_of_the_first_is_the_same_one(monkeypatch: pyt
     monkeypatch.setattr(holding, "time", Mock(monotonic=iter([100.0, 100.9, 101.1]).__next__))
     monkeypatch.setattr(holding, "is_gunicorn", lambda: False)
     before = {number: signal.signal(number, lambda number, _: server(number)) for number in (signal.SIGTERM, signal.SIGINT)}
-    hold = holding.Hold(presence)
+    hold = holding.SigtermDelay(presence)
     try:
         signal.raise_signal(signal.SIGTERM)
         signal.raise_signal(signal.SIGTERM)

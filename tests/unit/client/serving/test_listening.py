@@ -8,7 +8,7 @@ import socket
 import struct
 from pathlib import Path
 
-from rostra.client.serving.listening import by_process
+from rostra.client.serving.listening import process_sockets
 
 LOCK = "hhqqi"
 """``struct flock``."""
@@ -19,7 +19,7 @@ def test_it_finds_the_listening_socket_and_leaves_all_descriptors_as_they_are(tm
         fcntl.lockf(file, fcntl.LOCK_EX)
         socket.setdefaulttimeout(1)
         try:
-            found = {each.fileno(): each.getsockname() for each in by_process()}
+            found = {each.fileno(): each.getsockname() for each in process_sockets()}
         finally:
             socket.setdefaulttimeout(None)
         assert found[server.fileno()] == server.getsockname()

@@ -14,7 +14,7 @@ import pytest
 
 from rostra.client import Client, Service, sync
 from rostra.client.http import Http
-from rostra.client.serving.listening import by_process
+from rostra.client.serving.listening import process_sockets
 from rostra.client.serving.loopback import warn_of_loopback
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import Registration
@@ -62,7 +62,7 @@ def begin(agent: Agent, service: str | Service, listening: Callable[[], Any], tt
 
 async def end(presence: Presence) -> None:
     presence.leave(immediately=True)
-    await until(presence.over.done)
+    await until(presence.finished.done)
 
 
 async def test_a_loopback_address_in_a_cluster_is_registered_with_a_warning(agent: Agent, caplog: pytest.LogCaptureFixture) -> None:
@@ -97,9 +97,9 @@ async def test_other_systems_need_the_port_and_say_so(
 ) -> None:
     monkeypatch.setattr("rostra.client.serving.listening.sys", type(sys)("sys"))
     monkeypatch.setattr("rostra.client.serving.listening.sys.platform", system, raising=False)
-    await until(begin(agent, "web", by_process).over.done)
+    await until(begin(agent, "web", process_sockets).finished.done)
     assert "service.port: only Linux tells" in caplog.text
-    presence = begin(agent, Service("web", port=80), by_process)
+    presence = begin(agent, Service("web", port=80), process_sockets)
     await until(lambda: [(each["Address"], each["Port"]) for each in agent.services.values()] == [("", 80)])
     await end(presence)
 
@@ -121,7 +121,7 @@ async def test_the_instance_leaves_when_the_event_loop_of_its_application_is_clo
     loop = asyncio.new_event_loop()
     loop.close()
     with socket.create_server(("127.0.0.1", 0)) as server:
-        await until(begin(agent, "web", lambda: [server], ttl=1, application=loop).over.done)
+        await until(begin(agent, "web", lambda: [server], ttl=1, application=loop).finished.done)
     assert any("/deregister/" in path for path in agent.paths)
 
 

@@ -14,7 +14,7 @@ from rostra.client.serving.registration import Registration
 from tests.support.waiting import until
 
 REGISTRATION = Registration(Service("web", port=80, checks=[Check(ttl=10)]))
-OLD, NEW = REGISTRATION.at(None), REGISTRATION.at(None)
+OLD, NEW = REGISTRATION.instance_at(None), REGISTRATION.instance_at(None)
 
 
 class TwoWorkers(Agent):
@@ -66,7 +66,7 @@ async def test_a_predecessor_stays_until_the_new_worker_is_healthy_or_it_expires
     await until(lambda: removing.done() or agent.reads > 2)
     assert OLD.id in agent.instances
     if expires:
-        await agent.report(OLD.checks[0].id, CRITICAL, f"TTL expired: {replacement.ENDED}")
+        await agent.report(OLD.checks[0].id, CRITICAL, f"TTL expired: {replacement.EXITED_OUTPUT}")
     else:
         await agent.report(NEW.id, PASSING)
     await removing

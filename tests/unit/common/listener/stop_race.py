@@ -74,7 +74,7 @@ async def race(owner: str, address: str, iterations: int) -> None:
         if owner == "door":
             await listener.stop()
         else:
-            with patch.object(serving, "Presence"), patch.object(serving, "Hold") as hold:
+            with patch.object(serving, "Presence"), patch.object(serving, "SigtermDelay") as hold:
                 await serving.registered(server, "web").__aenter__()
             _, on_sigterm = hold.call_args.args
             on_sigterm()

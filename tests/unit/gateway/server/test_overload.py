@@ -25,5 +25,5 @@ async def test_only_writes_are_refused_and_clients_can_retry_them(world: World) 
 
 
 def test_the_python_client_recognizes_the_refusal() -> None:
-    assert any(part in OVERLOADED for part in http.UNDONE)
+    assert any(part in OVERLOADED for part in http.NOT_APPLIED_ERRORS)
     assert http.QUEUE_FULL in OVERLOADED

@@ -7,7 +7,7 @@ import asyncio
 import grpc
 import pytest
 
-from rostra.client.http import UNDONE
+from rostra.client.http import NOT_APPLIED_ERRORS
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Policy, Token, TokenGrants
 from rostra.common.model.topics import NODES, Topic, TopicKind
@@ -61,7 +61,7 @@ async def test_a_token_that_no_server_can_check_gets_an_error_that_clients_repea
     for error in (raised.value, error_from_detail(detail_from_error(raised.value))):
         assert (http_status(error), grpc_status(error)) == (500, grpc.StatusCode.UNAVAILABLE)
         assert str(error) == "rpc error getting client: no server answers, so the token cannot be checked"
-        assert any(text in str(error) for text in UNDONE)
+        assert any(text in str(error) for text in NOT_APPLIED_ERRORS)
 
 
 async def test_a_server_without_access_control_grants_nothing() -> None:

@@ -20,7 +20,7 @@ from rostra.client.values import Instance
 IDEMPOTENT: Final = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"})
 """The methods that are safe to repeat (RFC 9110, section 9.2.2)."""
 DOMAIN: Final = ".service.consul"
-NO_SERVICE: Final = re.compile(r"|localhost|\d+|0x[0-9a-f]+|.*[.:].*")
+NOT_A_SERVICE_NAME: Final = re.compile(r"|localhost|\d+|0x[0-9a-f]+|.*[.:].*")
 """Matches hosts that are not service names: ``localhost``, hosts with dots or colons, and single numbers, which are IPv4 addresses too."""
 PAUSE_S: Final = 0.1
 """The longest pause before the next attempt, while no instance of a service is reachable."""
@@ -33,7 +33,7 @@ class Failure(Enum):
     """There was no connection, so nothing was sent."""
     BROKEN = auto()
     """The connection broke. It may only have been too old, so the same instance may respond on a new one."""
-    UNABLE = auto()
+    UNAVAILABLE = auto()
     """The instance did not respond in time, or reported that it cannot serve. The request is not sent to it again."""
 
 
@@ -61,7 +61,7 @@ def service_in(host: str, port: int | None) -> tuple[str, str] | None:
     if (name := host.removesuffix(".")).endswith(DOMAIN):
         tag, _, service = name.removesuffix(DOMAIN).rpartition(".")
         return service, tag
-    return None if NO_SERVICE.fullmatch(host) else (host, "")
+    return None if NOT_A_SERVICE_NAME.fullmatch(host) else (host, "")
 
 
 class Call:
@@ -72,7 +72,7 @@ class Call:
         self.chooser = chooser
         self.service = service
         self.tag = tag
-        self.is_ended = False
+        self.is_closed = False
         """Whether the transport was closed. The resulting failure is not blamed on an instance."""
         self._limits = limits
         self._is_repeatable = is_repeatable
@@ -87,12 +87,12 @@ class Call:
 
     def pause_without_instance(self) -> float | None:
         """Returns the seconds to pause before checking for an instance again, or None if ``wait`` has expired."""
-        return random.uniform(PAUSE_S / 2, PAUSE_S) if self._may_wait() and not self.is_ended else None
+        return random.uniform(PAUSE_S / 2, PAUSE_S) if self._may_wait() and not self.is_closed else None
 
     def pause_after(self, instance: Instance, failure: Failure) -> float | None:
         """Records a failed attempt, and avoids all instances with the same address and port. Returns the seconds to pause before the next
         attempt, or None to give up."""
-        if self.is_ended:
+        if self.is_closed:
             return None
         endpoint, others = endpoint_of(instance), self.chooser.instances(self.service, self.tag)
         for other in others:
