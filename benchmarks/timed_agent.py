@@ -79,7 +79,7 @@ class _TurnTimer:
         self._ticked_s = 0.0
         self._collection_began_s = 0.0
         self._longest = Longest(0.0, 0.0)
-        self._hour_s = garbage.ALL_S
+        self._hour_s = garbage.UNFREEZE_INTERVAL_S
         gc.callbacks.append(self._on_collection)
         for command, handler in ((START, self._start), (STOP, self._stop), (COLLECT, self._collect)):
             loop.add_signal_handler(command, handler)
@@ -116,7 +116,7 @@ class _TurnTimer:
         took_s = time.thread_time() - self._collection_began_s
         self._ticked_s += took_s
         self._longest = self._longest._replace(collection_ms=max(self._longest.collection_ms, took_s * 1000))
-        if self._hour_s != garbage.ALL_S:
+        if self._hour_s != garbage.UNFREEZE_INTERVAL_S:
             vars(garbage)["ALL_S"] = self._hour_s
             self._answer()
 

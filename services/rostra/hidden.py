@@ -16,15 +16,15 @@ _VALUE = re.compile(r"(^[^=&]*=|&[^=&]*=)[^&]+")
 def shown_url(url: str, mask: str = HIDDEN) -> str:
     """Returns the URL with its user, password and query values masked. The URL may be malformed."""
     scheme, mark, rest = url.partition("://")
-    return scheme + mark + _after_scheme(rest, mask) if mark and scheme.isalnum() else _after_scheme(url, mask)
+    return scheme + mark + _mask_after_scheme(rest, mask) if mark and scheme.isalnum() else _mask_after_scheme(url, mask)
 
 
 def without_credentials(text: str) -> str:
     """Returns the text with ``shown_url`` applied to each URL in it."""
-    return _URL.sub(lambda found: _after_scheme(found[0], HIDDEN), text) if "://" in text else text
+    return _URL.sub(lambda found: _mask_after_scheme(found[0], HIDDEN), text) if "://" in text else text
 
 
-def _after_scheme(rest: str, mask: str) -> str:
+def _mask_after_scheme(rest: str, mask: str) -> str:
     """Masks the part of a URL after its scheme. If that does not start with a valid host and port, the password contains a character that
     should have been escaped, and is assumed to end at the last ``@``."""
     authority = _AUTHORITY.match(rest)

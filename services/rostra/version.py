@@ -15,9 +15,9 @@ def as_consul(version: str) -> str:
     return version and f"{CONSUL_VERSION}+rostra.{version}"
 
 
-def own_version(named: str) -> str:
+def own_version(reported: str) -> str:
     """Extracts rostra's version from the result of ``as_consul``. Any other text is returned unchanged."""
-    return named.partition("+rostra.")[2] or named
+    return reported.partition("+rostra.")[2] or reported
 
 
 def version_order(version: str) -> list[tuple[int, str]]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from rostra.common.net.listening import AS_MADE, Ownership
+from rostra.common.net.listening import DEFAULT_OWNERSHIP, Ownership
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -72,7 +72,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """IP addresses or ``unix://PATH`` for HTTPS, which needs a certificate."""
     https_port: int = -1
     """-1 turns HTTPS off. 0 uses any free port (for tests)."""
-    unix_sockets: Ownership = AS_MADE
+    unix_sockets: Ownership = DEFAULT_OWNERSHIP
     datacenter: str = "dc1"
     node_name: str = ""
     """The node that ``near=_agent`` means."""

@@ -15,9 +15,9 @@ from typing import Final
 from google.protobuf.wrappers_pb2 import UInt32Value
 from msgspec import Struct
 
+from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, HealthStatus, ServiceInstance
 from rostra.common.model.conditions import Conditions
-from rostra.common.model.plain import endpoint_of
 from rostra.common.model.topics import Entry
 from rostra.envoy.v3 import discovery_pb2 as envoy
 

@@ -23,7 +23,7 @@ from rostra.agent.vitals import Measure
 from rostra.agent.wiring import Wiring
 from rostra.common.hints import Hint, HintReader, Publishers
 from rostra.common.listener.rates import Rates, RateSettings
-from rostra.common.listener.who_may_call import SERVICES_OF
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE
 from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.model.catalog import AGENT_META, Node, locality_of
 from rostra.common.model.identity import Identity
@@ -148,7 +148,7 @@ def combine(*components: Component | None) -> Component:
 def readiness_of(*services: Service[Role] | None) -> Readiness:
     """Returns a readiness function for each gRPC service of these roles, for use by gRPC health checks."""
     roles = [each.role for each in services if each is not None]
-    return {f"rostra.v1.{name}": partial(getattr, role, "ready") for role in roles for name in SERVICES_OF[role.name]}
+    return {f"rostra.v1.{name}": partial(getattr, role, "ready") for role in roles for name in SERVICES_BY_ROLE[role.name]}
 
 
 def socket_ownership(settings: Settings) -> Ownership:

@@ -20,7 +20,7 @@ from prometheus_client import Gauge, Histogram
 from rostra.common.loop.beats import beat_after, next_beat, until_beat_s
 from rostra.common.net.port_budgets import open_files_limit
 from rostra.common.system import O_PATH
-from rostra.common.telemetry.garbage import IDLE, Garbage
+from rostra.common.telemetry.garbage import IDLE, CollectionScheduler
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
 
 log = logging.getLogger("rostra.agent")
@@ -55,7 +55,7 @@ async def next_round(wake_up: asyncio.Event | None = None) -> None:
 async def run_housekeeping(readiness: Callable[[], Mapping[str, bool]]) -> None:
     """Runs the periodic chores until cancelled. ``readiness`` returns for each part of the process whether it is ready."""
     loop = asyncio.get_running_loop()
-    garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness().keys()
+    garbage, saturated = CollectionScheduler(loop.time()), SATURATIONS.keys() & readiness().keys()
     busy, gauges_updated_at, warned_at = 1.0, loop.time(), -WARNING_INTERVAL_S
     while True:
         used_s, own_s, started_at = time.process_time(), time.thread_time(), loop.time()

@@ -53,7 +53,7 @@ from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.agent.workers import WORKER_VARIABLE, exit_with_parent
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.files.shared_directory import is_in_consuls
+from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.loop.wake_ups import take_all_wake_ups
 from rostra.common.model.identity import Identity
 from rostra.common.net.name_lookup import use_name_lookup
@@ -84,7 +84,7 @@ def main(argv: Sequence[str], role: str | None) -> int:
 
         print(help_text(role))
         return EXIT_OK
-    with logs.never_waiting():
+    with logs.non_blocking_log():
         try:
             return _run(argv, role)
         except Exception:
@@ -212,7 +212,7 @@ class _Agent:
         self._first_stamps = self._stamps() if settings.auto_reload else None  # the files may change during the wait for gossip
         restrict_grpc(settings.tls)
         self._certificates = ProcessCertificates(settings.tls)  # invalid files must stop the start before Consul's data is taken over
-        if is_in_consuls(Path(settings.server.data_dir)):
+        if is_inside_consul_directory(Path(settings.server.data_dir)):
             from rostra.agent.consul.take_over import take_over
 
             take_over(settings)

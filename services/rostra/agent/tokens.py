@@ -18,7 +18,7 @@ import msgspec
 
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
-from rostra.common.model.secret import SECRET, is_secret
+from rostra.common.model.secret import SECRET_REQUIREMENT, is_secret
 from rostra.config.settings import Acl, AclTokens
 from rostra.errors import BadRequest, NotFound, RostraError
 
@@ -126,7 +126,7 @@ class AgentTokens:
         if slot not in SLOTS:
             raise NotFound(f'Token "{slot}" is unknown')
         if not is_secret(secret):
-            raise BadRequest(f"Token: expected a {SECRET}", field="Token")
+            raise BadRequest(f"Token: expected a {SECRET_REQUIREMENT}", field="Token")
         async with self._writing:
             if not is_origin and self.set_by_api.get(slot) == secret:
                 return
@@ -169,7 +169,7 @@ def _read(file: Path) -> Mapping[str, str]:
     for name in (*OLD_SLOTS, *SLOTS):
         secret = found.get(name, "")
         if not isinstance(secret, str) or not is_secret(secret):
-            raise RostraError(f"{file}: {name}: expected a {SECRET}")
+            raise RostraError(f"{file}: {name}: expected a {SECRET_REQUIREMENT}")
         if secret:
             stored[OLD_SLOTS.get(name, name)] = secret
     return stored

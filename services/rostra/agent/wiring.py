@@ -17,7 +17,7 @@ from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.channel import RenewableChannel
 from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.common.listener.addressee import AddressedChannel, Addressee
-from rostra.common.role_clients.held import HeldChannel, StandIn
+from rostra.common.role_clients.held import Fallback, HeldChannel
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.config import Settings
@@ -96,7 +96,7 @@ class Wiring:
             self._addressed[role] = AddressedChannel(self.unaddressed(role), self.cluster)
         return self._addressed[role]
 
-    def held(self, role: str, stand_in: StandIn | None = None) -> aio.Channel:
+    def held(self, role: str, stand_in: Fallback | None = None) -> aio.Channel:
         """Like ``channel``, but calls wait while the role's process is being replaced. Used for the requests of clients.
 
         ``stand_in`` serves the calls while the role is not deployed.

@@ -26,7 +26,7 @@ from rostra.common.loop.back_off import BackOff
 from rostra.common.model.identity import Identity
 from rostra.common.net.listening import UNIX
 from rostra.common.process_limits import start_program
-from rostra.common.programs.command import KILL_LIMIT_S, end_of
+from rostra.common.programs.command import KILL_LIMIT_S, watch_exit
 from rostra.common.system import IS_MACOS, terminate_with_parent
 from rostra.config.key import VARIABLE_PREFIX
 from rostra.errors import ConfigError
@@ -172,7 +172,7 @@ class DnsWorkers:
                 log.error("dns worker cannot be started: trying again", extra={"worker": number, "reason": error})
                 await asyncio.sleep(_RESTART_DELAY_S + back_off.next_delay_s())
                 continue
-            exited = end_of(process)
+            exited = watch_exit(process)
             self._running.add(process)
             log.info("dns worker started", extra={"worker": number, "pid": process.pid})
             try:
@@ -207,7 +207,7 @@ async def _terminate(process: subprocess.Popen[bytes], exited: asyncio.Future[No
 
 
 def _send(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
-    """Sends a signal. ``send_signal`` is avoided because it could reap the process before ``end_of`` sees its exit."""
+    """Sends a signal. ``send_signal`` is avoided because it could reap the process before ``watch_exit`` sees its exit."""
     if process.returncode is None:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, number)

@@ -30,18 +30,18 @@ def first_use(what: str) -> Iterator[None]:
         raise Unavailable(f"cannot load {what}: {getattr(error, 'strerror', None) or error}") from None
 
 
-def made_at_first_use(what: str, make: Callable[[], T]) -> T:
+def lazy_proxy(what: str, make: Callable[[], T]) -> T:
     """Returns a proxy for the object that ``make`` imports and returns. ``make`` is called when an attribute is first read."""
     made: list[T] = []
 
-    class StandIn:
+    class Proxy:
         def __getattr__(self, name: str) -> Any:
             if not made:
                 with first_use(what):
                     made.append(make())
             return getattr(made[0], name)
 
-    return cast("T", StandIn())
+    return cast("T", Proxy())
 
 
 def import_only(package: str, *modules: str) -> None:
@@ -66,7 +66,7 @@ def import_only(package: str, *modules: str) -> None:
     names["__getattr__"] = complete
 
 
-class _Pin:
+class _VersionPin:
     """An import hook that loads nothing itself, but rejects rostra's modules once an installer has rewritten or removed ``version.py``."""
 
     def __init__(self) -> None:
@@ -79,12 +79,12 @@ class _Pin:
 
 def pin_version() -> None:
     """Makes every later import from rostra raise ``Unavailable`` if the installation has changed, so that two versions never mix."""
-    sys.meta_path.insert(0, _Pin())
+    sys.meta_path.insert(0, _VersionPin())
 
 
 def check_version() -> None:
     """Raises ``Unavailable`` if the installation has changed since ``pin_version``. Call it before reading a data file of the package."""
-    if any(isinstance(hook, _Pin) and hook.stamp != _stamp() for hook in sys.meta_path):
+    if any(isinstance(hook, _VersionPin) and hook.stamp != _stamp() for hook in sys.meta_path):
         raise Unavailable(REPLACED)
 
 

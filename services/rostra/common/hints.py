@@ -41,19 +41,19 @@ from rostra.v1.processes_pb2 import NodeProcess
 
 log = logging.getLogger("rostra.agent")
 
-Mark: TypeAlias = tuple[object, int]
+HintValue: TypeAlias = tuple[object, int]
 """The identity of a shared page, and the number on it. Numbers from different pages are unrelated."""
 
 DIRECTORY: Final = "hints"
 """The subdirectory of the data directory for the sockets. It contains nothing else, so containers can share it and keep their data
 separate."""
 RETRY_S: Final = 1.0
-HANDSHAKE_S: Final = 0.05
+HANDSHAKE_TIMEOUT_S: Final = 0.05
 """A slower handshake is repeated, because the reader must subtract its duration from every deadline."""
 _VALUE: Final = struct.Struct("=Qd")
 _PAGE: Final = struct.Struct("=16sI")
 """The page layout: the number and its deadline, then a checksum of these and the scope. The checksum also detects a torn read."""
-_READS: Final = _PAGE.size
+_READ_COUNT_OFFSET: Final = _PAGE.size
 """The offset of a byte in which readers count their reads, so that a follower knows that its read grant (its permission to serve reads
 without calling the leader) is still in use. Increments may be lost."""
 _CLOCK: Final = struct.Struct("=d")
@@ -74,7 +74,7 @@ class Publishers:
         """The ID of the accepted process, by role."""
         self.listeners: list[Callable[[], None]] = []
 
-    def follow(self, processes: Iterable[NodeProcess]) -> None:
+    def update(self, processes: Iterable[NodeProcess]) -> None:
         self.ids = {role: each.id for each in processes if each.state in _UP for role in each.roles}
         for listener in self.listeners:
             listener()
@@ -90,7 +90,7 @@ class Hint(Part):
         self._publishers = publishers
         self._path = directory and _socket_path(directory, role, self.process_id)
         self._last = 0, 0.0, ""
-        self._page: mmap.mmap | bytearray = bytearray(_READS + 1)
+        self._page: mmap.mmap | bytearray = bytearray(_READ_COUNT_OFFSET + 1)
         self._changes = 0
         self._shared: tuple[socket.socket, list[int]] | None = None
         self._resources = ExitStack()
@@ -108,13 +108,13 @@ class Hint(Part):
         self._changes += 1
         self.publish(self._changes, math.inf, scope)
 
-    def mark(self, scope: str) -> Mark | None:
+    def mark(self, scope: str) -> HintValue | None:
         """Returns the current count of changes, for a reader in this process."""
         return self, self._changes
 
     def take_reads(self) -> int:
         """Returns the number of reads since the last call, and resets it."""
-        reads, self._page[_READS] = self._page[_READS], 0
+        reads, self._page[_READ_COUNT_OFFSET] = self._page[_READ_COUNT_OFFSET], 0
         return reads
 
     async def start(self) -> None:
@@ -124,7 +124,7 @@ class Hint(Part):
             file = self._resources.enter_context(open_in_memory()).fileno()
             os.write(file, self._page)
             self._page = mmap.mmap(file, 0)
-            lifeline, _ = map(self._owned, os.pipe())
+            lifeline, _ = map(self._close_on_stop, os.pipe())
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             for earlier in self._path.parent.glob(self._role[0] + "[0-9a-f]" * _ID_DIGITS):
                 remove_closed_socket(str(earlier))
@@ -151,32 +151,32 @@ class Hint(Part):
     async def stop(self) -> None:
         self._resources.close()
 
-    def _owned(self, descriptor: int) -> int:
+    def _close_on_stop(self, descriptor: int) -> int:
         self._resources.callback(os.close, descriptor)
         return descriptor
 
 
-class _Page:
+class _MappedPage:
     """The mapped page of another process. The constructor blocks, and raises ``OSError``, ``ValueError`` or ``struct.error``."""
 
     def __init__(self, path: Path, owner: str) -> None:
         self.owner = owner
         with socket.socket(socket.AF_UNIX) as connection:
-            connection.settimeout(HANDSHAKE_S)
+            connection.settimeout(HANDSHAKE_TIMEOUT_S)
             requested_at = uptime_s()
             connection.connect(str(path))
             clock, descriptors, _, _ = socket.recv_fds(connection, _CLOCK.size, 2)
         for descriptor in descriptors:
             os.set_inheritable(descriptor, False)
             weakref.finalize(self, os.close, descriptor)
-        if uptime_s() - requested_at > HANDSHAKE_S:
+        if uptime_s() - requested_at > HANDSHAKE_TIMEOUT_S:
             raise TimeoutError
         file, lifeline = descriptors
-        self.lead_s: float = _CLOCK.unpack(clock)[0] - requested_at
+        self.clock_lead_s: float = _CLOCK.unpack(clock)[0] - requested_at
         """The maximum by which the owner's clock is ahead of this process's clock. A container can have its own clock offset."""
-        self.memory = mmap.mmap(file, _READS + 1)
-        self.owner_end = select.poll()
-        self.owner_end.register(lifeline, select.POLLIN)
+        self.memory = mmap.mmap(file, _READ_COUNT_OFFSET + 1)
+        self.owner_exit = select.poll()
+        self.owner_exit.register(lifeline, select.POLLIN)
 
 
 class HintReader:
@@ -187,28 +187,28 @@ class HintReader:
         self._role = role
         self._directory = directory
         self._publishers = publishers
-        self._page: _Page | None = None
+        self._page: _MappedPage | None = None
         self._retry_at = 0.0
 
-    def mark(self, scope: str) -> Mark | None:
+    def mark(self, scope: str) -> HintValue | None:
         """Returns the hint's value, which is valid for requests that arrived before this call. Returns None if the owner must be called
         instead."""
         page, owner = self._page, self._publishers.ids.get(self._role)
-        if page is None or page.owner != owner or page.owner_end.poll(0):
+        if page is None or page.owner != owner or page.owner_exit.poll(0):
             if owner and uptime_s() >= self._retry_at:
                 self._page, self._retry_at = None, math.inf
                 on_disk(self._connect, owner)
             return None
         value, checksum = _PAGE.unpack_from(page.memory)
         number, deadline = _VALUE.unpack(value)
-        if not number or checksum != crc32(value + scope.encode()) or uptime_s() + page.lead_s >= deadline:
+        if not number or checksum != crc32(value + scope.encode()) or uptime_s() + page.clock_lead_s >= deadline:
             return None
-        page.memory[_READS] = min(page.memory[_READS] + 1, 255)
+        page.memory[_READ_COUNT_OFFSET] = min(page.memory[_READ_COUNT_OFFSET] + 1, 255)
         return page, number
 
     def _connect(self, owner: str) -> None:
         with suppress(OSError, ValueError, struct.error):
-            self._page = _Page(_socket_path(self._directory, self._role, owner), owner)
+            self._page = _MappedPage(_socket_path(self._directory, self._role, owner), owner)
         self._retry_at = uptime_s() + RETRY_S
 
 

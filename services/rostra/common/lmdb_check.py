@@ -27,7 +27,7 @@ CORRUPTION: Final = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundEr
 """LMDB's errors that mean a corrupt file. The others are problems of the machine: memory, locks, permissions."""
 
 
-class Finding(NamedTuple):
+class LmdbCheckResult(NamedTuple):
     """The result of a check. Both texts are empty if the file is intact."""
 
     corruption: str = ""
@@ -39,11 +39,11 @@ class Extent(NamedTuple):
     """The actual size of a file in bytes, and the size that its header declares."""
 
     size: int
-    announced: int
+    declared_size: int
     page_size: int
 
     def __str__(self) -> str:
-        return f"cut short: {self.size} bytes of {self.announced}"
+        return f"cut short: {self.size} bytes of {self.declared_size}"
 
 
 def start_check(module: str, path: Path) -> subprocess.Popen[str]:
@@ -55,25 +55,25 @@ def start_check(module: str, path: Path) -> subprocess.Popen[str]:
     )
 
 
-def finding_of(child: subprocess.Popen[str]) -> Finding:
+def wait_for_result(child: subprocess.Popen[str]) -> LmdbCheckResult:
     """Waits for the child to exit, and interprets its exit status."""
     _, errors = child.communicate()
     code = child.wait()
     reason = errors.strip().rpartition("\n")[2]
     if code == EXIT_CORRUPT:
-        return Finding(corruption=reason)
+        return LmdbCheckResult(corruption=reason)
     if -code in SIGNALS_OF_CORRUPTION:
-        return Finding(corruption=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
+        return LmdbCheckResult(corruption=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
     if code:
-        return Finding(interruption=signal.Signals(-code).name if code < 0 else reason or f"exit code {code}")
-    return Finding()
+        return LmdbCheckResult(interruption=signal.Signals(-code).name if code < 0 else reason or f"exit code {code}")
+    return LmdbCheckResult()
 
 
-def check_table(path: Path) -> Finding:
+def check_table(path: Path) -> LmdbCheckResult:
     """Checks a file with one table in a child process. An empty file counts as corrupt, although LMDB would treat it as a new one."""
     if not path.stat().st_size:
-        return Finding(corruption="it is empty")
-    return finding_of(start_check("rostra.common.lmdb_check", path))
+        return LmdbCheckResult(corruption="it is empty")
+    return wait_for_result(start_check("rostra.common.lmdb_check", path))
 
 
 def extent_of(path: Path) -> Extent:
@@ -90,7 +90,7 @@ def _corruption_of_table(path: Path) -> str:
     missing from an intact file, and only reading shows whether they were in use.
     """
     extent = extent_of(path)
-    if extent.size < extent.announced and extent.size % extent.page_size:
+    if extent.size < extent.declared_size and extent.size % extent.page_size:
         return f"it is {extent}"
     with lmdb.open(str(path), subdir=False, readonly=True, lock=False) as environment:
         with environment.begin() as transaction:

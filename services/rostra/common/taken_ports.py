@@ -18,16 +18,16 @@ from rostra.errors import AddressTaken, RostraError
 
 log = logging.getLogger("rostra.agent")
 
-AGAIN_S: Final = 1.0
-FREE_S: Final = 10.0
+PROBE_INTERVAL_S: Final = 1.0
+FREE_FOR_S: Final = 10.0
 """How long a port must stay free before it is opened, because its owner may only be restarting."""
-KIND: Final = "port_closed"
+TROUBLE_KIND: Final = "port_closed"
 _AFTER_NAME: Final = ": cannot listen on "
 """The text that follows the listener's name in the errors of ``rostra.common.net.listening``."""
-_IN_PART: Final = "Another address is open. "
+_PARTLY_OPEN: Final = "Another address is open. "
 """The prefix of a trouble's details if the listener still serves clients on another address."""
 
-Open: TypeAlias = Callable[[], Awaitable[None]]
+OpenPort: TypeAlias = Callable[[], Awaitable[None]]
 
 
 class TakenPorts:
@@ -38,8 +38,8 @@ class TakenPorts:
         self._errors: set[str] = set()
         self._has_open_port = False
 
-    def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: Open) -> None:
-        """Calls ``open_port`` in the background once ``is_free`` has been true for ``FREE_S``."""
+    def open_when_free(self, error: AddressTaken, is_free: Callable[[], bool], open_port: OpenPort) -> None:
+        """Calls ``open_port`` in the background once ``is_free`` has been true for ``FREE_FOR_S``."""
         log.warning("%s; it stays closed until it is free", error)
         self._errors.add(str(error))
         self._report()
@@ -59,31 +59,31 @@ class TakenPorts:
             await asyncio.wait(waiting)
 
     def _report(self) -> None:
-        advice = f"It opens after it has been free for {FREE_S:.0f} s. Or set another in the ports block (-1 disables it)."
+        advice = f"It opens after it has been free for {FREE_FOR_S:.0f} s. Or set another in the ports block (-1 disables it)."
         for error in self._errors:
-            troubles.report(KIND, f"{_IN_PART if self._has_open_port else ''}{error}. {advice}", source=error)
+            troubles.report(TROUBLE_KIND, f"{_PARTLY_OPEN if self._has_open_port else ''}{error}. {advice}", source=error)
 
-    async def _open(self, error: str, is_free: Callable[[], bool], open_port: Open) -> None:
+    async def _open(self, error: str, is_free: Callable[[], bool], open_port: OpenPort) -> None:
         while True:
             with contextlib.suppress(RostraError, OSError):
                 await _stays_free(is_free)
                 await open_port()
                 break
         self._errors.discard(error)
-        troubles.clear(KIND, source=error)
+        troubles.clear(TROUBLE_KIND, source=error)
         self.note_open()
 
 
-def taken_in(found: Iterable[Trouble]) -> list[str]:
+def closed_listeners(found: Iterable[Trouble]) -> list[str]:
     """Returns the listeners that are open on none of their IP addresses according to these troubles, for example "DNS port"."""
-    taken = (each.details for each in found if each.kind == KIND and _AFTER_NAME in each.details)
-    return [details.partition(_AFTER_NAME)[0] for details in taken if not details.startswith(_IN_PART)]
+    taken = (each.details for each in found if each.kind == TROUBLE_KIND and _AFTER_NAME in each.details)
+    return [details.partition(_AFTER_NAME)[0] for details in taken if not details.startswith(_PARTLY_OPEN)]
 
 
 async def _stays_free(is_free: Callable[[], bool]) -> None:
-    """Returns once the port has been free for ``FREE_S``. Counts probes instead of time, because a stalled process has not observed the
+    """Returns once the port has been free for ``FREE_FOR_S``. Counts probes instead of time, because a stalled process has not observed the
     port."""
     free_probes = 0
-    while free_probes <= FREE_S / AGAIN_S:
-        await asyncio.sleep(AGAIN_S)
+    while free_probes <= FREE_FOR_S / PROBE_INTERVAL_S:
+        await asyncio.sleep(PROBE_INTERVAL_S)
         free_probes = free_probes + 1 if is_free() else 0

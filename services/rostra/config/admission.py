@@ -19,7 +19,7 @@ from rostra.common.admission.directory import AdmissionDirectory, NodeCredential
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.files.shared_directory import own_directory
 from rostra.common.model.admission import MAX_FORMER
-from rostra.common.model.first_index import Saved
+from rostra.common.model.first_index import BackupPoint
 from rostra.common.text.text_files import decode
 from rostra.config.key import Value
 from rostra.config.merged import Merged
@@ -106,7 +106,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if invite is not None and not credentials.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
     if credentials.is_first:
-        extra["admission.backup"] = Saved(credentials.backup_index, credentials.backup_time_s)
+        extra["admission.backup"] = BackupPoint(credentials.backup_index, credentials.backup_time_s)
         return Admitted(
             extra | {"admission.first_tokens": FirstTokens(directory.admin_token())},
             founds=int(not credentials.servers),

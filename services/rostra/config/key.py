@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.model.secret import SECRET
+from rostra.common.model.secret import SECRET_REQUIREMENT
 
 VARIABLE_PREFIX = "ROSTRA_"
 
@@ -37,7 +37,7 @@ class Kind(enum.Enum):
 
     STRING = "string"
     GOSSIP_KEY = "key of 16, 24 or 32 bytes in base64"
-    SECRET = SECRET
+    SECRET = SECRET_REQUIREMENT
     BOOL = "bool"
     INT = "int"
     FLOAT = "number"

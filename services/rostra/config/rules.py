@@ -11,7 +11,7 @@ import uuid
 from rostra.common.files.shared_directory import own_directory
 from rostra.common.programs.look_ups import KEYS, LookUp, kubeconfig_of, require_extra
 from rostra.common.system import SOCKET_PATH_MAX
-from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
+from rostra.common.watches.plans import MESH_WATCH_TYPES, Plan, read_plan
 from rostra.config.addresses.machine import Machine
 from rostra.config.etcd import is_on_etcd
 from rostra.config.keys import SETTINGS
@@ -312,7 +312,7 @@ def settle_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]
     plans = []
     tables = [(one.origin, table) for one in diagnostics.values if one.key.path == "watches" for table in one.value]
     for number, (origin, table) in enumerate(tables, start=1):
-        if isinstance(table, dict) and table.get("type") in OF_THE_MESH:
+        if isinstance(table, dict) and table.get("type") in MESH_WATCH_TYPES:
             diagnostics.warn(origin, f"watch {number} has no effect: the type {table['type']} belongs to the service mesh")
             continue
         try:

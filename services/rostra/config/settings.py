@@ -12,7 +12,7 @@ import msgspec
 
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.dns_config import DnsConfig
-from rostra.common.model.first_index import NO_BACKUP, Saved
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint
 from rostra.common.watches.plans import Plan
 
 
@@ -426,7 +426,7 @@ class Admission(Group, frozen=True):
     """The ``cluster.json`` that ``-init-from`` names, until the node is admitted. None for a backup."""
     first_tokens: FirstTokens | None = None
     """The cluster's initial tokens. None unless the node is admitted."""
-    backup: Saved = NO_BACKUP
+    backup: BackupPoint = NO_BACKUP
     """The index and time of the backup from which this server has started the cluster."""
     unknown_authority: bytes = b""
     """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""

@@ -8,7 +8,7 @@ from typing import Final
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.role_clients.queries import Asker, QueryClient
+from rostra.common.role_clients.queries import QueryClient, QuerySource
 from rostra.common.rpc.caller import acting_for
 from rostra.common.text.durations import parse_duration
 from rostra.dns.core.found_queries import FoundQuery
@@ -65,12 +65,12 @@ class QueryRunner:
 
     async def _execute(self, datacenter: str, query: str, client: str, may_be_stale: bool) -> FoundQuery | None:
         options = ReadOptions(Consistency.STALE if may_be_stale else Consistency.DEFAULT)
-        asker = Asker(self._node, client)
+        asker = QuerySource(self._node, client)
         try:
             with acting_for(self._token()):
                 async with asyncio.timeout(TIMEOUT_S):
                     result = await self._queries.of(datacenter).execute(
-                        query, options, asker=asker, without_outputs=True, timeout_s=EXECUTION_S
+                        query, options, source=asker, without_outputs=True, timeout_s=EXECUTION_S
                     )
         except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
             return None

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final, cast
 
-from rostra.common.net.listening import refusal
+from rostra.common.net.listening import listen_error
 from rostra.errors import Unavailable
 from rostra.gossip.wire.address import Address
 
@@ -31,7 +31,7 @@ def bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:
             udp = _socket(host, socket.SOCK_DGRAM)
         except OSError as error:
             tcp.close()
-            raise refusal("gossip port", f"{host}:{port} (TCP)", error) from error
+            raise listen_error("gossip port", f"{host}:{port} (TCP)", error) from error
         with contextlib.suppress(OSError):  # Linux caps a size above its limit, but macOS can refuse it
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _UDP_BUFFER_BYTES)
         try:
@@ -41,7 +41,7 @@ def bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:
             udp.close()
             if port == 0 and attempt + 1 < _BIND_ATTEMPTS:
                 continue
-            raise refusal("gossip port", f"{host}:{port} (UDP)", error) from error
+            raise listen_error("gossip port", f"{host}:{port} (UDP)", error) from error
         return udp, tcp
     raise AssertionError("the last attempt returns or raises")
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Mapping, S
 from typing import Any, Protocol
 
 from rostra.common.access.levels import Level, Resource
-from rostra.common.agent_api.guard import OPEN, Guard
+from rostra.common.agent_api.guard import ALLOW_ALL, Guard
 from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.caller import TOKEN
@@ -128,7 +128,7 @@ class ControlServicer:
     async def _guard(self, level: Level = Level.READ) -> Guard:
         """Returns the permission checker for the current request. Raises ``PermissionDenied`` if its token is unknown."""
         if self._callers is None:
-            return OPEN
+            return ALLOW_ALL
         if level is Level.WRITE:  # the catalog cannot refuse the change later: anti-entropy may send it with another token
             await self._callers.refresh(TOKEN.get())
         return Guard(await present_caller(self._callers))

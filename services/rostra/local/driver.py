@@ -13,7 +13,7 @@ from typing import Final
 from prometheus_client import Gauge
 
 from rostra.common.agent_api.rules import is_script
-from rostra.common.files.late_writes import LateWrites
+from rostra.common.files.write_behind import WriteBehindQueue
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.model.refused_entry import RefusedEntry
@@ -69,7 +69,7 @@ class LocalDriver:
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
         results: KeptResults | None = None,
-        writes: LateWrites | None = None,
+        writes: WriteBehindQueue | None = None,
         before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
         has_left: Callable[[], bool] = lambda: False,
@@ -77,7 +77,7 @@ class LocalDriver:
         self.state = state
         self._ttl_states = ttl_states
         self._results = results or KeptResults(None)
-        self._writes = writes or LateWrites()
+        self._writes = writes or WriteBehindQueue()
         self._wall = wall
         self._changes = Changes(state, store, self._changed)
         self._push = Push(

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.files.late_writes import LateWrites
+from rostra.common.files.write_behind import WriteBehindQueue
 from rostra.common.model.catalog import Node, Service
 from rostra.common.model.lag import Lag
 from rostra.common.net.client_tls import OwnTls
@@ -100,7 +100,7 @@ class LocalRole:
             on_service_change=on_service_change,
         )
         self.state = state
-        self._writes = LateWrites()
+        self._writes = WriteBehindQueue()
         later = self._writes.schedule
         self._driver = LocalDriver(
             state=state,

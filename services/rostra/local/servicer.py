@@ -16,7 +16,7 @@ from rostra.common.agent_api.rules import SCRIPTS_OFF, is_script, name_checks, r
 from rostra.common.agent_api.unknown import warning_if_unknown
 from rostra.common.model.catalog import Check, maintenance_check_id
 from rostra.common.model.proto import service_from_proto
-from rostra.common.model.secret import SECRET, is_secret
+from rostra.common.model.secret import SECRET_REQUIREMENT, is_secret
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.pages import first_page
 from rostra.errors import BadRequest
@@ -66,7 +66,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         gone = [check.check_id for check in self._driver.state.checks().values() if check.service_id == request.service_id]
 
         def deregister(state: LocalState, now: float) -> None:
-            guard.use_service(state, request.service_id, Level.WRITE)
+            guard.require_on_service(state, request.service_id, Level.WRITE)
             state.deregister_service(request.service_id, now)
 
         with warning_if_unknown("service", request.service_id):
@@ -109,7 +109,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             guard = await self._guard(Level.WRITE)
 
         def deregister(state: LocalState, now: float) -> None:
-            guard.use_check(state, request.check_id, Level.WRITE)
+            guard.require_on_check(state, request.check_id, Level.WRITE)
             state.deregister_check(request.check_id, now)
 
         with warning_if_unknown("check", request.check_id):
@@ -141,7 +141,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             check = self._driver.state.check(request.check_id)
             # A heartbeat that keeps the status must not wait for a server, or an election could let the TTL expire.
             guard = await self._guard(Level.WRITE if check is not None and check.status is not status else Level.READ)
-        guard.use_check(self._driver.state, request.check_id, Level.WRITE)
+        guard.require_on_check(self._driver.state, request.check_id, Level.WRITE)
         ttl_s = await self._driver.update_ttl(request.check_id, status, request.output)
         return agent_pb2.UpdateTtlResponse(ttl_ms=round(ttl_s * 1000))
 
@@ -152,7 +152,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
         def maintain(state: LocalState, now: float) -> None:
             if service_id:
-                guard.use_service(state, service_id, Level.WRITE)
+                guard.require_on_service(state, service_id, Level.WRITE)
             else:
                 guard.require(Resource.NODE, Level.WRITE, state.node.name)
             state.set_maintenance(service_id, enable=request.enable, reason=request.reason, token=token, now=now)
@@ -177,7 +177,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
             return token
         if self._tokens is None:
             return ""
-        raise BadRequest(f"Token: expected a {SECRET}", field="Token")
+        raise BadRequest(f"Token: expected a {SECRET_REQUIREMENT}", field="Token")
 
     def _check(self, message: agent_pb2.LocalCheck) -> Check:
         check = messages.requested_check(message)

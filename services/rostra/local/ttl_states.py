@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.files.late_writes import Schedule, write_now
+from rostra.common.files.write_behind import Schedule, write_now
 from rostra.common.model.catalog import HealthStatus
 
 log = logging.getLogger("rostra.local")

@@ -7,7 +7,7 @@ Terms
 - A *barrier* is the leader's confirmation that the views miss no acknowledged write. Every read that is not stale needs such a proof.
 - A *one-shot read* fetches one service or node without subscribing to it. Its response is cached, and is served during an outage.
 - The *hold time* is how long a request waits for a leader.
-- The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
+- The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 
 How to use it
 -------------
@@ -356,7 +356,7 @@ class Hub:
     def _peek_in_process(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
         """Reads one service or node directly from the catalog in this process. Returns None if the stream must be used instead."""
         subscriptions = self._subscriptions
-        if self._in_process_topics is None or not self._watch_driver.is_in_process or subscriptions.history.awaited:
+        if self._in_process_topics is None or not self._watch_driver.is_in_process or subscriptions.history.unconfirmed_index:
             return None
         if barrier is not None and not subscriptions.is_of_stream(barrier):
             return None
@@ -383,7 +383,7 @@ class Hub:
 
     def _can_read_once(self, name: Topic, now: float) -> bool:
         """Whether a one-shot read is possible and needed: the hub has a server that does not lag, and no loaded view of the topic."""
-        if not self._watch_driver.upstream or self._subscriptions.history.awaited or self._one_shot_reads.is_stopped:
+        if not self._watch_driver.upstream or self._subscriptions.history.unconfirmed_index or self._one_shot_reads.is_stopped:
             return False
         return (found := self._subscriptions.get(name, now)) is None or not found.loaded
 
@@ -657,12 +657,12 @@ class Hub:
 
         def is_exhausted() -> bool:
             """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
-            lags = bool(self.upstream and self._subscriptions.history.awaited)
+            lags = bool(self.upstream and self._subscriptions.history.unconfirmed_index)
             return driver.failover.is_exhausted and (lags or not driver.failover.has_choice)
 
         def left_s() -> float:
             """Returns how long it is still worth waiting. A cached response may be outdated, so the other servers are tried first."""
-            is_served = self.upstream and not self._subscriptions.history.awaited
+            is_served = self.upstream and not self._subscriptions.history.unconfirmed_index
             if not is_exhausted() or (is_served and (driver.failover.attempts or not self._recall(name))):
                 return end - loop.time()
             longest_s = RECALL_S[not is_served] if self._recall(name) else FIRST_SNAPSHOT_S
@@ -678,7 +678,7 @@ class Hub:
             with Pins() as pins, contextlib.suppress(TimeoutError):
                 async with timeout_in_steps(steps_s()):
                     reading = await self._request_once(name, None, pins, one_shot) or self.peek((name,))
-                    if reading or not self._subscriptions.history.awaited:
+                    if reading or not self._subscriptions.history.unconfirmed_index:
                         return reading
                     has_response = True  # from a lagging server, whose response only counts as a cached one
         if (has_response or is_exhausted()) and (reading := self._recall(name)):

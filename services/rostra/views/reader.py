@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import LogPosition
+from rostra.common.model.log_position import LogPosition
 from rostra.common.model.topics import Topic
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import RostraError

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 
 from rostra.common.loop.back_off import BackOff
 from rostra.common.model.consistency import Consistency
-from rostra.common.role_clients.calls import Attempt, Repeat, ServerChoice
+from rostra.common.role_clients.calls import Attempt, RetryPolicy, ServerChoice
 from rostra.common.rpc.batches.calling import Batches
 from rostra.errors import (
     FORGOTTEN,
@@ -65,7 +65,7 @@ class Servers(ServerChoice):
                 return await self._views.connected()
         raise self._views.no_leader_error()
 
-    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         """Calls ``attempt`` until a catalog responds, for up to ``hold_s``. Meanwhile the hub fails over if its catalog stops."""
         try:
             response = await self._call_with_retries(attempt, repeat)
@@ -75,9 +75,9 @@ class Servers(ServerChoice):
         count_request()
         return response
 
-    async def _call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def _call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         self._views.use()
-        if repeat is Repeat.AT_EACH_SERVER:
+        if repeat is RetryPolicy.AT_EACH_SERVER:
             return await self._try_each_server(attempt)
         clock = asyncio.get_running_loop().time
         end = clock() + self.hold_s
@@ -87,10 +87,10 @@ class Servers(ServerChoice):
                 connection = self._views.connection or await self.connection(end)
                 try:
                     response = attempt(connection.upstream.channel, end - clock())
-                    if repeat is Repeat.NEVER:  # any result is better than an unknown outcome
+                    if repeat is RetryPolicy.NEVER:  # any result is better than an unknown outcome
                         return await connection.follow(response, Reason.SILENT)
                     # Only the first attempt gets the result of a large transaction, so a write stays at a healthy server.
-                    return await connection.follow(response, Reason.BEHIND, end, outlasts_choice=repeat is Repeat.WITH_ID)
+                    return await connection.follow(response, Reason.BEHIND, end, outlasts_choice=repeat is RetryPolicy.WITH_ID)
                 except Refused:
                     raise
                 except Unavailable as error:
@@ -98,9 +98,9 @@ class Servers(ServerChoice):
                         may_be_done = False  # the error itself says that the write was applied, and no server knows more
                         raise
                     if not isinstance(error, NOT_DONE):
-                        if repeat is Repeat.NEVER:
+                        if repeat is RetryPolicy.NEVER:
                             raise
-                        may_be_done |= repeat is Repeat.WITH_ID
+                        may_be_done |= repeat is RetryPolicy.WITH_ID
                     if isinstance(error, NoLeader):
                         await self._wait_for_leader(end)
                     back_off = back_off or BackOff(self._rng)

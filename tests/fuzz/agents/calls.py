@@ -14,7 +14,7 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
 import rostra.v1
-from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, offered
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE, ListenerKind, offered
 from rostra.common.rpc.fields import is_repeated
 from rostra.v1 import catalog_pb2, command_pb2, common_pb2
 
@@ -76,7 +76,7 @@ class Calls:
             method for service in ("CatalogStreamService", "CatalogService", "SnapshotService") for method in service_methods(service)
         ]
         between += [method for method in service_methods("ConsensusService") if _path(method) in offered(ListenerKind.SERVER_PORT)]
-        roles = [method for services in SERVICES_OF.values() for service in services for method in service_methods(service)]
+        roles = [method for services in SERVICES_BY_ROLE.values() for service in services for method in service_methods(service)]
         self._listeners = [
             ("server", "gRPC", public),
             ("client", "gRPC", public),

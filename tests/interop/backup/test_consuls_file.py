@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from rostra.common.backup.consul_fields import OWN, to_consul
+from rostra.common.backup.consul_fields import EXTRA_PREFIX, to_consul
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import ServiceOnNode, identify
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, Link, Policy, SetAccess, Token
@@ -109,7 +109,7 @@ def in_consul_1_8(record: Any) -> Any:
     def stored(value: Any) -> Any:
         if not isinstance(value, dict):
             return value
-        return {name: stored(each) for name, each in value.items() if name not in newer and not name.startswith(OWN)}
+        return {name: stored(each) for name, each in value.items() if name not in newer and not name.startswith(EXTRA_PREFIX)}
 
     return stored(to_consul(record.service if isinstance(record, ServiceOnNode) else record))
 

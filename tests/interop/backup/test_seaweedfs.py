@@ -122,7 +122,7 @@ def test_a_prefix_stands_for_its_newest_file_and_an_object_needs_no_list(variabl
     files = {}
     for name, index in (("nightly.gz", 9), ("copied-later.snap", 5), ("dc1-aaaaaaaa-s1-20260101T000000Z.snap.age", 7)):
         meta = Meta(id="1", cluster="aaaaaaaa-1", datacenter="dc1", index=index, term=1, time="2026-01-01T00:00:00Z", software="rostra")
-        files[name] = b"".join(ArchiveWriter(meta).consuls_file([state], len(state)))
+        files[name] = b"".join(ArchiveWriter(meta).consul_file([state], len(state)))
         s3.put_object(Bucket="mixed", Key=f"east/{name}", Body=b"".join(seal([files[name]], recipient)))
 
     def read(source: str) -> tuple[str, bytes]:

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.common.model.first_index import index_of_clock
+from rostra.common.model.first_index import clock_index
 from tests.support.consul import running_consul
 from tests.support.waiting import eventually
 
@@ -35,7 +35,7 @@ def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactor
     """The HTTP addresses of a Consul and a rostra in development mode, both with a healthy node of the same name. rostra has
     the large indexes of a cluster that was recovered from an old backup."""
     require("consul")
-    ours = dev_agent(tmp_path_factory.mktemp("rostra"), f"-hcl=raft_first_index = {index_of_clock(time.time())}", node=NODE)
+    ours = dev_agent(tmp_path_factory.mktemp("rostra"), f"-hcl=raft_first_index = {clock_index(time.time())}", node=NODE)
     try:
         ours.start()
         eventually(lambda: ours.api.get("/v1/health/state/passing").json(), 60, "rostra's node is healthy")

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.process
 def is_in_consuls_format(file: Path) -> bool:
     reader = ArchiveReader()
     list(reader.feed(file.read_bytes()))
-    return reader.is_consuls_format
+    return reader.is_consul_format
 
 
 def test_a_cluster_of_both_versions_saves_and_restores_or_says_why_not(tmp_path: Path) -> None:

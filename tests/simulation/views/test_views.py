@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rostra.catalog.topics import publisher
-from rostra.common.model import history
+from rostra.common.model import log_position
 
 from .world import TOPICS, World
 
@@ -57,10 +57,10 @@ def test_views_are_what_the_catalog_was_and_no_read_misses_what_was_committed(
 
 
 @pytest.mark.small_tables
-@pytest.mark.parametrize("stamps", [history.MAX_STAMPS, 8], ids=["timeline", "short timeline"])
+@pytest.mark.parametrize("stamps", [log_position.MAX_STAMPS, 8], ids=["timeline", "short timeline"])
 @pytest.mark.parametrize("seed", SEEDS[:5])
 def test_after_the_log_was_put_back_no_read_shows_what_it_has_lost(seed: int, stamps: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(history, "MAX_STAMPS", stamps)
+    monkeypatch.setattr(log_position, "MAX_STAMPS", stamps)
     world = World(seed)
     for step in range(1, STEPS):
         trouble(world)

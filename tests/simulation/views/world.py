@@ -26,8 +26,8 @@ from rostra.catalog.topics.watched_keys import WatchedKeys
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, key_topic, keys_topic
@@ -399,7 +399,7 @@ class Hub:
                 self.subscriptions.resumed(event)
             case LogPosition():
                 self.subscriptions.history.reached(event)
-            case BarrierResponse(error=None) if self.subscriptions.history.is_lost(event.index):
+            case BarrierResponse(error=None) if self.subscriptions.history.is_rolled_back(event.index):
                 self.drops += 1
                 self.subscriptions.forget()
                 self.break_off()

@@ -12,7 +12,7 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
-from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, offered
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE, ListenerKind, offered
 from rostra.common.model.events import Event, encode_event
 from rostra.common.model.refused_entry import RefusedEntry
 from rostra.common.rpc.caller import TOKEN, acting_for
@@ -145,6 +145,6 @@ def shows(response: Message) -> set[str]:
 
 
 def test_all_public_services_of_the_agent_are_here() -> None:
-    assert SERVICES.keys() == {*SERVICES_OF["local"], *SERVICES_OF["gossip"], *SERVICES_OF["dns"]}
+    assert SERVICES.keys() == {*SERVICES_BY_ROLE["local"], *SERVICES_BY_ROLE["gossip"], *SERVICES_BY_ROLE["dns"]}
     assert OPEN.keys() <= METHODS.keys()
     assert not OPEN.keys() & REQUESTS.keys()

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from rostra.cli.commands.explain import _runner_notes
-from rostra.common.net.listening import refusal
+from rostra.common.net.listening import listen_error
 from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_persistently
 from tests.support.virtual_time import in_virtual_time
 
@@ -41,7 +41,7 @@ async def test_a_refused_join_of_a_new_server_is_a_warning_after_a_minute(caplog
 
 def test_only_a_port_in_use_names_its_flag():
     def text(place, number):
-        return str(refusal("HTTP port", place, OSError(number, "")))
+        return str(listen_error("HTTP port", place, OSError(number, "")))
 
     assert "-http-port" in text("127.0.0.1:8500", errno.EADDRINUSE)
     assert "-http-port" not in text("/run/http.sock", errno.EADDRINUSE) + text("10.0.0.1:8500", errno.EADDRNOTAVAIL)

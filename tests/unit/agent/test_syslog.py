@@ -11,7 +11,7 @@ from pathlib import Path
 from prometheus_client import REGISTRY
 
 from rostra.agent.syslog import LINE_MAX_BYTES, Syslog
-from rostra.common.telemetry.logs import Output, never_waiting
+from rostra.common.telemetry.logs import Output, non_blocking_log
 
 
 def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_lost(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_los
         assert lost.endswith(b": log lines were dropped, because the output did not take them")
         assert REGISTRY.get_sample_value("rostra_log_lines_dropped_total", {"output": "syslog"}) == dropped + 1
         assert (one, len(long)) == (b"<139>rostra[%d]: one" % os.getpid(), LINE_MAX_BYTES)
-        with never_waiting():
+        with non_blocking_log():
             for number in range(2000):
                 say(str(number))
             syslog.settimeout(10)

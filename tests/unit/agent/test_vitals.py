@@ -20,7 +20,7 @@ async def test_a_lag_is_a_trouble_only_if_it_lasts_and_ends_with_it():
     task = asyncio.create_task(Vitals({"unsynced": lambda: lag}).run())
 
     def present():
-        return [each.details for each in troubles.present() if each.kind == "unsynced"]
+        return [each.details for each in troubles.active() if each.kind == "unsynced"]
 
     for _ in range(5):  # one outage after the other, each as long as a slow election
         lag = Lag(clock(), f"{NotServed('it is new')}.")

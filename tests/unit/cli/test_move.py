@@ -39,7 +39,7 @@ File = Callable[..., str]
 
 def snapshot(records: Sequence[Record], more: bytes = b"") -> bytes:
     state = b"".join(write_state(records, 12, "dc1")) + more
-    return b"".join(ArchiveWriter(META).consuls_file([state], len(state)))
+    return b"".join(ArchiveWriter(META).consul_file([state], len(state)))
 
 
 def changed(*pairs: tuple[Any, Any]) -> list[Record]:

@@ -24,7 +24,7 @@ FIRST, SECOND = "1" * 16, "2" * 16
 @pytest.fixture
 def directory(monkeypatch):
     monkeypatch.setattr(hints, "RETRY_S", 0.0)
-    monkeypatch.setattr(hints, "HANDSHAKE_S", 30.0)
+    monkeypatch.setattr(hints, "HANDSHAKE_TIMEOUT_S", 30.0)
     with TemporaryDirectory(dir="/tmp") as name:  # short enough for a socket
         yield Path(name)
 
@@ -36,7 +36,7 @@ def listed(process_id, state="running"):
 def listing(process_id):
     publishers = Publishers()
     publishers.own_id = process_id
-    publishers.follow([listed(process_id)])
+    publishers.update([listed(process_id)])
     return publishers
 
 
@@ -117,11 +117,11 @@ async def test_only_an_admitted_process_publishes(directory, processes):
     reader = HintReader("consensus", directory, listing(FIRST))
     async with owner(directory, publishers := listing(FIRST)) as hint:
         page, _ = await first_mark(reader)
-        publishers.follow(processes)
+        publishers.update(processes)
         assert reader.mark("cluster") is None
         hint.publish(8, math.inf, "cluster")
         assert reader.mark("cluster") is None
-        publishers.follow([listed(FIRST)])
+        publishers.update([listed(FIRST)])
         assert reader.mark("cluster") == (page, 8)
 
 
@@ -130,9 +130,9 @@ async def test_a_reader_leaves_a_predecessor_that_still_publishes(directory):
     async with owner(directory), owner(directory, listing(SECOND)) as successor:
         successor.publish(9, math.inf, "cluster")
         assert (await first_mark(reader))[1] == 7
-        publishers.follow([listed(SECOND), listed(FIRST, "down")])
+        publishers.update([listed(SECOND), listed(FIRST, "down")])
         assert (await first_mark(reader))[1] == 9
-        publishers.follow([])
+        publishers.update([])
         assert reader.mark("cluster") is None
 
 

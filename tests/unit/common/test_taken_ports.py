@@ -5,8 +5,8 @@ import errno
 import socket
 
 from rostra.agent.shared_ports import SharedPorts
-from rostra.common.net.listening import OWN_PORTS, bind_port, refusal
-from rostra.common.taken_ports import TakenPorts, taken_in
+from rostra.common.net.listening import OWN_PORTS, bind_port, listen_error
+from rostra.common.taken_ports import TakenPorts, closed_listeners
 from rostra.common.telemetry import troubles
 from tests.support.ports import free_port
 from tests.support.virtual_time import in_virtual_time
@@ -18,7 +18,7 @@ class Address:
     def __init__(self, taken: TakenPorts, host: str) -> None:
         self.is_free = False
         self.is_open = False
-        taken.open_when_free(refusal("DNS port", f"{host}:8600", OSError(errno.EADDRINUSE, "")), lambda: self.is_free, self.open)
+        taken.open_when_free(listen_error("DNS port", f"{host}:8600", OSError(errno.EADDRINUSE, "")), lambda: self.is_free, self.open)
 
     async def open(self) -> None:
         self.is_open = True
@@ -33,17 +33,17 @@ async def test_an_owner_that_restarts_keeps_its_port():
     assert not address.is_open
     address.is_free = True
     await asyncio.sleep(12)
-    assert (address.is_open, troubles.present()) == (True, [])
+    assert (address.is_open, troubles.active()) == (True, [])
 
 
 @in_virtual_time
 async def test_a_listener_counts_as_taken_only_without_any_open_address():
     taken = TakenPorts()
     first, _ = Address(taken, "10.0.0.1"), Address(taken, "10.0.0.2")
-    assert set(taken_in(troubles.present())) == {"DNS port"}
+    assert set(closed_listeners(troubles.active())) == {"DNS port"}
     first.is_free = True
     await asyncio.sleep(12)
-    assert (taken_in(troubles.present()), len(troubles.present())) == ([], 1)
+    assert (closed_listeners(troubles.active()), len(troubles.active())) == ([], 1)
     await taken.close()
     troubles.forget_all()
 

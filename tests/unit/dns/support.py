@@ -10,9 +10,9 @@ import dns.message
 import dns.rdatatype
 import dns.rrset
 
+from rostra.common.model.address_parsing import canonical_address
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceAddress, ServiceInstance, ServiceSummary, Weights
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.plain import canonical_address
 from rostra.common.model.topics import NODE_ENTRY_KEY, NODES, SERVICES, Entry, Topic, TopicKind, instance_key, node_key
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings

@@ -16,7 +16,7 @@ import pytest
 from rostra.common.model.catalog import Node, ServiceInstance, Weights
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import Result
-from rostra.common.role_clients.queries import Asker, Found
+from rostra.common.role_clients.queries import QueryResult, QuerySource
 from rostra.common.rpc.caller import TOKEN
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
@@ -35,21 +35,21 @@ class Queries:
     """``QueryService`` with queries that each find the same instances. While ``answers`` is not set, it hangs."""
 
     def __init__(self) -> None:
-        self.found: dict[str, Found] = {}
-        self.asked: list[tuple[str, str, str, Asker]] = []
+        self.found: dict[str, QueryResult] = {}
+        self.asked: list[tuple[str, str, str, QuerySource]] = []
         self.levels: list[Consistency] = []
         self.answers = asyncio.Event()
         self.answers.set()
 
     def put(self, name: str, *instances: ServiceInstance, ttl: str = "", datacenter: str = "dc1", is_sorted: bool = False) -> None:
-        self.found[name] = Found("web", instances, ttl, datacenter, int(datacenter != "dc1"), is_sorted)
+        self.found[name] = QueryResult("web", instances, ttl, datacenter, int(datacenter != "dc1"), is_sorted)
 
     def of(self, datacenter: str) -> Any:
         return SimpleNamespace(execute=partial(self._execute, datacenter))
 
     async def _execute(
-        self, datacenter: str, query: str, options: Any, *, asker: Asker, without_outputs: bool, timeout_s: float
-    ) -> Result[Found]:
+        self, datacenter: str, query: str, options: Any, *, asker: QuerySource, without_outputs: bool, timeout_s: float
+    ) -> Result[QueryResult]:
         assert without_outputs, "error pages as outputs would make the answer too large"
         await self.answers.wait()
         if datacenter == "dc9":
@@ -85,7 +85,7 @@ async def test_a_query_gives_addresses_with_its_ttl() -> None:
     assert lines(answer.answer) == ["Q.query.consul. A 10.0.0.1"]
     assert answer.answer[0].ttl == 17
     assert (await world.ask("plain.query.consul")).answer[0].ttl == 3
-    assert world.queries.asked[0] == ("q", "dc1", "of dns", Asker("agent", "10.9.9.9"))
+    assert world.queries.asked[0] == ("q", "dc1", "of dns", QuerySource("agent", "10.9.9.9"))
 
 
 async def test_srv_records_name_the_datacenter_that_answered() -> None:
@@ -231,4 +231,4 @@ async def test_a_forwarder_names_its_client_with_a_whole_address_as_subnet(addre
         query = dns.message.make_query(name, "A", options=[dns.edns.ECSOption(address, bits)])
         response = dns.message.from_wire(await world.responder.respond(query.to_wire(), Transport.UDP, "10.9.9.9"))
         assert response.options[0] == dns.edns.ECSOption(address, bits, expected)
-    assert [asked[3] for asked in world.queries.asked] == [Asker("agent", client)]
+    assert [asked[3] for asked in world.queries.asked] == [QuerySource("agent", client)]

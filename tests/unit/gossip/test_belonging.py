@@ -37,7 +37,7 @@ def tell(belonging: Belonging, *members: Member) -> None:
 
 
 def reported() -> list[tuple[str, str]]:
-    return [(each.kind, each.about) for each in troubles.present()]
+    return [(each.kind, each.about) for each in troubles.active()]
 
 
 def test_a_new_client_takes_the_cluster_with_the_most_servers() -> None:
@@ -83,7 +83,7 @@ def test_a_client_without_addresses_follows_a_server_that_has_replaced_its_own_a
     assert (client.cluster, reported()) == ("b", [])
     tell(client, server("s1", "b", FAILED), server("x", "c"))
     assert (client.cluster, reported()) == ("b", [("other_cluster", "x")])
-    assert "rostra join" in troubles.present()[0].details
+    assert "rostra join" in troubles.active()[0].details
 
 
 def test_a_server_is_of_the_cluster_that_its_catalog_names_and_never_follows() -> None:

@@ -127,10 +127,10 @@ async def test_removals_and_maintenance_take_effect_on_a_full_disk_and_are_store
     results = await asyncio.gather(*map(bench.changes.make, batch), return_exceptions=True)
     assert [type(result) for result in results] == [RostraError, NotFound, set, set]
     assert (list(bench.state.services()), list(bench.state.checks())) == ([], ["_node_maintenance"])
-    assert "unstored" in [each.kind for each in troubles.present()]
+    assert "unstored" in [each.kind for each in troubles.active()]
     bench.disk.failure = ""
     await skip(1)
-    await until(lambda: "unstored" not in [each.kind for each in troubles.present()])
+    await until(lambda: "unstored" not in [each.kind for each in troubles.active()])
     assert list(bench.disk.records) == ["check\0_node_maintenance"]
 
 

@@ -21,7 +21,7 @@ async def test_services_are_named_while_their_token_is_gone_and_no_other_may_wri
 
     async def named():
         await gone.scan()
-        return [each.details for each in troubles.present() if each.kind == "token_gone"]
+        return [each.details for each in troubles.active() if each.kind == "token_gone"]
 
     for name, token in (("web", "admin"), ("db", "admin"), ("mail", "new"), ("open", "")):
         state.register_service(Service(f"{name}-1", name), token=token, now=0.0)

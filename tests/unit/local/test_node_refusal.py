@@ -35,7 +35,7 @@ class TakenCluster(Cluster):
 
 
 def kinds() -> list[str]:
-    return [each.kind for each in troubles.present()]
+    return [each.kind for each in troubles.active()]
 
 
 @pytest.mark.parametrize(("conflict", "lasting"), [(ALIVE, ["name_taken"]), (UNDECIDED, [])])

@@ -190,7 +190,7 @@ def test_a_sound_file_may_be_shorter_than_its_head_says(tmp_path: Path) -> None:
         with environment.begin(write=True) as transaction:
             transaction.put(b"large", bytes(100_000))
             transaction.delete(b"large")
-    assert extent_of(file).size < extent_of(file).announced
+    assert extent_of(file).size < extent_of(file).declared_size
     assert again(tmp_path) == RECORDS
 
 

@@ -15,7 +15,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition
+from rostra.common.model.log_position import LogPosition
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WatchStream, prepare_write
 from rostra.common.role_clients.messages import BarrierRequest, Subscribe, Unsubscribe, WatchRequest

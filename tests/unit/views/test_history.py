@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.common.model.history import LogPosition, Relation, Timeline
+from rostra.common.model.log_position import LogPosition, Relation, Timeline
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.errors import Resync

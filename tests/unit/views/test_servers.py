@@ -17,7 +17,7 @@ from rostra.common.model.keys import Transaction
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
 from rostra.common.role_clients.access import AccessClient
-from rostra.common.role_clients.calls import Repeat
+from rostra.common.role_clients.calls import RetryPolicy
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.queries import QueryClient
@@ -113,19 +113,19 @@ WITHOUT_LEADER: list[Call] = [
 @pytest.mark.parametrize(
     ("repeat", "reason", "after_s", "expected"),
     [
-        *((Repeat.FREELY, reason, 0.0, "to the second") for reason in Reason),
-        (Repeat.WITH_ID, Reason.CHOICE, 0.0, "to the first"),
-        (Repeat.WITH_ID, Reason.ENDED, 0.0, "to the second"),
-        (Repeat.WITH_ID, Reason.LATE, 0.0, "to the second"),
-        (Repeat.FREELY, Reason.CHOICE, 61.0, "to the first"),
-        (Repeat.FREELY, Reason.BEHIND, 61.0, "the server has no contact with a leader"),
-        (Repeat.NEVER, Reason.BEHIND, 0.0, "to the first"),
-        (Repeat.NEVER, Reason.SILENT, 0.0, "the server fell silent (i/o timeout)"),
+        *((RetryPolicy.FREELY, reason, 0.0, "to the second") for reason in Reason),
+        (RetryPolicy.WITH_ID, Reason.CHOICE, 0.0, "to the first"),
+        (RetryPolicy.WITH_ID, Reason.ENDED, 0.0, "to the second"),
+        (RetryPolicy.WITH_ID, Reason.LATE, 0.0, "to the second"),
+        (RetryPolicy.FREELY, Reason.CHOICE, 61.0, "to the first"),
+        (RetryPolicy.FREELY, Reason.BEHIND, 61.0, "the server has no contact with a leader"),
+        (RetryPolicy.NEVER, Reason.BEHIND, 0.0, "to the first"),
+        (RetryPolicy.NEVER, Reason.SILENT, 0.0, "the server fell silent (i/o timeout)"),
     ],
 )
 @in_virtual_time
 async def test_a_call_follows_the_views_unless_it_cannot_be_repeated_and_may_still_succeed(
-    repeat: Repeat, reason: Reason, after_s: float, expected: str
+    repeat: RetryPolicy, reason: Reason, after_s: float, expected: str
 ) -> None:
     views = Views()
 
@@ -253,7 +253,7 @@ async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(r
         return channel
 
     servers = Servers(FixedUpstreams(views.upstreams), views, 7.0, random.Random(1))
-    assert await servers.call_with_retries(attempt, Repeat.AT_EACH_SERVER) == expected
+    assert await servers.call_with_retries(attempt, RetryPolicy.AT_EACH_SERVER) == expected
 
 
 @pytest.mark.parametrize("listed", [(), ("second",)])
@@ -266,7 +266,7 @@ async def test_what_needs_no_leader_uses_the_catalog_of_the_views_although_gossi
         return channel
 
     servers = Servers(FixedUpstreams([Upstream(name, name) for name in listed]), views, 7.0, random.Random(1))
-    assert await servers.call_with_retries(attempt, Repeat.AT_EACH_SERVER) == "first"
+    assert await servers.call_with_retries(attempt, RetryPolicy.AT_EACH_SERVER) == "first"
 
 
 @in_virtual_time

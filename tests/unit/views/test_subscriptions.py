@@ -10,7 +10,7 @@ import pytest
 
 from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition, Relation
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind, key_topic
 from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, endings_in, reports_certificates
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, expiring_certificates, reports_certificates
 from rostra.gateway.console.messages import Fields
 
 MAX_ROWS: Final = 10
@@ -17,11 +17,16 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
     """Returns the ``certificates`` field of ``/v1/console/now``: the nodes whose certificates expire first, the ``count`` of all such
     nodes, and the number of live nodes that are too old to report."""
     present = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
-    firsts = sorted((found[0], member.name) for member in present if (found := endings_in(member.tags)))
+    firsts = sorted((found[0], member.name) for member in present if (found := expiring_certificates(member.tags)))
     renewing = {(member.name, member.tags[RENEWS_TAG]) for member in present if RENEWS_TAG in member.tags}
     return {
         "rows": [
-            {"node": node, "use": first.use, "ends_ms": first.ends_s * 1000, "state": "critical" if first.ends_s <= now_s else "warning"}
+            {
+                "node": node,
+                "use": first.use,
+                "ends_ms": first.expires_s * 1000,
+                "state": "critical" if first.expires_s <= now_s else "warning",
+            }
             | ({"renews": True} if (node, first.use) in renewing else {})
             for first, node in firsts[:MAX_ROWS]
         ],
@@ -32,4 +37,9 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
 
 def expired_servers(servers: Sequence[Member], now_s: float) -> set[str]:
     """Returns the names of the servers that cannot open new connections to the others, or to etcd, because a certificate has expired."""
-    return {server.name for server in servers for each in endings_in(server.tags) if each.use in FOR_CONSENSUS and each.ends_s <= now_s}
+    return {
+        server.name
+        for server in servers
+        for each in expiring_certificates(server.tags)
+        if each.use in FOR_CONSENSUS and each.expires_s <= now_s
+    }

@@ -10,7 +10,7 @@ import msgspec
 from rostra.common.model.dns_lookups import DnsName, DnsResult
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.taken_ports import taken_in
+from rostra.common.taken_ports import closed_listeners
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
@@ -58,5 +58,5 @@ def why_closed(processes: Sequence[NodeProcess]) -> str:
     """Returns ``DOWN`` or ``PORT`` if it is known that no query reaches this node's DNS, and otherwise an empty string."""
     serving = [each for each in processes if "dns" in each.roles]
     if running := [each for each in serving if each.state.is_up]:
-        return PORT if all("DNS port" in taken_in(each.troubles) for each in running) else ""
+        return PORT if all("DNS port" in closed_listeners(each.troubles) for each in running) else ""
     return DOWN if serving and all(each.state is not ProcessState.UNKNOWN for each in serving) else ""

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
-from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Kind, Trouble, reports_troubles, troubles_in
+from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Trouble, TroubleKind, reports_troubles, troubles_in
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged
 
 WELL: Final = {
@@ -25,7 +25,9 @@ WELL: Final = {
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
 REFUSALS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
-NEWER: Final = Kind("progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node.")
+NEWER: Final = TroubleKind(
+    "progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node."
+)
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 

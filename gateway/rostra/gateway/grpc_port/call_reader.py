@@ -50,7 +50,7 @@ class WaitingCalls:
         self._is_scheduled = False
         self._schedule()
         contact = self.hub.contact
-        has_leader = contact.known_leader and not contact.hindrance
+        has_leader = contact.known_leader and not contact.barrier_problem
         self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_S
         for reader in self._readers:
             reader.check(has_leader=has_leader, is_cut_off=self._leaderless_s >= self.hub.hold_s)

@@ -77,7 +77,7 @@ class PublicConsensus:
         """Applies the rate limit. The shared method table (``who_may_call``) sets none for these methods, because it would also apply
         between servers."""
         if self._rates.is_on:
-            self._rates.admit(Operation.OPERATOR, of_own_client=True)
+            self._rates.admit(Operation.OPERATOR, is_direct_client=True)
 
     async def _wait_for_change(self, sent: int) -> None:
         """Polls for a change of leader, because a heartbeat can also expire without an event. One stream polls for all. The lock is fair,

@@ -14,9 +14,9 @@ from msgspec import Struct
 from rostra.common.listener.forward import forward, readiness
 from rostra.common.listener.gate import guarded
 from rostra.common.listener.grpc_listener import GrpcListener, PortLimits
-from rostra.common.listener.rated_methods import with_rates
+from rostra.common.listener.rate_limited_methods import with_rates
 from rostra.common.listener.rates import Rates
-from rostra.common.listener.who_may_call import SERVICES_OF, XDS_SERVICE, ListenerKind
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE, XDS_SERVICE, ListenerKind
 from rostra.common.model.addresses import host_port
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import RaftSource
@@ -127,22 +127,22 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
         targets["local"] = backends.local
     ready: dict[str, Any] = {CONSENSUS_SERVICE: backends.servers.is_known}
     for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
-        ready |= readiness(SERVICES_OF[role], channels.channel(role))
+        ready |= readiness(SERVICES_BY_ROLE[role], channels.channel(role))
     following: ServerChannel | HomeChannel | None = None
     if settings.follows_views and not channels.is_here("catalog"):
         following = ServerChannel(backends.servers)
         targets["catalog"] = cast("aio.Channel", following)
-        ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_OF["catalog"]}
+        ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_BY_ROLE["catalog"]}
     elif home is not None:
         following = HomeChannel(home, backends.hub.use)
         targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", following), "catalog", backends.servers.hold_s))
     if home is not None and following is not None:
         targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], following.admit_stream, home, backends.identity))
     if home is not None:
-        for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_OF["catalog"])):
+        for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_BY_ROLE["catalog"])):
             ready[name] = partial(_is_ready, backends, ready[name])
     for role, channel in targets.items():
-        handlers.merge(_naming_client(forward(SERVICES_OF[role], channel, settings.call_limit_s)))
+        handlers.merge(_naming_client(forward(SERVICES_BY_ROLE[role], channel, settings.call_limit_s)))
     return handlers, ready
 
 

@@ -16,9 +16,9 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rate_limited_methods import OPERATIONS
 from rostra.common.listener.rates import Operation
-from rostra.common.role_clients.calls import Repeat
+from rostra.common.role_clients.calls import RetryPolicy
 from rostra.common.rpc.batches.limits import URGENT
 from rostra.common.rpc.long_calls import forwarded_wait_s
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
@@ -78,7 +78,7 @@ class ServerChannel:
         is_read = OPERATIONS.get(path) is Operation.READ
         with _as_status(), self._slots_for(path, request).taken():
             try:
-                return await self._servers.call_with_retries(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
+                return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY if is_read else RetryPolicy.NEVER)
             except Unavailable as error:  # applications retry a call after this status
                 raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
 

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
-from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, Count
+from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, ItemCounter
 from rostra.errors import BadRequest
 from rostra.gateway.http.charsets import REPLACEMENT, in_utf8, without_double_bytes
 from rostra.gateway.http.response import HttpError
@@ -73,7 +73,7 @@ def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
 
 def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
     """Raises 413 if the body has too many items. Counts also in fields that are ignored, because the conversion inspects some of them."""
-    count = Count()
+    count = ItemCounter()
 
     def visit(value: dict[str, Any] | list[Any], path: str, limit: int) -> None:
         count.add(path or "the body", len(value), limit)

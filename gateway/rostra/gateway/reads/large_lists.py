@@ -70,7 +70,7 @@ class FirstReads:
 
 def is_for_size(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
     """Whether a read may have failed only because its views are large: there is no memory for them, or they did not load in time."""
-    is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_sound
+    is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_healthy
     return is_late or isinstance(error, NoRoomForView | ViewLoading | ViewLate)
 
 

@@ -220,7 +220,7 @@ class Reads:
         assert read.lookup.listing is not None
         listing = read.lookup.listing()
         self.first_reads.note(read.topics[0])
-        found = await self._select_if_large(read, listing) if self.reader.contact.is_sound else None
+        found = await self._select_if_large(read, listing) if self.reader.contact.is_healthy else None
         is_very_large = found is not None and self._lists.is_very_large(listing.selection)
         self.first_reads.set_very_large(read.topics[0], is_very_large=is_very_large)
         if found is None:

@@ -443,7 +443,7 @@ class HttpProtocol(asyncio.Protocol):
             raise self._too_large(head, limit, length)
         try:
             if listener.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
-                listener.rates.admit(operation, of_own_client=True)
+                listener.rates.admit(operation, is_direct_client=True)
             cycle.awaits_continue = waits
         except RostraError as error:  # above a rate limit, or the query is invalid
             cycle.ready = error_response(error)

@@ -15,7 +15,7 @@ from urllib.parse import quote
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.first_use import made_at_first_use
+from rostra.common.first_use import lazy_proxy
 from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.loop.time_slices import start_request, take_turn
 from rostra.errors import Unavailable
@@ -36,7 +36,7 @@ from rostra.views.access.callers import TokenPermissions
 KEYS: Final = b"/v1/kv/"
 _BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
 QUEUED: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
-"""Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rated_methods``)."""
+"""Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rate_limited_methods``)."""
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """Maximum number of prepared reads. A full table is cleared."""
 MAX_PREPARED_BYTES: Final = 2048
@@ -81,7 +81,7 @@ class Router:
         self._rules = rules
         self._guard = guard
         self._console_path = settings.console.content_path.encode()
-        self._console = made_at_first_use(
+        self._console = lazy_proxy(
             "the web console",
             lambda: import_module("rostra.gateway.console.pages").Console(
                 settings, rules.pages, self._get_anonymously, has_acl=guard.is_on

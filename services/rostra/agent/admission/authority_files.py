@@ -78,7 +78,7 @@ def _parse_authorities(files: list[bytes], own_certificate: bytes) -> tuple[Auth
             serial=each.serial_number,
             key_id=x509.SubjectKeyIdentifier.from_public_key(each.public_key()).digest,
             not_before=each.not_valid_before_utc,
-            ends=each.not_valid_after_utc,
+            not_after=each.not_valid_after_utc,
             is_active=each is found[0],
         )
         for each in found

@@ -18,10 +18,10 @@ from typing import Final
 from rostra.agent.admission.shared_directory import shares_directory_with_catalog
 from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.directory import AdmissionDirectory
-from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
+from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, read_meta, without_spacing
 from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.model.admission import ClusterSecrets
-from rostra.common.model.first_index import Saved, first_index, recovery_warnings
+from rostra.common.model.first_index import BackupPoint, first_index, recovery_warnings
 from rostra.common.system import sync_file
 from rostra.config import Loaded, Settings
 from rostra.errors import RostraError
@@ -32,7 +32,7 @@ COPY_NAME: Final = "init-from.snap"
 PROGRESS_EVERY_S: Final = 5.0
 
 
-def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
+def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint]:
     """Verifies the whole backup, and copies it if the catalog uses this directory. Returns its secrets, datacenter, index and time."""
     from rostra.common.backup.sources import open_backup  # imported here, because no other start needs it
 
@@ -120,6 +120,6 @@ def _validated_secrets(meta: Meta, loaded: Loaded) -> ClusterSecrets:
 def _read_meta(path: Path) -> Meta:
     try:
         with path.open("rb") as file:
-            return description_in(iter(lambda: file.read(1 << 12), b""))
+            return read_meta(iter(lambda: file.read(1 << 12), b""))
     except RostraError as error:
         raise RostraError(f"-init-from: {path}: {error}: start again with an empty data directory") from None

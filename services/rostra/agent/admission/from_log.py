@@ -25,7 +25,7 @@ from rostra.common.model.access import SetSecrets
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consensus import AttachEvent
-from rostra.common.model.first_index import NO_BACKUP, Saved
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint
 from rostra.errors import Conflict, RostraError, Unsupported
 
 log = logging.getLogger("rostra.agent")
@@ -166,4 +166,4 @@ class LogReader:
 class OpenLog(Protocol):
     """Connects to the log of the named datacenter. If no log exists yet, its indexes will start above those of ``backup``."""
 
-    def __call__(self, datacenter: str, *, backup: Saved = NO_BACKUP) -> AbstractAsyncContextManager[LogReader]: ...
+    def __call__(self, datacenter: str, *, backup: BackupPoint = NO_BACKUP) -> AbstractAsyncContextManager[LogReader]: ...

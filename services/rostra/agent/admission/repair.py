@@ -59,7 +59,7 @@ class FileRepair:
         if not admission.is_on:
             return self._corrupt_auto_encrypt_files()
         if not admission.node_key and not is_intact(directory.key, public_part):
-            raise RostraError(f"{directory.key} holds no private key in PEM: {directory.way_back()}")
+            raise RostraError(f"{directory.key} holds no private key in PEM: {directory.recovery_advice()}")
         readers: dict[Path, Callable[[bytes], object]] = {
             directory.key: public_part,
             directory.certificate: _parse_certificates,
@@ -165,11 +165,13 @@ class FileRepair:
             try:
                 return await first_response(addresses, partial(self._fetch_from, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
-                raise RostraError(f"{files}: damaged, and the servers send no new one ({error}): {self._directory.way_back()}") from None
+                raise RostraError(
+                    f"{files}: damaged, and the servers send no new one ({error}): {self._directory.recovery_advice()}"
+                ) from None
             except NoAnswer as failure:
                 if str(failure) != logged:
                     logged = str(failure)
-                    advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._directory.way_back()}"
+                    advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._directory.recovery_advice()}"
                     extra = {"file": files, "reason": logged, "advice": advice}
                     log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
             await asyncio.sleep(RETRY_DELAY_S)

@@ -36,11 +36,11 @@ from rostra.common.admission.directory import NodeCredentials
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.admission.node_key import token_of
 from rostra.common.files.durable import replace_file
-from rostra.common.files.shared_directory import is_in_consuls
+from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import ClusterSecrets
-from rostra.common.model.first_index import NO_BACKUP, Saved
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint
 from rostra.common.net.listening import UNIX
 from rostra.config import Loaded, Settings
 from rostra.config.addresses.machine import is_unspecified
@@ -114,11 +114,15 @@ def _refuse_used_directory(settings: Settings) -> None:
     """Raises ``RostraError`` if the directory already belongs to a cluster. With ``auto_encrypt``, takes over Consul's data instead."""
     data = Path(settings.server.data_dir)
     if not settings.admission.is_on:
-        if is_in_consuls(data):
+        if is_inside_consul_directory(data):
             from rostra.agent.consul.take_over import take_over
 
             take_over(settings)  # the takeover must be the first write to this directory
-    elif is_in_consuls(data) or (data / "consensus").exists() or (settings.admission.init and (data / "gossip" / "lan.peers").exists()):
+    elif (
+        is_inside_consul_directory(data)
+        or (data / "consensus").exists()
+        or (settings.admission.init and (data / "gossip" / "lan.peers").exists())
+    ):
         flag = "-init" if settings.admission.init else "-invite" if settings.admission.invite else "-init-from"
         raise RostraError(f"{flag}: the data directory {data} belongs to a cluster already, which stays as it is: use an empty directory")
 
@@ -256,7 +260,7 @@ async def _bootstrap_alone(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | N
     await _bootstrap_cluster(settings, keys, cluster_secrets, datacenter, open_log, backup)
 
 
-def _bootstrap_secrets(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
+def _bootstrap_secrets(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint]:
     """Returns the secrets (new, or from the backup), the datacenter, and the index and time of the backup."""
     settings = loaded.settings
     if not settings.admission.init_from:
@@ -272,7 +276,7 @@ def _bootstrap_secrets(loaded: Loaded) -> tuple[ClusterSecrets, str, Saved]:
 
 
 async def _bootstrap_cluster(
-    settings: Settings, keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str, open_log: OpenLog | None, backup: Saved
+    settings: Settings, keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str, open_log: OpenLog | None, backup: BackupPoint
 ) -> None:
     if open_log is not None:
         async with open_log(datacenter, backup=backup) as reader:

@@ -21,7 +21,7 @@ from rostra.agent.tls.material import etcd_lifetimes, utc_now
 from rostra.common.files.durable import sync_directory
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
-from rostra.common.model.first_index import NO_BACKUP, Saved
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.text.text_files import decode
 from rostra.config.network import announced_host
@@ -71,7 +71,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
 
 
 @asynccontextmanager
-async def open_log(settings: Settings, datacenter: str, *, backup: Saved = NO_BACKUP) -> AsyncIterator[LogReader]:
+async def open_log(settings: Settings, datacenter: str, *, backup: BackupPoint = NO_BACKUP) -> AsyncIterator[LogReader]:
     """Opens the log in etcd for reading, before the roles of an admitted server start and take a lease."""
     from rostra.agent.admission.from_log import LogReader  # it imports the catalog
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import time
 
-from rostra.common.model.first_index import NO_BACKUP, Saved, first_index, index_of_clock
+from rostra.common.model.first_index import NO_BACKUP, BackupPoint, clock_index, first_index
 from rostra.config.settings import Settings
 
 
-def first_index_of(settings: Settings, backup: Saved = NO_BACKUP) -> int:
+def first_index_of(settings: Settings, backup: BackupPoint = NO_BACKUP) -> int:
     """Returns the first index of a new log. ``backup`` is passed at the first start from a backup, when the settings lack it."""
     if settings.dev:
         return settings.first_index or 1
@@ -27,4 +27,4 @@ def restores_jump(settings: Settings) -> bool:
 
 def first_index_without_jumps(settings: Settings) -> int:
     """Returns the lowest first index for a cluster that includes a server of version 0.6, where a restore cannot jump."""
-    return index_of_clock(time.time()) if restores_jump(settings) else 1
+    return clock_index(time.time()) if restores_jump(settings) else 1

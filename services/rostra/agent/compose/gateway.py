@@ -28,7 +28,7 @@ from rostra.agent.tls.credentials import listener_credentials
 from rostra.agent.upstream.elections import Elections
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess
 from rostra.common.admission.directory import AdmissionDirectory
-from rostra.common.first_use import made_at_first_use
+from rostra.common.first_use import lazy_proxy
 from rostra.common.model.servers import RaftSource
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -212,4 +212,4 @@ def _raft_source(process: ProcessContext, views: Views, consensus: Consensus | N
 
 
 def _lazy_client(module: str, name: str, servers: Servers) -> Any:
-    return made_at_first_use(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))
+    return lazy_proxy(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))

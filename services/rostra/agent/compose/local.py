@@ -19,7 +19,7 @@ from rostra.agent.context import ProcessContext, Service
 from rostra.agent.control import Control
 from rostra.agent.node.sole_roles import wait_while_replaced
 from rostra.agent.tls.contexts import AgentTls
-from rostra.common.files.shared_directory import is_in_consuls
+from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.model.servers import consul_service
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
@@ -108,7 +108,7 @@ def _settings(process: ProcessContext, sources: list[Source]) -> LocalSettings:
     return LocalSettings(
         **asdict(discovery),
         directory=process.path / "local" if process.path is not None else None,
-        is_moving=process.path is not None and is_in_consuls(process.path),
+        is_moving=process.path is not None and is_inside_consul_directory(process.path),
         tls_for_checks=AgentTls(certificate, tls.server_name) if tls.for_checks and certificate is not None else None,
         sources=sources,
     )

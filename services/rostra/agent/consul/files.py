@@ -18,7 +18,7 @@ import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
-from rostra.common.backup.consul_fields import OWN, OddField, from_consul, to_consul
+from rostra.common.backup.consul_fields import EXTRA_PREFIX, InvalidField, from_consul, to_consul
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, CheckDefinition, HealthStatus, Service
 from rostra.local.core import MAINTENANCE
 from rostra.local.records import Registered
@@ -130,7 +130,7 @@ def _written_definition(definition: CheckDefinition) -> dict[str, Any]:
     """Returns the definition as ``ChkType``. Unset fields are omitted, because Consul ignores a check with a field that it does not
     know."""
     fields = to_consul(definition) | {theirs: getattr(definition, ours) for ours, theirs in _THRESHOLDS.items()}
-    written = {name: value for name, value in fields.items() if value and not name.startswith(OWN)}
+    written = {name: value for name, value in fields.items() if value and not name.startswith(EXTRA_PREFIX)}
     return written | {"H2PingUseTLS": not definition.h2ping_plaintext} if definition.h2ping else written
 
 
@@ -154,7 +154,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
     """Converts decoded JSON to a record, with the converter for Consul snapshots, whose records have the same fields."""
     try:
         return from_consul(kind, msgpack.unpackb(msgpack.packb(written), raw=True))
-    except OddField as error:
+    except InvalidField as error:
         raise ValueError(f"its field {error} cannot be read") from None
     except (ValueError, OverflowError):
         raise ValueError(_CORRUPT) from None

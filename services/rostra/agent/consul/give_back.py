@@ -19,7 +19,7 @@ from rostra.agent.consul.take_over import RECEIPT, read_receipt, require_stopped
 from rostra.agent.directory import DataDirectory
 from rostra.agent.tokens import FILE as TOKENS
 from rostra.common.files.durable import changing_directory, make_directory, replace_file
-from rostra.common.files.shared_directory import OWN, is_in_consuls
+from rostra.common.files.shared_directory import SUBDIRECTORY, is_inside_consul_directory
 from rostra.common.model.catalog import Check, Service
 from rostra.config.values import ALL_ROLES
 from rostra.errors import BadRequest
@@ -46,8 +46,8 @@ class RollbackResult(NamedTuple):
 
 def give_back(directory: Path) -> RollbackResult:
     """Performs the rollback. Raises ``RostraError`` if an agent is using the directory, or if Consul's registrations are newer."""
-    own = directory / OWN
-    if not is_in_consuls(own) or not (own / RECEIPT).exists():
+    own = directory / SUBDIRECTORY
+    if not is_inside_consul_directory(own) or not (own / RECEIPT).exists():
         raise BadRequest(f"{directory} is no data directory of Consul that rostra has taken over, or it was given back already")
     if (directory / "serf").stat().st_uid != os.geteuid():
         raise BadRequest(f"Consul could not read the new files: run this command as the user that owns {directory / 'serf'}")
@@ -63,7 +63,7 @@ def give_back(directory: Path) -> RollbackResult:
         _replace_registrations(directory, wanted, read_receipt(own).left)
         if (own / TOKENS).exists():
             _write(directory, TOKENS, (own / TOKENS).read_bytes())
-        kept_at = next(path for number in itertools.count(1) if not (path := directory / f"{OWN}.old-{number}").exists())
+        kept_at = next(path for number in itertools.count(1) if not (path := directory / f"{SUBDIRECTORY}.old-{number}").exists())
         with changing_directory(directory):
             own.rename(kept_at)
     finally:

@@ -10,7 +10,7 @@ from rostra.agent.context import ProcessContext
 from rostra.agent.control import Control
 from rostra.agent.node.node import Node
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.role_clients.held import StandIn
+from rostra.common.role_clients.held import Fallback
 from rostra.common.rpc.handlers import Handlers, refusing_the_rest
 from rostra.common.rpc.inprocess import EncodedChannel, InProcessChannel
 from rostra.local.control_servicer import ControlServicer
@@ -18,7 +18,7 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, event_pb2, event_pb2_grpc
 from rostra.views.access.callers import Callers
 
 
-def build_stand_in(process: ProcessContext, control: Control, callers: Callers) -> StandIn:
+def build_stand_in(process: ProcessContext, control: Control, callers: Callers) -> Fallback:
     """Returns a fallback AgentService that is used while the node has no local role.
 
     It can describe and control the node, and refuses all other methods with advice.
@@ -33,7 +33,7 @@ def build_stand_in(process: ProcessContext, control: Control, callers: Callers) 
     handlers = Handlers()
     handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, refusing_the_rest(agent_pb2, advice, servicer))
     handlers.add(event_pb2_grpc.add_EventServiceServicer_to_server, refusing_the_rest(event_pb2, advice))
-    return StandIn(InProcessChannel(handlers), EncodedChannel(handlers), partial(_lacks_local, process, control.node))
+    return Fallback(InProcessChannel(handlers), EncodedChannel(handlers), partial(_lacks_local, process, control.node))
 
 
 async def _lacks_local(process: ProcessContext, node: Node) -> bool:

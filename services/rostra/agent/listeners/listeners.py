@@ -3,7 +3,7 @@
 The *server port* (8300) serves other nodes. *Role listeners* (unix sockets and ``-grpc-addr``) serve the node's other processes.
 ``rostra.common.listener.who_may_call`` lists the methods that each offers.
 
-A ``Standing`` says whether a caller has proven to be a server or an agent: by its certificate or, without suitable certificates, by a
+A ``PeerStatus`` says whether a caller has proven to be a server or an agent: by its certificate or, without suitable certificates, by a
 secret *ticket*. A *link* is another cluster that may read this one, and its forwarded calls carry a *mark* that identifies it.
 """
 
@@ -20,14 +20,14 @@ from rostra.agent.process import Listener as ProcessListener
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.credentials import listener_credentials
 from rostra.common.listener.addressee import Recipient
-from rostra.common.listener.gate import Judges, Standing, guarded
+from rostra.common.listener.gate import Authorizers, PeerStatus, guarded
 from rostra.common.listener.grpc_listener import KEEPALIVE_S, GrpcListener, PortLimits
-from rostra.common.listener.rated_methods import with_rates
-from rostra.common.listener.who_may_call import SERVICES_OF, ListenerKind, Peer
+from rostra.common.listener.rate_limited_methods import with_rates
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE, ListenerKind, Peer
 from rostra.common.model.addresses import host_port
 from rostra.common.model.servers import cluster_tag
 from rostra.common.rpc.batches.serving import with_batches
-from rostra.common.rpc.channels import VANISHED_S
+from rostra.common.rpc.channels import DEAD_PEER_TIMEOUT_S
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
@@ -50,7 +50,7 @@ log = logging.getLogger("rostra.agent")
 
 ROLE_API: Final = "role API"
 ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
-ROLE_KEEPALIVE_S: Final = (VANISHED_S, VANISHED_S)
+ROLE_KEEPALIVE_S: Final = (DEAD_PEER_TIMEOUT_S, DEAD_PEER_TIMEOUT_S)
 """Keepalive for the role listener of consensus. A catalog that has moved cannot attach until the stream from its old host has closed."""
 LinkMethods = Callable[[], Handlers] | None
 """A function that returns the methods that the catalog serves to linked clusters, or None if the catalog is in another process."""
@@ -78,7 +78,9 @@ def build_listeners(
     if process.directory is not None:
         sockets = [process.directory.socket(role) for role in roles.run]
         marked = _for_marks(process, link_methods, lambda context: True)  # the file mode protects the sockets
-        yield GrpcListener(ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, marked=marked)
+        yield GrpcListener(
+            ROLE_API, sockets, _for_agents(process, process.wiring.handlers), readiness, recipient=recipient, link_handlers=marked
+        )
     if address := settings.telemetry.metrics_addr:
         from rostra.agent.node.metrics_port import MetricsPort
 
@@ -149,7 +151,7 @@ def _tcp_listeners(
             limits=limits("grpc_addr" if address == roles.grpc_addr else "dev"),
             keepalive_s=ROLE_KEEPALIVE_S if consensus else KEEPALIVE_S,
             recipient=recipient,
-            marked=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,
+            link_handlers=_for_marks(process, link_methods, partial(_may_mark, process, names), guard) if guard else None,
         )
 
 
@@ -177,22 +179,22 @@ def _server_port(
         from rostra.common.listener.forward import forward
 
         limit_s = call_limit_s(process.settings.server.rpc_hold_timeout_s)
-        handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog"), limit_s))
+        handlers.merge(forward(SERVICES_BY_ROLE["catalog"], wiring.channel("catalog"), limit_s))
     if not wiring.is_here("gossip"):  # replicas read the members here
         from rostra.common.listener.forward import forward
 
-        handlers.merge(forward(SERVICES_OF["gossip"], wiring.channel("gossip")))
+        handlers.merge(forward(SERVICES_BY_ROLE["gossip"], wiring.channel("gossip")))
     handlers.merge(wiring.handlers)
     handlers.add(processes_pb2_grpc.add_RoleServiceServicer_to_server, ServerRoles(process.identity, control.node.listed))
     operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
     for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
 
-    async def standing(peer: Peer, context: Any) -> Standing:
+    async def standing(peer: Peer, context: Any) -> PeerStatus:
         if names.can_authenticate:
-            return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
+            return PeerStatus.YES if names.proves(peer, context.auth_context()) else PeerStatus.NO
         if authorizer.is_on:
             return await consensus.ticket_check.standing(context, needs_ticket=peer is Peer.AGENT)
-        return Standing.FOR_NOW if authorizer.may_change else Standing.YES
+        return PeerStatus.FOR_NOW if authorizer.may_change else PeerStatus.YES
 
     if settings.acl.enabled and not names.can_authenticate:
         log.warning(
@@ -200,20 +202,20 @@ def _server_port(
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    return guarded(handlers, ListenerKind.SERVER_PORT, Judges(standing, authorizer, for_tokens))
+    return guarded(handlers, ListenerKind.SERVER_PORT, Authorizers(standing, authorizer, for_tokens))
 
 
 def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer: ListenerAuthorizer) -> Handlers:
     """Returns the methods of ``-grpc-addr``. Its callers have no tickets, so only certificates can authenticate them."""
     address = process.settings.roles.grpc_addr
 
-    async def standing(peer: Peer, context: Any) -> Standing:
+    async def standing(peer: Peer, context: Any) -> PeerStatus:
         if peer is Peer.GOSSIP_MEMBER and process.settings.admission.is_on:
             properties = context.auth_context()
-            return Standing.YES if names.proves(Peer.NODE, properties) or names.has_own_key(properties) else Standing.NO
+            return PeerStatus.YES if names.proves(Peer.NODE, properties) or names.has_own_key(properties) else PeerStatus.NO
         if process.settings.admission.node_key and peer is not Peer.AGENT:  # with a compromised CA, anyone can have a server's certificate
-            return Standing.YES if names.has_own_key(context.auth_context()) else Standing.NO
-        return Standing.YES if not names.can_authenticate or names.proves(peer, context.auth_context()) else Standing.NO
+            return PeerStatus.YES if names.has_own_key(context.auth_context()) else PeerStatus.NO
+        return PeerStatus.YES if not names.can_authenticate or names.proves(peer, context.auth_context()) else PeerStatus.NO
 
     host = address.rpartition(":")[0].strip("[]")
     has_roles_without_acls = process.wiring.is_here("consensus") or process.wiring.is_here("gossip")
@@ -227,7 +229,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer:
             "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Judges(standing, authorizer))
+    return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Authorizers(standing, authorizer))
 
 
 def _for_links(process: ProcessContext, link_methods: LinkMethods) -> Handlers:
@@ -267,4 +269,6 @@ def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:
 
 def _for_agents(process: ProcessContext, handlers: Handlers) -> Handlers:
     """Wraps the methods in the rate limits, and lets the catalog's methods be called in batches."""
-    return with_batches(with_rates(handlers, process.rates, for_clients=False), {f"rostra.v1.{name}" for name in SERVICES_OF["catalog"]})
+    return with_batches(
+        with_rates(handlers, process.rates, for_clients=False), {f"rostra.v1.{name}" for name in SERVICES_BY_ROLE["catalog"]}
+    )

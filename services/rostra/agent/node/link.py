@@ -23,7 +23,7 @@ from rostra.common.loop.stream_tasks import StreamTasks, write_all
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.processes import ProcessState
 from rostra.common.part import Part
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.errors import Conflict, PermissionDenied, RostraError, Timeout, Unsupported
 from rostra.v1.processes_pb2 import NodeProcess, ProcessOrder, ReportRequest, ReportResponse
 from rostra.v1.processes_pb2_grpc import ProcessServiceStub
@@ -108,7 +108,7 @@ class Link(Part):
             if self._failure is None:
                 self._own.on_gossip_lost()
             self._failure = failure
-            self._own.publishers.follow(())
+            self._own.publishers.update(())
             self._own.link_failures += 1
             self._first_attempt_done.set()
             if isinstance(failure, Conflict):  # gossip has admitted another process
@@ -135,12 +135,12 @@ class Link(Part):
         async for message in call:
             self._silent_s = 0.0
             self._own.gossip_heard_at_s = time.time()
-            for token in readable(message).tokens:
+            for token in require_decoded(message).tokens:
                 async for _ in self._own.outcomes(ProcessOrder(token=token)):
                     pass
             if message.processes:
                 self._listed, self._failure = message.processes, None
-                self._own.publishers.follow(self._listed)
+                self._own.publishers.update(self._listed)
                 self._first_attempt_done.set()
             elif message.HasField("order"):
                 running = {order_id: task for order_id, task in running.items() if not task.done()}

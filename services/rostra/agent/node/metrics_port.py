@@ -26,9 +26,9 @@ from rostra.agent.process import Role
 from rostra.common.loop.time_slices import take_turn
 from rostra.common.model.processes import ProcessState
 from rostra.common.net.accepting import Acceptor, as_streams
-from rostra.common.net.listening import bind_port, refusal
+from rostra.common.net.listening import bind_port, listen_error
 from rostra.common.net.sending import SendProgress
-from rostra.common.taken_ports import taken_in
+from rostra.common.taken_ports import closed_listeners
 from rostra.common.telemetry import troubles
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
@@ -64,7 +64,7 @@ class _HttpPort(ABC):
         try:
             found = await asyncio.get_running_loop().getaddrinfo(host.strip("[]") or "127.0.0.1", int(port), type=socket.SOCK_STREAM)
         except OSError as error:
-            raise refusal("metrics port", self._address, error) from None
+            raise listen_error("metrics port", self._address, error) from None
         except ValueError as error:
             raise RostraError(f"metrics port: cannot listen on {self._address}: {error}") from None
         with contextlib.ExitStack() as on_error:
@@ -154,7 +154,7 @@ class MetricsPort(_HttpPort):
     def not_ready(self) -> list[str]:
         waiting = dict.fromkeys(part.name for part in self._parts if not part.ready)
         others = self._others()
-        taken = dict.fromkeys(taken_in([*troubles.present(), *(trouble for each in others for trouble in troubles_of(each))]))
+        taken = dict.fromkeys(closed_listeners([*troubles.active(), *(trouble for each in others for trouble in troubles_of(each))]))
         taken.pop("gRPC port", None)  # Consul has no default gRPC port, so a second agent on a host often leaves it unchanged
         return [*waiting, *taken, *(each.name for each in others if each.state != ProcessState.RUNNING.value)]
 

@@ -131,7 +131,7 @@ class OwnProcess:
             log_node_id=self.log_node_id,
             lacks_vote=self.started.is_set() and lacks_vote(self.engine),
         )
-        for each in troubles.present():
+        for each in troubles.active():
             process.troubles.add(kind=each.kind, about=each.about, details=each.details)
         if process.troubles and process.ByteSize() > MAX_DESCRIPTION_BYTES:  # gossip would refuse the report; the log has the details
             for listed in process.troubles:

@@ -361,7 +361,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if self._published != self._roster.version:
             self._published = self._roster.version
             message = ReportResponse(processes=self._roster.processes)
-            self._own.publishers.follow(message.processes)
+            self._own.publishers.update(message.processes)
             for stream in self._streams.values():
                 stream.send(message)
 

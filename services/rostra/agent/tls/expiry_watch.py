@@ -17,7 +17,7 @@ from rostra.agent.housekeeping import next_round
 from rostra.agent.tls.lifetimes import Lifetime, expiring_soon
 from rostra.agent.tls.material import utc_now
 from rostra.common.part import Part
-from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, Ending
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, ExpiringCertificate
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import RostraError
 
@@ -117,7 +117,10 @@ class ExpiryWatch(Part):
 
     async def _announce(self, first: Lifetime | None, now: datetime) -> None:
         """Sets the tag, or removes it if nothing expires soon. A failure is retried at the next check."""
-        before, value = self._announced, "" if first is None else Ending(int(first.expires_at.timestamp()), first.use).tag_value
+        before, value = (
+            self._announced,
+            "" if first is None else ExpiringCertificate(int(first.expires_at.timestamp()), first.use).tag_value,
+        )
         if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_REFRESH_INTERVAL)):
             return
         tags = {self._tag: value} if value else {}

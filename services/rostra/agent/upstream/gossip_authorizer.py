@@ -10,7 +10,7 @@ from grpc import aio
 from rostra.common.access.authorization_checks import AuthorizationCheck
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.access import AccessClient
-from rostra.common.role_clients.calls import REQUEST_ID_BYTES, Repeat
+from rostra.common.role_clients.calls import REQUEST_ID_BYTES, RetryPolicy
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.errors import PermissionDenied, Timeout, Unavailable, Unsupported
@@ -49,7 +49,7 @@ class GossipAuthorizer:
                 await self._authorize_at_older_server(channel, operation)
 
         try:
-            await self._servers.call_with_retries(authorize_at, Repeat.AT_EACH_SERVER)
+            await self._servers.call_with_retries(authorize_at, RetryPolicy.AT_EACH_SERVER)
         except (Unavailable, Timeout):
             if not is_repair:
                 raise

@@ -12,14 +12,14 @@ from msgspec.structs import replace
 
 from rostra.common.model.wan_addresses import wan_instance
 from rostra.common.role_clients.catalog import Result
-from rostra.common.role_clients.queries import Found, QueryClient
+from rostra.common.role_clients.queries import QueryClient, QueryResult
 
 
 def translating_queries(own: str) -> type[QueryClient]:
     """Returns a client class that translates the results of prepared queries from datacenters other than ``own``, including failovers."""
 
     class TranslatingQueries(QueryClient):
-        async def execute(self, *arguments: Any, **options: Any) -> Result[Found]:
+        async def execute(self, *arguments: Any, **options: Any) -> Result[QueryResult]:
             result = await super().execute(*arguments, **options)
             if result.value.datacenter.lower() == own.lower():
                 return result

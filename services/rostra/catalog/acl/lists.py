@@ -16,7 +16,7 @@ from rostra.common.filters.access import ACCESS
 from rostra.common.loop.time_slices import start_request
 from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Policy, Role, Token
 from rostra.common.model.proto_access import access_record_to_proto
-from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_behind
+from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_after
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2
 
@@ -83,7 +83,7 @@ async def list_page(
 
     records: list[acl_pb2.AclRecord] = []
     page = Page(paged=paged, max_bytes=RAISED_BYTES)
-    await page.fill(records, entries_behind(lambda key: _records_after(table, key, built_in), after), listed, await start_request())
+    await page.fill(records, entries_after(lambda key: _records_after(table, key, built_in), after), listed, await start_request())
     return records, page.next
 
 

@@ -39,7 +39,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
-from rostra.common.access.authorization_checks import check_number
+from rostra.common.access.authorization_checks import validate_check_count
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.proto import authorization_check_from_proto, decision_to_proto
@@ -332,7 +332,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ExplainAcl(self, request: acl_pb2.ExplainAclRequest, context: Any) -> acl_pb2.ExplainAclResponse:
-        check_number(len(request.questions))
+        validate_check_count(len(request.questions))
         checks = [authorization_check_from_proto(check) for check in request.questions]
         is_for_write = any(check.level is Level.WRITE for check in checks)  # the ports of gossip and consensus rely on this
         caller = await (self._reads.caller_despite_outage(request.header) if is_for_write else self._access.caller())

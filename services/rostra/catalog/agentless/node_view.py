@@ -13,7 +13,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key, Table
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.topics import SEPARATOR
-from rostra.common.rpc.pages import entries_behind
+from rostra.common.rpc.pages import entries_after
 from rostra.errors import Conflict
 
 CHUNK: Final = 32
@@ -68,7 +68,7 @@ class NodeView:
 
     def _records_after(self, table: Table[Key, R], after: str) -> Iterator[R]:
         """Yields this node's records whose IDs sort after ``after``, in order."""
-        for (node, _), record in entries_behind(lambda key: table.after(key, CHUNK), (self.node.name, fold(after))):
+        for (node, _), record in entries_after(lambda key: table.after(key, CHUNK), (self.node.name, fold(after))):
             if node != self.node.name:
                 return
             yield record

@@ -29,7 +29,7 @@ from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.links import printable
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.model.virtual_nodes import MAX_CARRIED, VIRTUAL_PREFIX, virtual_node
+from rostra.common.model.virtual_nodes import MAX_HEARTBEATS_PER_REPORT, VIRTUAL_PREFIX, virtual_node
 from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.rpc.batches.calling import Batches
@@ -82,8 +82,8 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         replica = request.replica
         if not replica.name or replica.ByteSize() > MAX_REPORT_BYTES:
             raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
-        if len(request.heartbeats) > MAX_CARRIED:
-            raise BadRequest(f"a report can have at most {MAX_CARRIED} heartbeats", field="heartbeats")
+        if len(request.heartbeats) > MAX_HEARTBEATS_PER_REPORT:
+            raise BadRequest(f"a report can have at most {MAX_HEARTBEATS_PER_REPORT} heartbeats", field="heartbeats")
         return await self._run_on_leader("ReportReplica", request, partial(self._handle_report, request), CHANGE_ATTEMPT_S)
 
     async def _handle_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:

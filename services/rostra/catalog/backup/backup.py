@@ -92,14 +92,14 @@ class Backup:
         writer = ArchiveWriter(self._meta)
         if self._to_measure is None:
             tally = Tally()
-            yield from writer.own_file(pieces(self._frames(tally)), tally.summary)
+            yield from writer.rostra_file(pieces(self._frames(tally)), tally.summary)
         else:
             # Consul's format needs the size before the state. Encoding twice is cheap, and avoids a temporary file full of secrets.
             size = 0
             for piece in self._consuls_state(self._to_measure):
                 size += len(piece)
                 yield b""
-            yield from writer.consuls_file(self._consuls_state(self._records), size)
+            yield from writer.consul_file(self._consuls_state(self._records), size)
 
     def _consuls_state(self, capture: RecordCapture) -> Iterator[bytes]:
         return pieces(write_state(self._content(capture), self.index, self._meta.datacenter))

@@ -15,7 +15,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from rostra.common.backup.destinations import Bucket, Directory, Stored
+from rostra.common.backup.destinations import Bucket, Directory, StoredFile
 from rostra.common.backup.schedule import bucket_and_prefix
 from rostra.common.files.durable import changing_directory, make_directory
 from rostra.common.system import sync_file
@@ -85,7 +85,7 @@ class DirectoryDestination(Directory):
         self._mount_point = ""
         """The mount point that held the directory at the last listing."""
 
-    def files(self, prefix: str = "") -> list[Stored]:
+    def files(self, prefix: str = "") -> list[StoredFile]:
         try:
             found, path = super().files(prefix), self._path.resolve()
         finally:

@@ -13,7 +13,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from rostra.common.model.first_index import LARGE, MAX_INDEX, Saved, is_clear_of, recovery_index, recovery_warnings
+from rostra.common.model.first_index import MAX_INDEX, UNSIGNED_32_BITS, BackupPoint, is_clear_of, recovery_index, recovery_warnings
 from rostra.errors import Unsupported
 
 log = logging.getLogger("rostra.catalog")
@@ -35,7 +35,7 @@ class IndexJump(enum.Enum):
 
 
 async def raise_index_above(
-    backup: Saved, index: int, jump_to: Callable[[int], Awaitable[int]], jump: IndexJump, wall_s: float
+    backup: BackupPoint, index: int, jump_to: Callable[[int], Awaitable[int]], jump: IndexJump, wall_s: float
 ) -> list[str]:
     """Raises the cluster's log index, currently ``index``, if necessary. Logs and returns any warnings.
 
@@ -51,7 +51,7 @@ async def raise_index_above(
             reached = await jump_to(target)
         except Unsupported as error:
             # A cluster whose first index was derived from the clock needs no jump.
-            is_safe = is_clear and index >= LARGE
+            is_safe = is_clear and index >= UNSIGNED_32_BITS
             warnings = [] if is_safe else [f"{INDEXES_CAN_FALL} ({error}). Upgrade or remove that server, and restore again"]
         else:
             log.info("indexes raised for a restore", extra={"from_index": index, "index": reached})

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from rostra.catalog.backup.retention import newest_first
-from rostra.common.backup.destinations import Stored
+from rostra.common.backup.destinations import StoredFile
 from rostra.common.backup.newest import SHORT_ID
 from rostra.common.backup.schedule import prefix_and_time
 from rostra.common.model.cluster_ids import is_renamed
@@ -37,14 +37,14 @@ class Ancestry(NamedTuple):
     one."""
 
 
-def lost_backup(files: Sequence[Stored], datacenter: str, cluster: str, ancestry: Ancestry, now_s: float) -> Stored | None:
+def lost_backup(files: Sequence[StoredFile], datacenter: str, cluster: str, ancestry: Ancestry, now_s: float) -> StoredFile | None:
     """Returns the newest backup of another cluster of this datacenter among ``files``.
 
     Returns None if there is none, or if ``cluster`` already continues an earlier cluster. A cluster that has a note started empty itself.
     It counts as the lost or the restored cluster only if there is no other.
     """
     of_cluster = re.compile(rf"{re.escape(datacenter)}-([0-9a-f]{{{SHORT_ID}}})-(.+)")
-    backups: dict[Stored, str] = {}
+    backups: dict[StoredFile, str] = {}
     started_empty = set()
     for file in files:
         if (found := of_cluster.fullmatch(file.name)) is None or found[1] == cluster[:SHORT_ID]:

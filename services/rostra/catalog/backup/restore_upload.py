@@ -46,7 +46,7 @@ from rostra.common.loop.time_slices import TimeSlice, in_slices
 from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import ClusterSecrets
 from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
-from rostra.common.model.first_index import LEAP, is_clear_of
+from rostra.common.model.first_index import FALLBACK_JUMP, is_clear_of
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome, Unsupported
@@ -241,7 +241,7 @@ def _can_raise_lock_indexes(reader: SnapshotReader, index: int) -> bool:
 
     False for a file from Consul: a migration loses no lock holder, so its lock indexes simply continue.
     """
-    return not reader.is_from_consul and (index >= LEAP or is_clear_of(index, reader.meta.saved))
+    return not reader.is_from_consul and (index >= FALLBACK_JUMP or is_clear_of(index, reader.meta.saved))
 
 
 async def _finish(
@@ -341,7 +341,7 @@ async def _report(
             f"{advised_first_index(reader.meta.index)}"
         )
         log.warning("restored with new indexes", extra={"file_index": reader.meta.index, "index": index})
-    elif not reader.is_from_consul and reader.meta.index > max(index, LEAP):
+    elif not reader.is_from_consul and reader.meta.index > max(index, FALLBACK_JUMP):
         warnings.append(
             f"Indexes and fencing tokens fall, because the index of the file ({reader.meta.index}) is above that of this cluster. To "
             f"prevent that, restore into a new cluster with raft_first_index = "

@@ -31,11 +31,11 @@ from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
 from rostra.catalog.backup.retention import files_to_delete, first_per_interval, newest_first, oldest_to_free
 from rostra.catalog.backup.sealing import choose_sealing
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.backup.destinations import Stored
+from rostra.common.backup.destinations import StoredFile
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
-from rostra.common.backup.seal import Opener, Sealer
-from rostra.common.backup.sources import AHEAD_S
+from rostra.common.backup.seal import Decryptor, Encryptor
+from rostra.common.backup.sources import MAX_CLOCK_AHEAD_S
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.consistency import Consistency
@@ -110,11 +110,11 @@ class BackupSchedule:
         self._distrusts_files = False
         """Whether there was a restore, or a file went missing, since the first listing. If so, not even an unencrypted file is known to be
         current."""
-        self._newest: Stored | None = None
+        self._newest: StoredFile | None = None
         """The newest file of this server. Reset to None when it goes missing."""
         self._replaced_s: int | None = None
         """When a missing file last caused a backup."""
-        self._moved: Stored | None = None
+        self._moved: StoredFile | None = None
         """The last missing file that was assumed to have been moved away, and so was not replaced. It still counts as saved."""
         self._is_listed = False
         """Whether the last listing of the destination succeeded."""
@@ -168,7 +168,7 @@ class BackupSchedule:
     async def attempt(self) -> bool:
         """Saves a backup unless the destination has a recent one with the current content, then deletes old ones. Returns True on
         success."""
-        files: list[Stored] = []
+        files: list[StoredFile] = []
         try:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix, self._last_periodic_s, self._saved = prefix, None, None
@@ -176,7 +176,7 @@ class BackupSchedule:
                 self._newest, self._first_unlisted_s, self._is_destination_checked = None, math.inf, False
                 self._replaced_s = None
                 self._set_report(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
-            stored: list[Stored] = []
+            stored: list[StoredFile] = []
             self._undecided_until = min(self._undecided_until, asyncio.get_running_loop().time() + FIRST_LISTING_TIMEOUT_S)
             with suppress(Exception):  # saving works without a listing, and the cleanup reports the error
                 stored = await self._scan_destination()
@@ -200,7 +200,7 @@ class BackupSchedule:
             self._set_report(self.report._replace(cannot_delete=not is_clean))
         return not self.report.is_failing
 
-    async def _scan_destination(self) -> list[Stored]:
+    async def _scan_destination(self) -> list[StoredFile]:
         """Lists the destination, and checks it for a missing newest file and a lost cluster. Returns the same as ``_cluster_files``."""
         self._next_poll_at = asyncio.get_running_loop().time() + self._destination.poll_interval_s
         was_listed, self._is_listed = self._is_listed, False
@@ -224,7 +224,7 @@ class BackupSchedule:
         await self._check_for_lost_cluster(listed, stored)
         return stored
 
-    def _replace_unless_moved(self, newest: Stored, own: list[Stored], reason: str) -> None:
+    def _replace_unless_moved(self, newest: StoredFile, own: list[StoredFile], reason: str) -> None:
         """Makes a backup due because the newest file is missing or has changed.
 
         A missing file triggers a backup only once per interval, because an external job may be moving every file elsewhere.
@@ -245,7 +245,7 @@ class BackupSchedule:
             log.error("the newest backup is gone: saving another", extra={"to": self._to, "file": self._newest.name, "reason": reason})
             self._newest, self._saved, self._distrusts_files = None, None, True
 
-    async def _check_for_lost_cluster(self, listed: list[Stored], stored: list[Stored]) -> None:
+    async def _check_for_lost_cluster(self, listed: list[StoredFile], stored: list[StoredFile]) -> None:
         """Writes or deletes the note file about a lost cluster, and reports or clears the problem that ``rostra status`` shows.
 
         ``listed`` has the files of the whole datacenter, and ``stored`` those of this cluster.
@@ -256,7 +256,7 @@ class BackupSchedule:
         state = driver.state
         in_secrets = secrets.ancestors if (secrets := state.store.access.cluster_secrets) else ()
         ancestry = Ancestry((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
-        lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, ancestry, self._clock() + AHEAD_S)
+        lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, ancestry, self._clock() + MAX_CLOCK_AHEAD_S)
         has_note = any(each.name == note for each in listed)
         is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_unlisted_s for each in stored)
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
@@ -309,7 +309,7 @@ class BackupSchedule:
     def _is_recent(self, time_s: int | None) -> bool:
         return time_s is not None and 0 <= self._clock() - time_s < self.report.interval_s
 
-    def _recover_state_from(self, files: list[Stored]) -> None:
+    def _recover_state_from(self, files: list[StoredFile]) -> None:
         """Derives the schedule's state from the names of this server's files."""
         past = [each for each in files if each.time_s <= self._clock()]
         self._last_periodic_s = first_per_interval(past, self.report.interval_s)[0].time_s if past else None
@@ -325,25 +325,25 @@ class BackupSchedule:
     def _own_prefix(self) -> str:
         return f"{self._cluster_prefix()}{quote(self._parts.identity.name, safe='')[:140]}-"
 
-    async def _cluster_files(self) -> list[Stored]:
+    async def _cluster_files(self) -> list[StoredFile]:
         """Returns the scheduled backups of all servers of this cluster, newest first, dated by their names."""
         listed = await on_disk(self._destination.files, self._cluster_prefix())
         self._is_listed = True
         return self._filter_cluster(listed)
 
-    def _filter_cluster(self, listed: list[Stored]) -> list[Stored]:
+    def _filter_cluster(self, listed: list[StoredFile]) -> list[StoredFile]:
         prefix = self._cluster_prefix()
         files = (each for each in listed if each.name.startswith(prefix))
         dated = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)))
-        return newest_first(dated, self._clock() + AHEAD_S)
+        return newest_first(dated, self._clock() + MAX_CLOCK_AHEAD_S)
 
-    def _filter_own(self, files: list[Stored]) -> list[Stored]:
+    def _filter_own(self, files: list[StoredFile]) -> list[StoredFile]:
         return [each for each in files if (named := prefix_and_time(each.name)) and named[0] == self._prefix]
 
-    async def _own_files(self) -> list[Stored]:
+    async def _own_files(self) -> list[StoredFile]:
         return self._filter_own(await self._cluster_files())
 
-    def _files_to_delete(self, files: list[Stored]) -> list[Stored]:
+    def _files_to_delete(self, files: list[StoredFile]) -> list[StoredFile]:
         return files_to_delete(files, self._keep, self._keep_daily, self.report.interval_s)
 
     async def _clean_up(self) -> bool:
@@ -363,7 +363,7 @@ class BackupSchedule:
             log.warning("old backups cannot be deleted", extra={"to": self._to, "error": problem})
         return not problem
 
-    async def _save(self, earlier: list[Stored]) -> None:
+    async def _save(self, earlier: list[StoredFile]) -> None:
         """Writes, verifies and publishes one backup.
 
         A restore picks the file with the latest time in its name. The new name therefore gets a later time than all of ``earlier``, even
@@ -374,10 +374,10 @@ class BackupSchedule:
         if self._prefix != self._own_prefix():
             raise NotReady("this server has just got the log of another cluster")
         started_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
-        time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
+        time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + MAX_CLOCK_AHEAD_S)])
         self._note_change()
         recipient, cluster_secrets = choose_sealing(parts, may_seal=True)
-        name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
+        name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Encryptor(recipient) if recipient else None
         backup = Backup(
             parts.driver.state,
             parts.driver.cluster_id,
@@ -394,7 +394,7 @@ class BackupSchedule:
         finally:
             await asyncio.wait([on_disk(destination.discard, draft)], timeout=DISCARD_TIMEOUT_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
-        self._newest = Stored(name, size, time_s)
+        self._newest = StoredFile(name, size, time_s)
         self._pause_ends_at = time.monotonic() + max(MIN_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - started_at))
         if not self._is_recent(self._last_periodic_s):
             self._last_periodic_s = now_s
@@ -429,7 +429,7 @@ class BackupSchedule:
             await self._make_room(draft, size if is_last or not files else max(size, files[0].size), files)
         await on_disk(append, draft, data)
 
-    async def _make_room(self, draft: IO[bytes], expected_size: int, files: list[Stored]) -> None:
+    async def _make_room(self, draft: IO[bytes], expected_size: int, files: list[StoredFile]) -> None:
         """Deletes the oldest files to make room. If that would not be enough, deletes none and raises ``NoRoom``."""
         try:
             await on_disk(check_room, draft, expected_size, self._data_dir)
@@ -449,7 +449,7 @@ class BackupSchedule:
             metrics.BACKUP_TIME.labels(self._destination.kind).set(report.last_s)
 
 
-async def _verify(draft: IO[bytes], opener: Opener | None) -> None:
+async def _verify(draft: IO[bytes], opener: Decryptor | None) -> None:
     """Verifies the draft by reading it as a restore would. Raises ``BadSnapshot``."""
     await on_disk(rewind, draft)
     reader, time_slice = SnapshotReader(), TimeSlice()

@@ -11,7 +11,7 @@ import math
 from collections import Counter, OrderedDict
 from typing import Final
 
-from rostra.common.model.virtual_nodes import PACE_S, REPORT_S
+from rostra.common.model.virtual_nodes import FAST_REPORT_S, REPORT_S
 from rostra.v1 import common_pb2
 from rostra.v1.common_pb2 import ConnectedReplica
 
@@ -19,7 +19,7 @@ TIMEOUT_S: Final = 4 * REPORT_S
 """How long a replica counts as connected after its last report. This leaves it time to switch servers. It must stay below the shortest
 removal time, one minute."""
 MAX_REPLICAS: Final = 4096
-BEHIND_S: Final = 1.5 * PACE_S
+BEHIND_S: Final = 1.5 * FAST_REPORT_S
 """A replica whose heartbeats are delayed by more than this is reported as late."""
 RECENT_MINUTES: Final = 5
 

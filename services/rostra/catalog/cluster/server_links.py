@@ -41,7 +41,7 @@ class ServerLinks:
     def connectivity_problem(self, contact: Contact) -> str:
         """Returns why clients should use another server although ``contact``, the last report from consensus, was good. Empty if they need
         not."""
-        if not contact.is_sound:
+        if not contact.is_healthy:
             return ""
         if not self._reaches_own:
             return "the catalog of the server cannot reach its consensus"

@@ -21,7 +21,7 @@ from rostra.common.access.hiding import may_hide_instances
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.virtual_nodes import VIRTUAL_END, VIRTUAL_PREFIX
-from rostra.common.rpc.pages import entries_behind
+from rostra.common.rpc.pages import entries_after
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_CONNECTED, GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import AgentlessCounts
 
@@ -43,7 +43,7 @@ async def count_agentless(store: Store, caller: Caller) -> AgentlessCounts:
     """Counts the records that the caller may read. Scans them only if some instances are hidden from the caller."""
     index, counts = store.virtual, AgentlessCounts()
     if may_hide_instances(caller):
-        async for key, service in in_slices(entries_behind(lambda key: store.services.after(key, CHUNK), (VIRTUAL_PREFIX, ""))):
+        async for key, service in in_slices(entries_after(lambda key: store.services.after(key, CHUNK), (VIRTUAL_PREFIX, ""))):
             if key[0] >= VIRTUAL_END:
                 break
             if key[0] in index.nodes and sees_service(caller, key[0], service.name):

@@ -14,9 +14,9 @@ from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, Se
 from rostra.catalog.console.window import R, Selected, Window
 from rostra.catalog.core.assignments import Assignment, Assignments
 from rostra.catalog.store.health_summary import State, state_of
+from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import Check
 from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
-from rostra.common.model.plain import endpoint_of
 from rostra.common.text.durations import format_go_duration
 from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, console_pb2

@@ -22,8 +22,8 @@ from rostra.catalog.store.health_summary import (
     summarize_health,
     worse,
 )
+from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
-from rostra.common.model.plain import endpoint_of
 
 MILLISECOND_NS: Final = 1_000_000
 SEPARATOR: Final = "\x1f"

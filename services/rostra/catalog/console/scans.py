@@ -19,9 +19,9 @@ from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import in_slices, start_request
+from rostra.common.model.address_parsing import endpoint_of
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import ServiceInstance
-from rostra.common.model.plain import endpoint_of
 
 MAX_KEYS: Final = 100_000
 """Maximum number of keys that a substring search covers. Beyond these, it finds only keys that start with the text."""

@@ -41,10 +41,10 @@ from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.record_types import RECORDS
 from rostra.catalog.store.session_table import bindings
 from rostra.catalog.store.store import Store, fold
-from rostra.common.backup.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, decode_frame, decode_keys, from_batch
+from rostra.common.backup.frames import FRAME_KINDS, MAX_FRAME_SIZE, FrameReader, decode_frame, decode_keys, from_batch
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart, RestoreTerms
-from rostra.common.model.key_history import Stamp
+from rostra.common.model.key_history import VersionStamp
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.proto import autopilot_from_proto
 from rostra.common.model.proto_keys import key_value_from_proto
@@ -128,7 +128,7 @@ class Staging:
         invalidate_lost_sessions(store, moment)
         if store.history.names:
             store.history.rebase_after_restore(moment)
-            store.history.note(store.keys.commit(moment.index), store.keys, Stamp(moment.index, moment.date_ns))
+            store.history.note(store.keys.commit(moment.index), store.keys, VersionStamp(moment.index, moment.date_ns))
         store.commit()
         # skipped without keys, so that a server that predates them can read the snapshot
         if store.keys or current_store.keys.index_below(b""):
@@ -150,7 +150,7 @@ class Staging:
         self._add_keys(keys, part, moment.index, current_store)
 
     def _add_frame(self, frame: command_pb2.StateFrame, kind: str | None, part: RestorePart, moment: Moment, current_store: Store) -> None:
-        require(kind in CONTENT or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
+        require(kind in FRAME_KINDS or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
         if kind == "lock_delay":
             self.store.keys.locks.set_delay(frame.lock_delay.key, moment.time_ns + min(part.lock_delay_ns, MAX_LOCK_DELAY_NS))
         elif kind == "autopilot":

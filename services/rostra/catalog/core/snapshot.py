@@ -22,7 +22,7 @@ from rostra.catalog.store.forgotten import Deletion, ForgottenDeletions
 from rostra.catalog.store.record_types import RECORD_OF_FRAME
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import capture_topics
-from rostra.common.backup.frames import CONTENT, FrameReader, decode_frame, encode_frame
+from rostra.common.backup.frames import FRAME_KINDS, FrameReader, decode_frame, encode_frame
 from rostra.common.model.proto import autopilot_from_proto, autopilot_to_proto
 from rostra.common.model.proto_access import secrets_from_proto, secrets_to_proto
 from rostra.common.model.proto_keys import transaction_result_from_proto, transaction_result_to_proto
@@ -35,7 +35,7 @@ FORMAT_VERSION: Final = 1
 FRAMES_PER_STEP: Final = 64
 
 _STATE_KINDS: Final = ("preamble", *RECORD_OF_FRAME, "secrets", "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
-_RESTORE_KINDS: Final = (*CONTENT, "lock_delay")
+_RESTORE_KINDS: Final = (*FRAME_KINDS, "lock_delay")
 _ORDER: Final = (*_STATE_KINDS, "staged", *_RESTORE_KINDS, "trailer")
 """The order of the frame kinds. The frames after ``staged`` belong to an unfinished restore."""
 _STAGED: Final = _ORDER.index("staged")

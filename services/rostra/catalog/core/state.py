@@ -59,10 +59,10 @@ from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguratio
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.first_index import MAX_INDEX
-from rostra.common.model.history import LogPosition, Relation, Timeline
-from rostra.common.model.key_history import HistoryChange, Stamp
+from rostra.common.model.key_history import HistoryChange, VersionStamp
 from rostra.common.model.keys import KeyOperation, Transaction, TransactionResult
 from rostra.common.model.links import RemoveLink, SetLink
+from rostra.common.model.log_position import LogPosition, Relation, Timeline
 from rostra.common.model.queries import RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.errors import BadRequest, Conflict, RostraError
@@ -147,12 +147,12 @@ class CatalogState:
 
     def stamp_of(self, index: int) -> int:
         """Returns the stamp of an entry, or 0 if it is not remembered."""
-        known = self._timeline.nearest(index, self.position)
+        known = self._timeline.closest(index, self.position)
         return known.stamp if known.index == index else 0
 
     def latest_date_ns(self, index: int) -> int:
         """Returns the date of an applied entry, or a later date if the entry is not remembered."""
-        return self._timeline.nearest(index, self.position).stamp + self.date_lead_ns
+        return self._timeline.closest(index, self.position).stamp + self.date_lead_ns
 
     def relation(self, position: LogPosition) -> Relation:
         """Returns how a log position relates to the log from which this state was built: contained in it, ahead of it, and so on."""
@@ -216,12 +216,12 @@ class CatalogState:
         if self.staging is not None and self.staging.has_timed_out(self.time_ns):
             self.staging = None
 
-    def _stamp(self, author: Author) -> Stamp:
+    def _stamp(self, author: Author) -> VersionStamp:
         """Returns the key history's record of the last entry and its author. It copies the name and account, because the token may be
         deleted later."""
         token = self.store.access.tokens.get(fold(author.accessor_id))
         name, account = ("", "") if token is None else (token.name[:MAX_AUTHOR_NAME], token.account)
-        return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name, account)
+        return VersionStamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name, account)
 
     def _new_topics(self) -> TopicIndexes:
         # The closures must not capture ``self``: a replaced state in a reference cycle would be freed by the garbage collector in one long

@@ -17,7 +17,7 @@ from rostra.catalog.store.topic_walks import capture_instances
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.pages import CHUNK, NamedPage, entries_behind
+from rostra.common.rpc.pages import CHUNK, NamedPage, entries_after
 
 FIRST: Final[Key] = ("", "")
 """A key that sorts before all others. Also used for the entries of an unpaginated list, which need no key."""
@@ -52,7 +52,7 @@ class Entries:
         """Yields the records of a table whose keys are names or IDs."""
         if self._is_whole:
             return table(self._store()).capture()
-        return entries_behind(lambda key: table(self._store()).after(key, CHUNK), self._after[0])
+        return entries_after(lambda key: table(self._store()).after(key, CHUNK), self._after[0])
 
     def sessions(self, node: str) -> Iterator[tuple[str, Session]]:
         """Yields the sessions on the node, and possibly others; all sessions if ``node`` is empty.
@@ -98,7 +98,7 @@ class Entries:
         return self.live_instances(service, (self._after[0], self._after[1]))
 
     def live_instances(self, service: str, after: Key = FIRST) -> Iterator[tuple[Key, ServiceInstance]]:
-        return entries_behind(lambda key: self._store().instances_after(service, key, CHUNK), after)
+        return entries_after(lambda key: self._store().instances_after(service, key, CHUNK), after)
 
     def services_on(self, node: str, after: str) -> Iterator[tuple[Key, Service]]:
         """Yields the node's services whose IDs sort after ``after``."""
@@ -118,8 +118,8 @@ class Entries:
             return self._store().checks.capture() if status is None else ((FIRST, each) for each in self._store().checks_in(status))
         after = (self._after[0], self._after[1])
         if status is None:
-            return entries_behind(lambda key: self._store().checks.after(key, CHUNK), after)
-        return entries_behind(lambda key: self._store().checks_after(status, key, CHUNK), after)
+            return entries_after(lambda key: self._store().checks.after(key, CHUNK), after)
+        return entries_after(lambda key: self._store().checks_after(status, key, CHUNK), after)
 
     def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
         """Yields the checks of the service's instances, without those of their nodes."""
@@ -146,7 +146,7 @@ def _captured_summaries(
 
 
 def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
-    return takewhile(lambda entry: entry[0][0] == node, entries_behind(lambda key: table().after(key, CHUNK), (node, after)))
+    return takewhile(lambda entry: entry[0][0] == node, entries_after(lambda key: table().after(key, CHUNK), (node, after)))
 
 
 def _own_checks(instances: Iterable[tuple[Key, ServiceInstance]], after: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Check | None]]:

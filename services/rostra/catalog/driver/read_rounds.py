@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog import metrics
-from rostra.common.hints import Mark
+from rostra.common.hints import HintValue
 from rostra.common.loop.back_off import BackOff
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency
@@ -70,7 +70,7 @@ class ReadRounds:
         *,
         hold_s: float,
         rng: random.Random,
-        read_hint: Callable[[str], Mark | None],
+        read_hint: Callable[[str], HintValue | None],
     ) -> None:
         self._consensus = consensus
         self._applied = applied

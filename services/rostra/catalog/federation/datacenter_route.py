@@ -261,14 +261,14 @@ class DatacenterRoute:
         One that shows a leader counts only after a barrier succeeds, because a leader whose consensus hangs keeps reporting that it leads.
         """
         report = await receive_report(stream)
-        if not report.known_leader or report.hindrance:
+        if not report.known_leader or report.barrier_problem:
             return report
         sent_at = self._clock()
         await stream.send(self._next_barrier())
         while not isinstance(event := await stream.receive(), BarrierResponse):
             report = event if isinstance(event, Contact) else report
         if event.error is not None:
-            return replace(report, hindrance=str(event.error))
+            return replace(report, barrier_problem=str(event.error))
         self._confirm(sent_at)
         return report
 

@@ -22,7 +22,7 @@ from grpc import aio
 
 from rostra.catalog.federation.datacenter_route import DatacenterRoute
 from rostra.catalog.federation.link_route import LinkRoute, OutgoingLink
-from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rate_limited_methods import OPERATIONS
 from rostra.common.listener.rates import Operation
 from rostra.common.loop.back_off import BackOff
 from rostra.common.loop.stream_tasks import StreamTasks, write_all
@@ -34,7 +34,7 @@ from rostra.common.model.members import Member, MemberChange, MemberChangeKind, 
 from rostra.common.model.servers import Datacenter, DatacenterHealth, is_server, server_address
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
 from rostra.common.rpc.first_response import first_response
-from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, readable
+from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, require_decoded
 from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
@@ -263,7 +263,7 @@ class DatacenterRouter:
                         await _await_on_route(connection, kind, call.write(first))
                         stream_tasks.start(write_all(route.noting_use(more), call), f"catalog: requests to {datacenter}")
                     while (response := await _await_on_route(connection, kind, call.read())) is not aio.EOF:
-                        yield route.translate_response(readable(response))
+                        yield route.translate_response(require_decoded(response))
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
             finally:
@@ -348,7 +348,7 @@ async def _await_on_route(connection: Connection, kind: CallKind, response: Awai
 
 async def _call(route: DatacenterRoute, call: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
     try:
-        return route.translate_response(readable(await call(route.translate_request(request), timeout=timeout_s)))
+        return route.translate_response(require_decoded(await call(route.translate_request(request), timeout=timeout_s)))
     except CALL_FAILURES as failure:
         raise error_from_failure(failure) from None
 

@@ -32,17 +32,17 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.loop.time_slices import TimeSlice, start_request
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import fill_key_value, key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import count_refusal
-from rostra.common.tracing.steps import for_each
+from rostra.common.tracing.steps import as_step_of_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
 from rostra.views.key_progress import ProgressTimer
@@ -62,7 +62,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def GetKeys(self, request: keys_pb2.GetKeysRequest, context: Any) -> keys_pb2.GetKeysResponse:
         found = self._get_keys(request)
-        return await (for_each("catalog", "get keys", request.traces[:MAX_KEYS], found) if request.traces else found)
+        return await (as_step_of_each("catalog", "get keys", request.traces[:MAX_KEYS], found) if request.traces else found)
 
     async def _get_keys(self, request: keys_pb2.GetKeysRequest) -> keys_pb2.GetKeysResponse:
         if (count := len(request.keys) + len(request.prefixes)) > MAX_KEYS:

@@ -18,7 +18,7 @@ from rostra.catalog.core.key_commands import printable_key
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.selection.small import MAX_RESPONSE_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, sort_key_of
+from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, VersionStamp, key_at, number_at, sort_key_of
 from rostra.common.model.keys import KeyValue
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import keys_pb2
@@ -32,7 +32,7 @@ class _Version(NamedTuple):
     """
 
     number: int
-    made: Stamp
+    made: VersionStamp
     record: KeyValue | None
 
 
@@ -112,7 +112,7 @@ def _keys(
 def _versions(changes: Sequence[PastChange], current: KeyValue | None) -> list[_Version]:
     """Returns a key's versions, newest first. Each change stores the record that it replaced, which the previous change created."""
     oldest, *later = *(change.before for change in changes), current
-    versions = [] if oldest is None else [_Version(0, Stamp(oldest.modify_index), oldest)]
+    versions = [] if oldest is None else [_Version(0, VersionStamp(oldest.modify_index), oldest)]
     versions += [_Version(number_at(change.key), change.made, record) for change, record in zip(changes, later, strict=True)]
     return versions[::-1]
 

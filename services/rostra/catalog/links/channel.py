@@ -24,7 +24,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import Channel, InProcessChannel
-from rostra.common.rpc.status import error_from_failure, error_from_rpc, readable, rpc_from_error
+from rostra.common.rpc.status import error_from_failure, error_from_rpc, require_decoded, rpc_from_error
 from rostra.common.rpc.wrapping import until_refused
 from rostra.common.tracing.steps import STEP, Step
 from rostra.errors import NotReady, PermissionDenied, RostraError, Unavailable, UnknownToken
@@ -107,14 +107,14 @@ class LinkChannel(Channel):
 
     async def _unary(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any, None]:
         await _authorize(tokens, secret)
-        yield readable(await method(filtered(request, self._member)))
+        yield require_decoded(await method(filtered(request, self._member)))
 
     async def _stream(self, method: Any, request: Any, tokens: CallTokens, secret: str) -> AsyncGenerator[Any, None]:
         await _authorize(tokens, secret)
         call = method(filtered(request, self._member))
         try:
             while (response := await call.read()) is not aio.EOF:
-                yield readable(response)
+                yield require_decoded(response)
         finally:
             call.cancel()
 

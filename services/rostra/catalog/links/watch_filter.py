@@ -19,7 +19,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.secret import bounded_secret
 from rostra.common.rpc.pipe import Pipe
-from rostra.common.rpc.status import detail_from_error, readable
+from rostra.common.rpc.status import detail_from_error, require_decoded
 from rostra.errors import NoLeader, PermissionDenied, RostraError, Unavailable, UnknownToken
 from rostra.v1 import catalog_stream_pb2 as pb
 
@@ -73,7 +73,7 @@ class WatchFilter:
         """Sends a response of the provider to the client, with all its remaining fragments."""
         fragments = size = 0
         while response is not aio.EOF:
-            self._index = max(self._index, readable(response).place.index, response.contact.applied_index, response.tokens.index)
+            self._index = max(self._index, require_decoded(response).place.index, response.contact.applied_index, response.tokens.index)
             fragments += 1
             size += len(response.fragment.data)
             if fragments > MAX_FRAGMENTS or size > MAX_JOINED_BYTES:

@@ -25,7 +25,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.filters import CHECK, SUMMARY, compile_filter
 from rostra.common.filters.selectors import Schemas
 from rostra.common.model.catalog import Check, HealthStatus, ServiceInstance, ServiceSummary
-from rostra.common.model.selections import Fields, Selection
+from rostra.common.model.selections import FilterFields, Selection
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.errors import BadRequest
 
@@ -40,18 +40,18 @@ class Selector:
         self._selection = selection
         self._topic = topic = normalized(selection.topic)
         schema = {
-            (TopicKind.NODES, Fields.OWN): schemas.node,
-            (TopicKind.CHECKS, Fields.OWN): CHECK,
-            (TopicKind.SERVICES, Fields.OWN): SUMMARY,
-            (TopicKind.SERVICES, Fields.CATALOG_SERVICE): schemas.catalog_service,
-            (TopicKind.SERVICE, Fields.OWN): schemas.instance,
-            (TopicKind.SERVICE, Fields.CATALOG_SERVICE): schemas.catalog_service,
-            (TopicKind.SERVICE, Fields.CHECK): CHECK,
+            (TopicKind.NODES, FilterFields.OWN): schemas.node,
+            (TopicKind.CHECKS, FilterFields.OWN): CHECK,
+            (TopicKind.SERVICES, FilterFields.OWN): SUMMARY,
+            (TopicKind.SERVICES, FilterFields.CATALOG_SERVICE): schemas.catalog_service,
+            (TopicKind.SERVICE, FilterFields.OWN): schemas.instance,
+            (TopicKind.SERVICE, FilterFields.CATALOG_SERVICE): schemas.catalog_service,
+            (TopicKind.SERVICE, FilterFields.CHECK): CHECK,
         }.get((topic.kind, selection.fields))
         if schema is None:
             raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind")
         self._match = compile_filter(selection.filter, schema) if selection.filter else None
-        self._is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is Fields.CATALOG_SERVICE
+        self._is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is FilterFields.CATALOG_SERVICE
         self._joins_nodes = topic.kind is TopicKind.CHECKS and bool(selection.conditions.node_meta)
 
     @property
@@ -120,9 +120,9 @@ class Selector:
     def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
         selection = self._selection
         needs_all = selection.conditions.worst is not HealthStatus.CRITICAL
-        with_checks, with_node_checks = needs_all or selection.with_checks, needs_all or selection.fields is not Fields.CHECK
+        with_checks, with_node_checks = needs_all or selection.with_checks, needs_all or selection.fields is not FilterFields.CHECK
         _, instances = capture_instances(store, self._topic.name, with_checks=with_checks, with_node_checks=with_node_checks)
-        return map(sieve.own_checks if selection.fields is Fields.CHECK else sieve.instances, paginate(instances))
+        return map(sieve.own_checks if selection.fields is FilterFields.CHECK else sieve.instances, paginate(instances))
 
 
 def _summarize(pages: Iterable[list[ServiceInstance]]) -> Iterator[list[ServiceSummary]]:

@@ -20,7 +20,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.keys import rule_prefix
-from rostra.common.model.small_reads import Found, FoundEntries, Wanted
+from rostra.common.model.small_reads import Found, FoundEntries, ReadTarget
 from rostra.common.model.topics import Topic, TopicKind
 
 MAX_RESPONSE_BYTES: Final = 2 * 1024 * 1024
@@ -47,7 +47,7 @@ class SmallReads:
     def fresh_now(self, consistency: Consistency) -> Contact | None:
         return self._reads.contact_after_wait(consistency) if self._reads.is_fresh(consistency) else None
 
-    def select(self, wanted: Wanted, secret: str) -> Found | None:
+    def select(self, wanted: ReadTarget, secret: str) -> Found | None:
         caller = self._access.caller_now(secret)
         if caller is None:
             return None

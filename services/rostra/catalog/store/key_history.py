@@ -29,7 +29,7 @@ from rostra.common.model.key_history import (
     HistoryChange,
     HistoryPrefix,
     PastChange,
-    Stamp,
+    VersionStamp,
     escaped,
     key_at,
     number_at,
@@ -61,7 +61,7 @@ class KeyHistory:
         self.names: tuple[bytes, ...] = ()
         """The keys of ``prefixes``, for ``startswith``."""
         self._changes: SortedRecords[PastChange] = SortedRecords()
-        self._bulk_removals: list[tuple[SortedRecords[KeyValue], int, Stamp]] = []
+        self._bulk_removals: list[tuple[SortedRecords[KeyValue], int, VersionStamp]] = []
         """Bulk deletions that are not expanded into ``_changes``: the deleted records, the change number and its stamp. Servers may differ
         in which of the two holds a change."""
         self._dropped_through = b""
@@ -140,7 +140,7 @@ class KeyHistory:
                 return True
         return bool(changes.removed)
 
-    def note(self, changes: KeyChanges, keys: KeyStore, made: Stamp) -> None:
+    def note(self, changes: KeyChanges, keys: KeyStore, made: VersionStamp) -> None:
         """Records the changes of a log entry, which have already been applied to ``keys``."""
         for key, (before, _) in changes.records.items():
             if (prefix := self.covering(key)) is None:
@@ -203,7 +203,7 @@ class KeyHistory:
                     if deleted:
                         yield first, deleted
 
-    def _note_removals(self, trees: list[Tree], made: Stamp) -> None:
+    def _note_removals(self, trees: list[Tree], made: VersionStamp) -> None:
         number, count = self._base() + made.index, sum(len(deleted) for _, deleted in trees)
         if count <= BULK_REMOVAL_THRESHOLD:
             for record in chain.from_iterable(deleted for _, deleted in trees):
@@ -266,7 +266,7 @@ class KeyHistory:
         self._sizes.add(self._prefix_of(key_at(change.key)), number_at(change.key), change.made.time_ns, size)
 
 
-def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:
+def _removal(record: KeyValue, number: int, made: VersionStamp) -> PastChange:
     return PastChange(sort_key_of(record.key, number), record, made, made.index)
 
 

@@ -29,9 +29,9 @@ from rostra.catalog.store.session_table import SessionTable
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
 from rostra.catalog.store.virtual_index import VirtualIndex, needs_runner
+from rostra.common.model.address_parsing import canonical_address
 from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.plain import canonical_address
 from rostra.common.model.topics import (
     ANY_CHECKS,
     NODE_ENTRY_KEY,

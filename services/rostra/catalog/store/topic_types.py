@@ -24,9 +24,9 @@ from rostra.catalog.store.sorted_records import end_of_prefix
 from rostra.catalog.store.store import Store, fold, without_coordinate
 from rostra.catalog.store.tables import Key
 from rostra.catalog.store.topic_indexes import TopicIndexes
+from rostra.common.model.address_parsing import canonical_address
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.keys import KeyValue, key_bytes, key_text
-from rostra.common.model.plain import canonical_address
 from rostra.common.model.sessions import Session
 from rostra.common.model.topics import (
     NODE_ENTRY_KEY,

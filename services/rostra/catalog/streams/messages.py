@@ -12,7 +12,7 @@ from rostra.common.loop.time_slices import TimeSlice
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition
+from rostra.common.model.log_position import LogPosition
 from rostra.common.model.proto import topic_from_proto
 from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice
@@ -178,6 +178,6 @@ def _response(send: Send | SendTokens, stamp_of: Callable[[int], int]) -> catalo
             message.contact.applied_index = contact.applied_index
             message.contact.leader, message.contact.leader_address = contact.leader, contact.leader_address
             message.contact.caught_up, message.contact.next_within_ms = contact.caught_up, contact.next_within_ms
-            message.contact.clock_ms, message.contact.hindrance = clock_for_clients_ms(), contact.hindrance
+            message.contact.clock_ms, message.contact.hindrance = clock_for_clients_ms(), contact.barrier_problem
             message.contact.consensus_process = contact.consensus_process
     return message

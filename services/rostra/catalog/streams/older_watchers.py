@@ -1,6 +1,6 @@
 """Forces agents of version 0.2 to drop their views after the log was rolled back to an older copy.
 
-Such an agent sends no log position when it opens a Watch stream (``rostra.common.model.history``), and replaces its views only if the
+Such an agent sends no log position when it opens a Watch stream (``rostra.common.model.log_position``), and replaces its views only if the
 cluster ID differs. However, it does send the index of each view that it resumes. If that index is later than the topic's last change on a
 server that has caught up with the leader, the view comes from a different log. The server then closes the stream, and gives the agent's
 later streams a cluster ID with a suffix.

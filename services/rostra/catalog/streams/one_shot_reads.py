@@ -16,7 +16,7 @@ from rostra.catalog.topics.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.topics.topic_parts import encode_entry
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
-from rostra.common.model.history import LogPosition, Relation
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.packed_instances import pack
 from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
 from rostra.common.role_clients.messages import KeptNotice, SnapshotPart

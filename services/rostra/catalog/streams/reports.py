@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.model.consistency import Contact
-from rostra.common.model.history import MAX_STAMPS
+from rostra.common.model.log_position import MAX_STAMPS
 from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 
 IDLE_REPORTS_PER_S: Final = 50
@@ -38,7 +38,7 @@ class ReportRecipient(Struct, eq=False):
 
     def report(self, contact: Contact) -> None:
         """Sends a report now. This does not postpone the next scheduled report."""
-        self.saw_fault = not contact.is_sound
+        self.saw_fault = not contact.is_healthy
         self.send(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
 
 
@@ -74,7 +74,7 @@ class ReportScheduler:
         self.idle = sum(1 for recipient in self._recipients if recipient.longest_ms)
         shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_REPORTS_PER_S)
         for recipient in self._recipients:
-            if recipient.due_at <= now or recipient.due_index <= contact.applied_index or (recipient.saw_fault and contact.is_sound):
+            if recipient.due_at <= now or recipient.due_index <= contact.applied_index or (recipient.saw_fault and contact.is_healthy):
                 interval_ms = min(shared_ms, recipient.longest_ms)
                 recipient.interval_ms = interval_ms if interval_ms >= 2000 * REPORT_S else 0
                 recipient.due_at = now + recipient.interval_ms / 1000 - REPORT_S

@@ -13,7 +13,7 @@ from typing import Any, Final
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import Waiter
 from rostra.catalog.streams.backlog import Backlog
-from rostra.common.loop.gathering import gather
+from rostra.common.loop.batching import wait_for_batch
 from rostra.common.rpc.status import detail_from_error
 from rostra.v1 import catalog_stream_pb2
 
@@ -110,7 +110,7 @@ class StreamResults:
             self._changed.clear()
             await self._changed.wait()
         if len(self._results) > 1 and self._pending:  # the rest of their batch may be applied in the next time slice
-            await gather(self._results.__len__, len(self._results) + len(self._pending), quiet_turns=2)
+            await wait_for_batch(self._results.__len__, len(self._results) + len(self._pending), quiet_iterations=2)
         results, self._results = self._results, []
         self.backlog.sent()
         return results

@@ -54,8 +54,8 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.loop.time_slices import TimeSlice, TurnLimit, in_slices
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.keys import key_bytes, rule_name
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.secret import bounded_secret
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
@@ -134,7 +134,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if watch.pending_barriers:
                 self.has_pending_barriers.set()
                 watch.report_recipient.report(self._contact())
-                self._wakes.hurry(watch.changed.set)
+                self._wakes.run_now(watch.changed.set)
 
     def announce_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
         """Sends a new list of datacenters on the Watch streams that have requested it."""
@@ -288,7 +288,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             )
         elif index:
             watch.outbox.send_progress(index)
-            self._wakes.hurry(watch.changed.set)
+            self._wakes.run_now(watch.changed.set)
 
     async def _hello_response(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
         """Returns the server's Hello, with the relation of the watcher's last log position to this server's log.
@@ -361,7 +361,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                         self.reports.set_max_interval(watch.report_recipient, request.pace.longest_ms, self._contact)
                     case _:
                         pass  # content of a newer version
-                self._wakes.hurry(watch.changed.set)
+                self._wakes.run_now(watch.changed.set)
                 watch.backlog.add_response(request.ByteSize())  # an error response may retain its whole request
                 if watch.backlog.is_full:
                     watch.changed.set()
@@ -373,7 +373,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if request.subscription in watch.pending_subscriptions:
             watch.pending_subscriptions.discard(request.subscription)
             self._subscribe(watch, request, stream_tasks)
-            self._wakes.hurry(watch.changed.set)
+            self._wakes.run_now(watch.changed.set)
 
     def _handle_keep(self, watch: Watcher, request: catalog_stream_pb2.Keep) -> None:
         """Handles ``Keep``, with which a watcher checks whether a cached one-shot response is still current."""
@@ -414,7 +414,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if request.subscription in watch.pending_subscriptions:
                 watch.pending_subscriptions.discard(request.subscription)
                 self._subscribe(watch, request, stream_tasks, is_fresh=is_fresh)
-        self._wakes.hurry(watch.changed.set)
+        self._wakes.run_now(watch.changed.set)
 
     def _subscribe(
         self, watch: Watcher, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks, *, is_fresh: bool = False
@@ -551,7 +551,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._mark_caught_up()
         finally:
             watch.pending_barriers -= 1
-            self._wakes.hurry(watch.changed.set)
+            self._wakes.run_now(watch.changed.set)
 
     def _mark_caught_up(self) -> None:
         """Announces on all streams that this server has caught up with the leader for the first time."""
@@ -571,7 +571,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """Returns the heartbeat: this server's leader, its lag, and the reason, if any, why it cannot serve barriers."""
         contact = self._leadership.contact(self._driver.state.applied_index)
         unavailable_reason = self._reads.local_problem() or self._connectivity_problem(contact)
-        return replace(contact, caught_up=self._was_fresh, hindrance=unavailable_reason, consensus_process=self._reads.consensus_process)
+        return replace(
+            contact, caught_up=self._was_fresh, barrier_problem=unavailable_reason, consensus_process=self._reads.consensus_process
+        )
 
 
 ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"

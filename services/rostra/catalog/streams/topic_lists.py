@@ -23,7 +23,7 @@ from rostra.common.model.conditions import Conditions
 from rostra.common.model.packed_instances import LAYOUT, pack_page
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_topics import entry_to_proto
-from rostra.common.model.selections import SMALL, Fields, Page, Selection
+from rostra.common.model.selections import SMALL_TOPIC_ENTRIES, FilterFields, Page, Selection
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
 from rostra.errors import BadRequest
 from rostra.v1.catalog_stream_pb2 import ListTopicRequest, ListTopicResponse
@@ -41,7 +41,7 @@ class TopicLists(Servicer):
     async def ListTopic(self, request: ListTopicRequest, context: Any) -> AsyncIterator[ListTopicResponse]:  # noqa: N802
         selection, options = _selection(request), request.options
         consistency = consistency_from_proto(options.consistency)
-        if request.only_if_large and self.large_reads.count_records(selection) <= SMALL:
+        if request.only_if_large and self.large_reads.count_records(selection) <= SMALL_TOPIC_ENTRIES:
             await self._access.caller()  # refuses an unknown token
             yield ListTopicResponse(is_small=True)
             return
@@ -51,7 +51,7 @@ class TopicLists(Servicer):
         async with aclosing(found.pages):
             meta = self._reads.meta(found.index, consistency, found.contact)
             yield ListTopicResponse(meta=meta, hides=found.hides, is_empty=found.is_empty)
-            latest = found.index if selection.fields is Fields.OWN else 0
+            latest = found.index if selection.fields is FilterFields.OWN else 0
             async for page in found.pages:
                 for part in (
                     _packed_messages(page)
@@ -76,11 +76,11 @@ class TopicLists(Servicer):
 def _selection(request: ListTopicRequest) -> Selection:
     topic = topic_of(request.topic)
     try:
-        fields = Fields(request.fields)
+        fields = FilterFields(request.fields)
     except ValueError:
         raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind") from None
     conditions = Conditions.of(request.tags, [(pair.key, pair.value) for pair in request.node_meta], passing_only=request.passing_only)
-    with_checks = request.packed_layout != LAYOUT or fields is not Fields.CATALOG_SERVICE
+    with_checks = request.packed_layout != LAYOUT or fields is not FilterFields.CATALOG_SERVICE
     return Selection(topic, conditions, fields, request.options.filter, request.wan_addresses, with_checks)
 
 

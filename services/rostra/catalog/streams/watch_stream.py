@@ -31,7 +31,7 @@ from msgspec.structs import replace
 from rostra.catalog.topics.publisher import EncodedDelta, EncodedPart, Feed, Publisher, Snapshot
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic
-from rostra.common.role_clients.messages import UNASKED, KeptNotice
+from rostra.common.role_clients.messages import UNSOLICITED, KeptNotice
 from rostra.errors import Busy, RostraError, Unsupported
 from rostra.views.view import name_bytes
 
@@ -337,7 +337,7 @@ class WatchState:
         else:
             sends += reached
             if progress:
-                sends.append(SendReached(UNASKED, progress, None))
+                sends.append(SendReached(UNSOLICITED, progress, None))
         if self._contact is not None:
             sends.append(SendContact(self._contact))
             self._contact = None

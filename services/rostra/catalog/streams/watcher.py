@@ -19,7 +19,7 @@ from rostra.catalog.streams.watch_stream import Send, WatchState
 from rostra.catalog.topics.kept_responses import ClientCache
 from rostra.common.loop.time_slices import TurnLimit
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition
+from rostra.common.model.log_position import LogPosition
 from rostra.common.model.packed_instances import LAYOUT
 from rostra.common.model.topics import Topic
 from rostra.errors import RostraError

@@ -14,8 +14,8 @@ from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.messages import detached_copy
 from rostra.catalog.streams.results import StreamWrite
 from rostra.common.access.modes import AccessMode
+from rostra.common.loop.batching import FULL_BATCH
 from rostra.common.loop.deadlines import Deadlines
-from rostra.common.loop.gathering import FULL_BATCH
 from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.loop.time_slices import start_request
 from rostra.common.model.consistency import Consistency

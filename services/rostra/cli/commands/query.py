@@ -12,7 +12,7 @@ from rostra.cli.files import json_of, text_of
 from rostra.cli.flags import Namespace, Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import print_error, print_json, print_line, print_table
-from rostra.common.model.plain import plain_address
+from rostra.common.model.address_parsing import plain_address
 from rostra.errors import BadRequest, NotFound
 
 PATH: Final = path_of("query")

@@ -16,7 +16,7 @@ import msgspec
 from rostra.cli.flags import Parser
 from rostra.cli.operations.snapshot_files import Source, add_key_flag, snapshot_file
 from rostra.cli.output import opened, print_json, print_line, print_table, print_text
-from rostra.common.backup.archive import CONSULS_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, consuls_meta
+from rostra.common.backup.archive import CONSUL_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, parse_consul_meta
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import advised_first_index, identify
 from rostra.common.model.access import AuthMethod, BindingRule, Policy, Role
@@ -58,7 +58,7 @@ def run(arguments: Sequence[str]) -> None:
     acl_records: list[dict[str, str]] = []
     try:
         with snapshot_file(path, "Checking", options.key_file) as source:
-            for record in reader.read(_wrap_in_archive(path, source) if os.path.basename(path) == CONSULS_STATE else source.parts):
+            for record in reader.read(_wrap_in_archive(path, source) if os.path.basename(path) == CONSUL_STATE else source.parts):
                 if options.kvdetails and isinstance(record, KeyValue) and record.key.startswith(prefix):
                     group = groups[b"/".join(record.key.split(b"/")[: depth or None])]
                     group[:] = group[0] + 1, group[1] + reader.record_size
@@ -104,10 +104,10 @@ def _describe_acl_record(record: Policy | Role | AuthMethod | BindingRule) -> di
 def _wrap_in_archive(path: str, state: Source) -> Iterable[bytes]:
     """Builds a snapshot archive from ``state.bin`` and ``meta.json``, which a Consul server stores as separate files."""
     with opened(os.path.join(os.path.dirname(path), META), "snapshot metadata") as file:
-        meta, size = consuls_meta(file.read(SMALL_BYTES))
+        meta, size = parse_consul_meta(file.read(SMALL_BYTES))
     if size != state.size:
         raise BadSnapshot(f"the snapshot is damaged: its state has {state.size} bytes, not {size}")
-    return ArchiveWriter(meta).consuls_file(state.parts, size)
+    return ArchiveWriter(meta).consul_file(state.parts, size)
 
 
 def _description(reader: SnapshotReader, source: Source) -> dict[str, int | str]:

@@ -15,7 +15,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.operations.snapshot_files import add_key_flag
 from rostra.cli.output import Progress, print_error, print_line, reason_of
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
-from rostra.common.backup.sources import Keys, peek_seal
+from rostra.common.backup.sources import BackupKeys, peek_seal
 from rostra.errors import BadRequest, RostraError, Unavailable
 from rostra.version import as_consul
 
@@ -45,7 +45,7 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
-    api, reader, keys = Api(options), ArchiveReader(), Keys(options.key_file)
+    api, reader, keys = Api(options), ArchiveReader(), BackupKeys(options.key_file)
     path = _extended_path(api, options) if options.append_filename and options.arguments[0] != "-" else options.arguments[0]
     query = {"format": options.format, **({} if options.plain else {"seal": ""})}
     is_output = path == "-" or links_to_standard_output(path)
@@ -65,11 +65,11 @@ def run(arguments: Sequence[str]) -> None:
             meta = None
             deque(parts, maxlen=0)  # consumes the response; a truncated one raises an error
         else:
-            meta = _verified(keys.unsealed("the snapshot", parts) if is_sealed else parts, reader)
+            meta = _verified(keys.decrypt("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
         report("Saved sealed snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
         return
-    if options.format == "consul" and not reader.is_consuls_format:
+    if options.format == "consul" and not reader.is_consul_format:
         print_error("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
     report(f"Saved and verified snapshot to index {meta.index}")
     if is_sealed:

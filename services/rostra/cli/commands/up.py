@@ -21,7 +21,7 @@ from rostra.cli.processes import local_cluster, node_control
 from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.admission.directory import AdmissionDirectory
 from rostra.common.system import socket_directory
-from rostra.common.telemetry.logs import never_waiting
+from rostra.common.telemetry.logs import non_blocking_log
 from rostra.config.flags import requests_help
 from rostra.config.load import Sources, review
 from rostra.config.node_review import load_node
@@ -111,7 +111,7 @@ def _run_roles(arguments: Sequence[str]) -> int:
         if "roles" in loaded.given or not settings.server.enabled:
             raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent to run fewer roles")
         roles = [role for role in STOP_ORDER if role != "local" or not loaded.values["full_gateway"]]
-        with never_waiting():
+        with non_blocking_log():
             return asyncio.run(_RoleProcesses(flags, settings.server.data_dir, roles).run())
 
 

@@ -19,7 +19,7 @@ from rostra.cli.http_api import Api, ApiResponse
 from rostra.cli.output import print_error, print_json, reason_of
 from rostra.cli.processes.child import Child, command_line
 from rostra.common.text.typed_text import note_typed
-from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_emptied
+from rostra.common.watches.follower import INDEX_VARIABLE, NO_TOKEN, Follower, is_empty_for_lack_of_token
 from rostra.common.watches.types import TYPES, Watched
 from rostra.errors import PermissionDenied, RostraError
 
@@ -87,7 +87,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
 
 def _refuse_emptied(response: ApiResponse) -> None:
     """Raises ``PermissionDenied`` if a response is empty only because of ACLs, so that the handler does not act on missing data."""
-    if is_emptied(response.headers, response.body):
+    if is_empty_for_lack_of_token(response.headers, response.body):
         raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.cli.image.mounts import is_on_volume, is_writable, require_writable
-from rostra.common.files.shared_directory import is_consuls, own_directory
+from rostra.common.files.shared_directory import is_consul_directory, own_directory
 from rostra.errors import RostraError
 
 CONSUL_VOLUME: Final = Path("/consul/data")
@@ -26,12 +26,12 @@ def select(configured: Path | None, volume: Path | None, *, is_explicit: bool) -
     """
     default = volume or CONSUL_VOLUME
     if configured is not None:
-        if _has_rostra_data(configured) or (is_explicit and is_consuls(configured)):
+        if _has_rostra_data(configured) or (is_explicit and is_consul_directory(configured)):
             return configured
         is_intended = is_on_volume(configured) or (is_explicit and is_writable(configured))
-        if is_intended and not is_consuls(default):
+        if is_intended and not is_consul_directory(default):
             return _reject_consul_data(configured)
-    if volume is None and not _has_rostra_data(default) and not is_consuls(default):
+    if volume is None and not _has_rostra_data(default) and not is_consul_directory(default):
         is_only_mount = is_on_volume(ROSTRA_VOLUME) and not is_on_volume(default)
         if is_only_mount or _has_rostra_data(ROSTRA_VOLUME):
             return _reject_consul_data(ROSTRA_VOLUME)
@@ -52,7 +52,7 @@ def _has_rostra_data(directory: Path) -> bool:
 
 def _reject_consul_data(directory: Path) -> Path:
     """Returns the directory. Raises ``RostraError`` if it holds Consul's data that has not been migrated."""
-    if is_consuls(directory) and not _has_rostra_data(directory):
+    if is_consul_directory(directory) and not _has_rostra_data(directory):
         owner = (directory / "serf").stat()
         raise RostraError(
             f"{directory} contains Consul's data, which was not changed. To migrate it, follow docs/guides/operate/from-consul.md, and run "

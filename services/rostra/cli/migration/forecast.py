@@ -15,7 +15,7 @@ from rostra.cli.migration.differences import has_ttl
 from rostra.cli.migration.sources import Source
 from rostra.common.agent_api.rules import is_script
 from rostra.common.backup.records import advised_first_index, shown
-from rostra.common.files.shared_directory import is_in_consuls
+from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.model.catalog import Check
 from rostra.common.model.keys import MAX_VALUE_BYTES, SMALL_VALUE_BYTES, KeyValue
 from rostra.common.model.queries import PreparedQuery
@@ -61,7 +61,7 @@ class Forecast(Struct, rename="pascal"):
             self.warnings.append("on SIGINT (Ctrl-C, or KillSignal=SIGINT in a unit), this server would leave the cluster, where Consul's "
                                  "only stops: set skip_leave_on_interrupt = true")  # fmt: skip
         own = Path(values["data_dir"])
-        if is_in_consuls(own):
+        if is_inside_consul_directory(own):
             self._add_directory(own.parent, values)
         else:
             self.not_checked.append("services and checks that were registered over HTTP: data_dir is not a readable Consul data directory")

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from rostra.cli.flags import Parser
 from rostra.cli.output import Progress, print_error
-from rostra.common.backup.sources import KEY_VARIABLE, Keys, StoredBackup, open_stored, parts_of, peek_seal, size_of
+from rostra.common.backup.sources import KEY_VARIABLE, BackupKeys, StoredBackup, open_stored, parts_of, peek_seal, size_of
 
 STANDARD_INPUT = ("-", "/dev/stdin")
 
@@ -30,7 +30,7 @@ def add_key_flag(parser: Parser) -> None:
 @contextmanager
 def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]:
     """Opens a backup as ``open_backup`` does, or standard input for ``-``. Shows a progress bar labelled ``doing``."""
-    keys = Keys(key_file)
+    keys = BackupKeys(key_file)
     with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:
         for note in stored.notes:
             print_error(f"Warning: {note}")
@@ -46,7 +46,7 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]
         with closing(parts()) as each:
             whole, is_sealed = peek_seal(each)
             name = path if path in STANDARD_INPUT else stored.name
-            yield Source(name, keys.unsealed(stored.name, whole), None, is_sealed) if is_sealed else Source(name, whole, stored.size)
+            yield Source(name, keys.decrypt(stored.name, whole), None, is_sealed) if is_sealed else Source(name, whole, stored.size)
 
 
 def _standard_input(name: str) -> StoredBackup:

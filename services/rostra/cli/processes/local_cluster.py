@@ -25,7 +25,7 @@ from rostra.cli.output import print_error, reason_of
 from rostra.cli.processes import node_control
 from rostra.cli.processes.process_group import ProcessGroup
 from rostra.common.system import has_address, socket_directory
-from rostra.common.telemetry.logs import never_waiting
+from rostra.common.telemetry.logs import non_blocking_log
 from rostra.config.load import review
 from rostra.errors import BadRequest, Unavailable
 
@@ -105,7 +105,7 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
             raise BadRequest(f"rostra up: {error}") from None
         except OSError as error:
             raise BadRequest(f"rostra up: -data-dir: cannot write to {directory}: {reason_of(error)}") from None
-        with never_waiting():
+        with non_blocking_log():
             return asyncio.run(_Cluster(flags, logs, ports, directory).run(listener))
 
 

@@ -62,7 +62,7 @@ def parse_authorization_check(
     raise BadRequest(f"Invalid access level for {resource} resource: {access}", field="Access")
 
 
-def check_number(count: int) -> None:
+def validate_check_count(count: int) -> None:
     """Raises ``BadRequest`` if a request has too many checks."""
     if count > MAX_AUTHORIZATION_CHECKS:
         raise BadRequest(f"Refusing to process more than {MAX_AUTHORIZATION_CHECKS} authorizations at once")

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from functools import cache
 from typing import Final
 
-from rostra.common.access.levels import WHOLE, Level, Resource
+from rostra.common.access.levels import UNNAMED, Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.errors import PermissionDenied
 
-MAX_SHOWN: Final = 1024
+MAX_NAME_IN_ERROR: Final = 1024
 """The maximum number of characters of a name that an error message shows."""
 
 
@@ -75,8 +75,8 @@ class Caller:
 
     def refusal(self, resource: Resource, level: Level, name: str | None = "") -> str:
         """Returns the text of a permission error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
-        shown = (name or "")[:MAX_SHOWN].encode(errors="replace").decode()  # a key need not be text
-        on = "" if resource in WHOLE or name is None else f" on {json.dumps(shown, ensure_ascii=False)}"
+        shown = (name or "")[:MAX_NAME_IN_ERROR].encode(errors="replace").decode()  # a key need not be text
+        on = "" if resource in UNNAMED or name is None else f" on {json.dumps(shown, ensure_ascii=False)}"
         return f"Permission denied: token with AccessorID '{self.accessor_id}' lacks permission '{resource}:{level.word}'{on}"
 
 
@@ -118,15 +118,15 @@ class ReportingCaller(Caller):
 
 
 class JointCaller(Caller):
-    """A token whose secret has additional permissions in this process. It is allowed whatever ``token`` or ``further`` allows."""
+    """A token whose secret has additional permissions in this process. It is allowed whatever ``token`` or ``additional`` allows."""
 
     __slots__ = ("_further", "_token")
 
-    def __init__(self, token: Caller, further: Caller) -> None:
+    def __init__(self, token: Caller, additional: Caller) -> None:
         super().__init__(token.accessor_id, token.permissions)
         self.name = token.name
         self._token = token
-        self._further = further
+        self._further = additional
 
     def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
         return self._further.allows(resource, level, name) or self._token.allows(resource, level, name)

@@ -26,13 +26,13 @@ MAX_TEXT: Final = 4096
 """The maximum policy text, in characters, that is parsed synchronously. This takes 5 ms."""
 MAX_MERGED: Final = 1000
 """The maximum number of rules that are merged synchronously. This takes 3 ms."""
-_KEPT_MAX: Final = 200_000
+_CACHE_SIZE_MAX: Final = 200_000
 """The maximum number of rules in the cache. The least recently used entries are evicted first."""
 _OVERHEAD: Final = 16
 """The size that each cache entry counts for in addition to its rules, in rules."""
 
 
-class _Links(NamedTuple):
+class _Sources(NamedTuple):
     """The inputs of a token's permissions, and their cache key. Policies are compared by content, so a changed policy gives a new key."""
 
     policies: tuple[StoredPolicy, ...]
@@ -41,23 +41,23 @@ class _Links(NamedTuple):
     templated: frozenset[TemplatedPolicy]
 
 
-class _Read(Struct, frozen=True, weakref=True):
+class _ParsedPolicy(Struct, frozen=True, weakref=True):
     policy: StoredPolicy
     rules: Sequence[Rule]
 
 
-class _Made(NamedTuple):
+class _CacheEntry(NamedTuple):
     """Merged permissions with the parsed policies behind them. ``users`` has the keys of the tokens that were last seen with these
     permissions."""
 
     permissions: Permissions
-    read: list[_Read]
+    parsed: list[_ParsedPolicy]
     problem: str
     users: set[str]
 
     @property
     def size(self) -> int:
-        return _OVERHEAD + _count(self.read)
+        return _OVERHEAD + _rule_count(self.parsed)
 
 
 class Grants:
@@ -79,103 +79,103 @@ class Grants:
         self._default = default
         self._report = report
         self._key_of = key_of
-        self.tokens: dict[str, _Links] = {}
+        self.tokens: dict[str, _Sources] = {}
         """The tokens whose permissions are cached, by key."""
-        self.policies: WeakValueDictionary[str, _Read] = WeakValueDictionary()
+        self.policies: WeakValueDictionary[str, _ParsedPolicy] = WeakValueDictionary()
         """The parsed policies in the cache, by ID."""
-        self._made: OrderedDict[_Links, _Made] = OrderedDict()
+        self._entries: OrderedDict[_Sources, _CacheEntry] = OrderedDict()
         self._size = 0
 
     def permissions(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> Permissions | None:
         """Returns the token's permissions. ``policies`` are those of the token and of its roles. Returns None if computing them would take
         more than a few milliseconds; the caller then awaits ``prepare``."""
-        links = self._links(token, policies, roles)
-        if (made := self._made.get(links)) is None:
-            known = self._known(links)
-            unread = sum(len(policy.rules) for policy in links.policies if policy.id not in known)
-            if unread > MAX_TEXT or _count(known.values()) > MAX_MERGED:
+        sources = self._sources(token, policies, roles)
+        if (entry := self._entries.get(sources)) is None:
+            already_parsed = self._already_parsed(sources)
+            unparsed_size = sum(len(policy.rules) for policy in sources.policies if policy.id not in already_parsed)
+            if unparsed_size > MAX_TEXT or _rule_count(already_parsed.values()) > MAX_MERGED:
                 return None
-            made = self._make(links, known)
-        return self._keep(token, links, made)
+            entry = self._build_entry(sources, already_parsed)
+        return self._store(token, sources, entry)
 
     async def prepare(
         self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role], in_thread: Callable[..., Awaitable[Any]]
     ) -> Permissions:
         """Computes the permissions in a thread, however long it takes, and returns them. ``in_thread`` is ``asyncio.to_thread``."""
-        links = self._links(token, policies, roles)
-        return self._keep(token, links, await in_thread(self._make, links, self._known(links)))
+        sources = self._sources(token, policies, roles)
+        return self._store(token, sources, await in_thread(self._build_entry, sources, self._already_parsed(sources)))
 
     def forget_token(self, key: str) -> None:
         """Removes the token from the cache, and its permissions if no other token has them."""
-        if (links := self.tokens.pop(key, None)) is not None:
-            self._made[links].users.remove(key)
-            if not self._made[links].users:
-                self._drop(links)
+        if (sources := self.tokens.pop(key, None)) is not None:
+            self._entries[sources].users.remove(key)
+            if not self._entries[sources].users:
+                self._drop(sources)
 
     def forget_policy(self, policy_id: str) -> None:
         """Removes all cached permissions that depend on this policy."""
-        for links in [each for each in self._made for policy in each.policies if policy.id == policy_id]:
-            self._drop(links)
+        for sources in [each for each in self._entries for policy in each.policies if policy.id == policy_id]:
+            self._drop(sources)
 
-    def _links(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> _Links:
+    def _sources(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> _Sources:
         holders: Sequence[Token | Role] = (token, *roles)
         valid = {policy.id: policy for policy in policies if not policy.datacenters or self._datacenter in policy.datacenters}
-        return _Links(
+        return _Sources(
             tuple(valid[key] for key in sorted(valid)),
             frozenset(identity for holder in holders for identity in holder.service_identities),
             frozenset(identity for holder in holders for identity in holder.node_identities),
             frozenset(policy for holder in holders for policy in holder.templated_policies),
         )
 
-    def _known(self, links: _Links) -> dict[str, _Read]:
-        return {policy.id: read for policy in links.policies if (read := self.policies.get(policy.id)) and read.policy == policy}
+    def _already_parsed(self, sources: _Sources) -> dict[str, _ParsedPolicy]:
+        return {policy.id: parsed for policy in sources.policies if (parsed := self.policies.get(policy.id)) and parsed.policy == policy}
 
-    def _make(self, links: _Links, known: dict[str, _Read]) -> _Made:
+    def _build_entry(self, sources: _Sources, already_parsed: dict[str, _ParsedPolicy]) -> _CacheEntry:
         """Parses the policies that are not cached yet, and merges all of them. May run in any thread, so it modifies no state."""
-        read: list[_Read] = []
+        parsed: list[_ParsedPolicy] = []
         try:
-            for policy in links.policies:
-                read.append(known.get(policy.id) or _read(policy))
-                if _count(read) > MAX_RULES:
+            for policy in sources.policies:
+                parsed.append(already_parsed.get(policy.id) or _parse(policy))
+                if _rule_count(parsed) > MAX_RULES:
                     break  # Permissions refuses them, so the others need not be parsed
-            merged = [Policy(each.policy.name, each.rules) for each in read]
-            merged += [service_identity(identity.service, identity.datacenters) for identity in links.services]
-            merged += [node_identity(identity.node, identity.datacenter) for identity in links.nodes]
-            merged += [templated_policy(policy.template, policy.name, policy.datacenters) for policy in links.templated]
-            return _Made(Permissions(merged, datacenter=self._datacenter, default=self._default), read, "", set())
+            merged = [Policy(each.policy.name, each.rules) for each in parsed]
+            merged += [service_identity(identity.service, identity.datacenters) for identity in sources.services]
+            merged += [node_identity(identity.node, identity.datacenter) for identity in sources.nodes]
+            merged += [templated_policy(policy.template, policy.name, policy.datacenters) for policy in sources.templated]
+            return _CacheEntry(Permissions(merged, datacenter=self._datacenter, default=self._default), parsed, "", set())
         except BadRequest as refused:
-            return _Made(Permissions((), datacenter=self._datacenter, default=Level.DENY), read, str(refused), set())
+            return _CacheEntry(Permissions((), datacenter=self._datacenter, default=Level.DENY), parsed, str(refused), set())
 
-    def _keep(self, token: Token, links: _Links, made: _Made) -> Permissions:
-        if links not in self._made:
-            self._made[links] = made
-            self._size += made.size
-            self.policies.update((each.policy.id, each) for each in made.read)
-            if made.problem:
-                self._report(f"token {token.accessor_id} has no rights: {made.problem}")
-        self._made.move_to_end(links)
-        made, key = self._made[links], self._key_of(token)
-        if key not in made.users:
+    def _store(self, token: Token, sources: _Sources, entry: _CacheEntry) -> Permissions:
+        if sources not in self._entries:
+            self._entries[sources] = entry
+            self._size += entry.size
+            self.policies.update((each.policy.id, each) for each in entry.parsed)
+            if entry.problem:
+                self._report(f"token {token.accessor_id} has no rights: {entry.problem}")
+        self._entries.move_to_end(sources)
+        entry, key = self._entries[sources], self._key_of(token)
+        if key not in entry.users:
             self.forget_token(key)
-            made.users.add(key)
-            self.tokens[key] = links
-        while self._size > _KEPT_MAX:
-            self._drop(next(iter(self._made)))
-        return made.permissions
+            entry.users.add(key)
+            self.tokens[key] = sources
+        while self._size > _CACHE_SIZE_MAX:
+            self._drop(next(iter(self._entries)))
+        return entry.permissions
 
-    def _drop(self, links: _Links) -> None:
-        made = self._made.pop(links)
-        self._size -= made.size
-        for key in made.users:
+    def _drop(self, sources: _Sources) -> None:
+        entry = self._entries.pop(sources)
+        self._size -= entry.size
+        for key in entry.users:
             del self.tokens[key]
 
 
-def _read(policy: StoredPolicy) -> _Read:
+def _parse(policy: StoredPolicy) -> _ParsedPolicy:
     try:
-        return _Read(policy, read_rules(policy.rules).rules)
+        return _ParsedPolicy(policy, read_rules(policy.rules).rules)
     except BadRequest as refused:
         raise BadRequest(f"policy {policy.name}: {refused}", field="Rules") from None
 
 
-def _count(read: Iterable[_Read]) -> int:
-    return sum(len(each.rules) for each in read)
+def _rule_count(parsed: Iterable[_ParsedPolicy]) -> int:
+    return sum(len(each.rules) for each in parsed)

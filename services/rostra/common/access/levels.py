@@ -45,7 +45,7 @@ class Resource(enum.StrEnum):
         return tuple(Level) if self is Resource.KEY else (Level.DENY, Level.READ, Level.WRITE)
 
 
-WHOLE: Final = frozenset({Resource.ACL, Resource.KEYRING, Resource.MESH, Resource.OPERATOR, Resource.PEERING})
+UNNAMED: Final = frozenset({Resource.ACL, Resource.KEYRING, Resource.MESH, Resource.OPERATOR, Resource.PEERING})
 """Resources without names: a rule is for the whole resource."""
-NAMED: Final = frozenset(Resource) - WHOLE - {Resource.INTENTION}
+NAMED: Final = frozenset(Resource) - UNNAMED - {Resource.INTENTION}
 """Resources with a rule for each name or prefix. Intentions have names too, but their rules are part of those for services."""

@@ -60,15 +60,15 @@ class Permissions:
                 same = rules[rule.resource].setdefault((rule.name, rule.is_prefix), [])
                 same.append(Decision(rule.level, policy.name, rule))
         merged = {resource: {key: _strongest(same) for key, same in named.items()} for resource, named in rules.items()}
-        merged[Resource.INTENTION] = {key: _about_intentions(same) for key, same in rules[Resource.SERVICE].items()}
+        merged[Resource.INTENTION] = {key: _intention_decision(same) for key, same in rules[Resource.SERVICE].items()}
         for newer in (Resource.MESH, Resource.PEERING):  # a policy without rules for these newer resources grants them with "operator"
             merged[newer] = merged[newer] or merged[Resource.OPERATOR]
-        merged[Resource.INTENTION]["*", False] = _about_all_intentions(Scope(merged[Resource.INTENTION], Decision(default)))
+        merged[Resource.INTENTION]["*", False] = _wildcard_intention_decision(Scope(merged[Resource.INTENTION], Decision(default)))
         self._scopes = {
             resource: Scope(named, Decision(Level.DENY if resource is Resource.ACL else default)) for resource, named in merged.items()
         }
         self._caseless = {
-            resource: _without_case(merged[resource])
+            resource: _caseless_scope(merged[resource])
             for resource in _CASELESS
             if any(name and decision.level < _WRITE for (name, _), decision in merged[resource].items())
         }
@@ -130,7 +130,7 @@ def _strongest(same: Iterable[Decision]) -> Decision:
     return min(same, key=lambda decision: _STRONGEST_FIRST.index(decision.level))
 
 
-def _without_case(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
+def _caseless_scope(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
     """Returns the scope for case-folded names, in which a name without a rule is allowed. Unlike ``lower``, ``casefold`` maps a prefix to a
     prefix."""
     folded: dict[tuple[str, bool], list[Decision]] = {}
@@ -139,7 +139,7 @@ def _without_case(rules: Mapping[tuple[str, bool], Decision]) -> Scope:
     return Scope({key: _strongest(same) for key, same in folded.items()}, Decision(_WRITE))
 
 
-def _about_intentions(same: Sequence[Decision]) -> Decision:
+def _intention_decision(same: Sequence[Decision]) -> Decision:
     """Derives the decision on intentions from the rules for a service. A rule that sets ``intentions`` beats those that do not, even if
     they deny the service."""
     explicit = [replace(one, level=one.rule.intentions) for one in same if one.rule is not None and one.rule.intentions is not None]
@@ -149,7 +149,7 @@ def _about_intentions(same: Sequence[Decision]) -> Decision:
     return replace(service, level=min(service.level, Level.READ))
 
 
-def _about_all_intentions(intentions: Scope) -> Decision:
+def _wildcard_intention_decision(intentions: Scope) -> Decision:
     """Decides about an intention for all destinations, "*": writing it needs write on each of them, reading it read on any."""
     lowest, highest = intentions.lowest(""), intentions.highest()
     return lowest if lowest.level is Level.WRITE else replace(highest, level=min(highest.level, Level.READ))

@@ -26,21 +26,21 @@ def divide(rules: Mapping[tuple[str, bool], T], default: T) -> tuple[tuple[str, 
             starts.append(start)
             values.append(value)
 
-    def leave() -> None:
+    def close_prefix() -> None:
         end = end_of(outer.pop()[0])
         if end is not None:
             start_range(end, outer[-1][1])
 
     for name, is_prefix in sorted(rules, key=lambda rule: (rule[0], not rule[1])):
         while not name.startswith(outer[-1][0]):
-            leave()
+            close_prefix()
         start_range(name, rules[name, is_prefix])
         if is_prefix:
             outer.append((name, rules[name, is_prefix]))
         else:
             start_range(name + "\0", outer[-1][1])
     while len(outer) > 1:
-        leave()
+        close_prefix()
     return tuple(starts), tuple(values)
 
 

@@ -19,7 +19,7 @@ from typing import Final, NoReturn
 
 from msgspec import Struct
 
-from rostra.common.access.levels import NAMED, WHOLE, Level, Resource
+from rostra.common.access.levels import NAMED, UNNAMED, Level, Resource
 from rostra.common.text.document import NO_COMMENTS, Node, SyntaxProblem, Table, read_blocks, read_json
 from rostra.errors import BadRequest
 
@@ -31,7 +31,7 @@ MAX_WARNINGS: Final = 20
 
 _FORMS: Final = {f"{resource}{ending}": (resource, bool(ending)) for resource in NAMED for ending in ("", "_prefix")}
 """The keywords that start a rule for a name or prefix, each with its resource and ``is_prefix``."""
-_WORDS: Final = sorted({*_FORMS, *WHOLE})
+_WORDS: Final = sorted({*_FORMS, *UNNAMED})
 _FIELDS: Final = ["policy", "intentions"]
 _SHOWN_MAX: Final = 128
 _LOOSE_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?P<comma>,(?=\s*+(?:[}\]]|\Z)))|(?P<open>[{\[])|(?P<close>[}\]])', re.DOTALL)
@@ -50,7 +50,7 @@ class Rule(Struct, frozen=True):
     line: int = 0
 
     def __str__(self) -> str:
-        if self.resource in WHOLE:
+        if self.resource in UNNAMED:
             return f'{self.resource} = "{self.level.word}"'
         form = f"{self.resource}_prefix" if self.is_prefix else self.resource.value
         intentions = "" if self.intentions is None else f', intentions = "{self.intentions.word}"'
@@ -107,10 +107,10 @@ class _Reader:
             word = written.lower()
             if word in _FORMS:
                 self._read_named(word, node)
-            elif word in WHOLE:
+            elif word in UNNAMED:
                 self._read_whole(Resource(word), node)
             else:
-                self._take_unknown(node, written, _WORDS, "a resource that rostra knows", "it grants nothing")
+                self._handle_unknown(node, written, _WORDS, "a resource that rostra knows", "it grants nothing")
         rules = (*self._rules, *(rule for rule in self._whole.values() if rule is not None))
         return Rules(rules, tuple(self._warnings))
 
@@ -145,10 +145,10 @@ class _Reader:
         if resource is Resource.SERVICE and (node := fields.pop("intentions", None)) is not None and node.value not in (None, ""):
             intentions = _level(node, resource, f"{form} intentions policy")
         for field, node in fields.items():
-            self._take_unknown(node, field, _FIELDS, f"a field of a {form} rule", "it has no effect")
+            self._handle_unknown(node, field, _FIELDS, f"a field of a {form} rule", "it has no effect")
         self._rules.append(Rule(resource, name, is_prefix, level, intentions, block.line))
 
-    def _take_unknown(self, node: Node, written: str, known: list[str], kind: str, effect: str) -> None:
+    def _handle_unknown(self, node: Node, written: str, known: list[str], kind: str, effect: str) -> None:
         """Rejects a word that resembles a known one, and warns about any other. Once the warning limit is reached, it skips the slow
         comparison."""
         if len(self._warnings) >= MAX_WARNINGS:

@@ -89,9 +89,9 @@ class AdmissionDirectory:
                 return None
             raise RostraError(f"{self.credentials}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.credentials} is damaged: {self.way_back()}") from None
+            raise RostraError(f"{self.credentials} is damaged: {self.recovery_advice()}") from None
 
-    def way_back(self) -> str:
+    def recovery_advice(self) -> str:
         """Returns the recovery steps for a node that has lost its credentials. They preserve the node's ID, its registrations and its
         backups."""
         log = self.data / "consensus"

@@ -57,12 +57,12 @@ class Guard:
         if self._caller is not None:
             self._caller.require(resource, level, name)
 
-    def use_service(self, state: NodeState, service_id: str, level: Level) -> None:
+    def require_on_service(self, state: NodeState, service_id: str, level: Level) -> None:
         """Requires ``level`` on the service with this ID, if it exists."""
         if self._caller is not None and (service := state.service(service_id)) is not None:
             self._caller.require(Resource.SERVICE, level, service.name)
 
-    def use_check(self, state: NodeState, check_id: str, level: Level) -> None:
+    def require_on_check(self, state: NodeState, check_id: str, level: Level) -> None:
         """Requires ``level`` on the service or node to which the check with this ID belongs, if the check exists."""
         if self._caller is None or (check := state.check(check_id)) is None:
             return
@@ -79,18 +79,18 @@ class Guard:
         if destination := destination_of(service):
             self._caller.require(Resource.SERVICE, Level.WRITE, destination)
         for service_id in (service.id, *state.spellings(node_service_key(service.id))):
-            self.use_service(state, service_id, Level.WRITE)
-        self._replace(state, checks)
+            self.require_on_service(state, service_id, Level.WRITE)
+        self._require_on_replaced(state, checks)
 
     def register_check(self, state: NodeState, check: Check) -> None:
         """Requires write permission for the check, and for the one that it replaces."""
         if self._caller is None:
             return
         if check.service_id:
-            self.use_service(state, check.service_id, Level.WRITE)
+            self.require_on_service(state, check.service_id, Level.WRITE)
         else:
             self._caller.require(Resource.NODE, Level.WRITE, state.node.name)
-        self._replace(state, [check])
+        self._require_on_replaced(state, [check])
 
     def may_hide(self, resource: Resource, name: str = "") -> bool:
         """Whether ACLs may filter a list of the entries with this name. An empty name means all entries."""
@@ -116,10 +116,10 @@ class Guard:
             return events
         return [event for event in events if self._caller.allows(Resource.EVENT, Level.READ, event.name)]
 
-    def _replace(self, state: NodeState, checks: Sequence[Check]) -> None:
+    def _require_on_replaced(self, state: NodeState, checks: Sequence[Check]) -> None:
         for check in checks:
             for check_id in state.spellings(node_check_key(check.check_id or check.name)):
-                self.use_check(state, check_id, Level.WRITE)
+                self.require_on_check(state, check_id, Level.WRITE)
 
 
 def _service_name(state: NodeState, check: Check) -> str:
@@ -128,5 +128,5 @@ def _service_name(state: NodeState, check: Check) -> str:
     return check.service_name if service is None else service.name
 
 
-OPEN: Final = Guard(None)
+ALLOW_ALL: Final = Guard(None)
 """The guard to use when access control is off."""

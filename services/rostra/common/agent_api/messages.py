@@ -45,7 +45,7 @@ def requested_wait_s(request: agent_pb2.WaitForLocalServiceRequest) -> float:
 
 
 def read_service(state: NodeState, guard: Guard, service_id: str) -> catalog_pb2.Service:
-    guard.use_service(state, service_id, Level.READ)
+    guard.require_on_service(state, service_id, Level.READ)
     for service in state.listed_services(service_id, ""):
         return service_to_proto(service)
     raise NotFound(f"unknown service ID: {service_id}")
@@ -53,22 +53,22 @@ def read_service(state: NodeState, guard: Guard, service_id: str) -> catalog_pb2
 
 async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListLocalServicesRequest) -> agent_pb2.ListLocalServicesResponse:
     time_slice = await start_request()
-    wanted = compile_filter(request.filter, SERVICE) if request.filter else None
+    matches_filter = compile_filter(request.filter, SERVICE) if request.filter else None
     name = request.service_name
     if request.service_id:
-        guard.use_service(state, request.service_id, Level.READ)
+        guard.require_on_service(state, request.service_id, Level.READ)
     if name:
         guard.require(Resource.SERVICE, Level.READ, name)
 
-    def shown(service: Service) -> catalog_pb2.Service | None:
-        is_listed = name in ("", service.name) and guard.sees_service(service) and (wanted is None or wanted(service))
+    def to_message_if_visible(service: Service) -> catalog_pb2.Service | None:
+        is_listed = name in ("", service.name) and guard.sees_service(service) and (matches_filter is None or matches_filter(service))
         return service_to_proto(service) if is_listed else None
 
     is_selected = request.service_id or name  # for a specific service, a missing permission is an error
     response = agent_pb2.ListLocalServicesResponse(may_hide=not is_selected and guard.may_hide(Resource.SERVICE))
     services = state.listed_services(request.service_id, request.after)
     page = Page(paged=request.paged, max_bytes=RAISED_BYTES)
-    await page.fill(response.services, ((service.id, service) for service in services), shown, time_slice)
+    await page.fill(response.services, ((service.id, service) for service in services), to_message_if_visible, time_slice)
     response.next = page.next
     response.more = bool(page.next)
     return response
@@ -78,13 +78,13 @@ async def list_checks(state: NodeState, guard: Guard, request: agent_pb2.ListLoc
     """Lists the visible checks, or those that concern some services. As in Consul, a reader of these services also sees the node's checks,
     because their health depends on them."""
     time_slice = await start_request()
-    wanted = compile_filter(request.filter, CHECK) if request.filter else None
+    matches_filter = compile_filter(request.filter, CHECK) if request.filter else None
     for service_id in request.concerning:
-        guard.use_service(state, service_id, Level.READ)
+        guard.require_on_service(state, service_id, Level.READ)
     sees_all = any(map(state.service, request.concerning))  # an unknown ID grants nothing
 
-    def shown(check: Check) -> catalog_pb2.Check | None:
-        if not (sees_all or guard.sees_check(state, check)) or (wanted is not None and not wanted(check)):
+    def to_message_if_visible(check: Check) -> catalog_pb2.Check | None:
+        if not (sees_all or guard.sees_check(state, check)) or (matches_filter is not None and not matches_filter(check)):
             return None
         # Headers and arguments may be secret.
         definition = CheckDefinition(interval_s=check.definition.interval_s, timeout_s=check.definition.timeout_s)
@@ -93,7 +93,7 @@ async def list_checks(state: NodeState, guard: Guard, request: agent_pb2.ListLoc
     response = agent_pb2.ListLocalChecksResponse(may_hide=not request.concerning and guard.may_hide_checks(state))
     checks = state.listed_checks(request.concerning, request.after)
     page = Page(paged=request.paged, max_bytes=RAISED_BYTES)
-    await page.fill(response.checks, ((check.check_id, check) for check in checks), shown, time_slice)
+    await page.fill(response.checks, ((check.check_id, check) for check in checks), to_message_if_visible, time_slice)
     response.next = page.next
     response.more = bool(page.next)
     return response

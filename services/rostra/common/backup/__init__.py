@@ -6,7 +6,7 @@ reads them.
 ``frames``         the state in rostra's format
 ``consul_fields``  the fields of the records under Consul's names
 ``consul_state``   the state in Consul's format; ``consul_keys`` reads its keys in batches
-``soundness``      validates records before they are restored
+``record_validation``      validates records before they are restored
 ``reader``         reads the records from a file of either format
 ``schedule``       the gossip tag of scheduled backups, the syntax of their destination, and their names
 ``seal``           encrypts a file in the age format, whose keys are written in ``bech32``

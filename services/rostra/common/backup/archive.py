@@ -20,7 +20,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from rostra.common.model.admission import ClusterSecrets
-from rostra.common.model.first_index import Saved
+from rostra.common.model.first_index import BackupPoint
 from rostra.errors import BadRequest
 
 FORMAT: Final = "rostra-snapshot"
@@ -29,7 +29,7 @@ CONSUL: Final = "Consul"
 """The placeholder for the cluster ID in a file that Consul wrote, which has none."""
 META: Final = "meta.json"
 STATE: Final = "state/"
-CONSULS_STATE: Final = "state.bin"
+CONSUL_STATE: Final = "state.bin"
 SUMMARY: Final = "summary.json"
 SUMS: Final = "SHA256SUMS"
 MEMBER_BYTES: Final = 1 << 20
@@ -94,13 +94,13 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
         return not self.software
 
     @property
-    def saved(self) -> Saved:
+    def saved(self) -> BackupPoint:
         """The index, and the latest time at which it is known to have been current. The fallback is the snapshot ID, which ends with
         milliseconds in both formats."""
         if self.saved_at is not msgspec.UNSET and 0 < self.saved_at < 10**12:
-            return Saved(self.index, self.saved_at)
+            return BackupPoint(self.index, self.saved_at)
         found = re.fullmatch(r"[0-9]+-[0-9]+-([0-9]{1,15})", self.id)
-        return Saved(self.index, int(found[1]) // 1000 if found else 0)
+        return BackupPoint(self.index, int(found[1]) // 1000 if found else 0)
 
     @property
     def lineage(self) -> tuple[str, ...]:
@@ -110,7 +110,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
         return (*dict.fromkeys((*in_secrets, *named)), self.cluster or CONSUL)
 
 
-class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
+class _ConsulMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     """``meta.json`` in Consul's format. ``size`` is the size of the state. Consul ignores the fields after it."""
 
     version: int = VERSION
@@ -127,7 +127,7 @@ class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
 
 
-_SHARED: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "heritage", "ancestors", "saved_at")
+_SHARED_FIELDS: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "heritage", "ancestors", "saved_at")
 
 
 class RecordStats(msgspec.Struct, rename="pascal", frozen=True):
@@ -150,53 +150,53 @@ class ArchiveWriter:
     def __init__(self, meta: Meta) -> None:
         self._meta = meta
         self._time = int(datetime.fromisoformat(meta.time).timestamp()) if meta.time else 0
-        self._zipper = zlib.compressobj(_LEVEL, zlib.DEFLATED, _GZIP)
+        self._compressor = zlib.compressobj(_LEVEL, zlib.DEFLATED, _GZIP)
         self._sums: dict[str, str] = {}
 
-    def own_file(self, state: Iterable[bytes], summary: Callable[[int], Summary]) -> Iterator[bytes]:
+    def rostra_file(self, state: Iterable[bytes], summary: Callable[[int], Summary]) -> Iterator[bytes]:
         """Yields the file in rostra's format. ``summary`` is called after the last piece of the state, with its size."""
-        yield from self._small(META, msgspec.json.encode(self._meta) + b"\n")
-        held, size = bytearray(), 0
+        yield from self._small_member(META, msgspec.json.encode(self._meta) + b"\n")
+        buffered, size = bytearray(), 0
         for piece in state:
-            held += piece
+            buffered += piece
             size += len(piece)
             yield b""
-            while len(held) >= MEMBER_BYTES:
-                yield from self._small(f"{STATE}{len(self._sums) - 1:06}", bytes(held[:MEMBER_BYTES]))
-                del held[:MEMBER_BYTES]
-        if held:
-            yield from self._small(f"{STATE}{len(self._sums) - 1:06}", bytes(held))
-        yield from self._small(SUMMARY, msgspec.json.encode(summary(size)) + b"\n")
+            while len(buffered) >= MEMBER_BYTES:
+                yield from self._small_member(f"{STATE}{len(self._sums) - 1:06}", bytes(buffered[:MEMBER_BYTES]))
+                del buffered[:MEMBER_BYTES]
+        if buffered:
+            yield from self._small_member(f"{STATE}{len(self._sums) - 1:06}", bytes(buffered))
+        yield from self._small_member(SUMMARY, msgspec.json.encode(summary(size)) + b"\n")
         yield from self._end()
 
-    def consuls_file(self, state: Iterable[bytes], size: int) -> Iterator[bytes]:
+    def consul_file(self, state: Iterable[bytes], size: int) -> Iterator[bytes]:
         """Yields the file in Consul's format, with a state of ``size`` bytes."""
-        meta = _ConsulsMeta(size=size, **{name: getattr(self._meta, name) for name in _SHARED})
-        yield from self._small(META, msgspec.json.encode(meta) + b"\n")
-        yield from self._member(CONSULS_STATE, state, size)
+        meta = _ConsulMeta(size=size, **{name: getattr(self._meta, name) for name in _SHARED_FIELDS})
+        yield from self._small_member(META, msgspec.json.encode(meta) + b"\n")
+        yield from self._member(CONSUL_STATE, state, size)
         yield from self._end()
 
     def _end(self) -> Iterator[bytes]:
-        yield from self._small(SUMS, "".join(f"{digest}  {name}\n" for name, digest in self._sums.items()).encode())
-        yield self._zipper.compress(bytes(2 * _BLOCK)) + self._zipper.flush()  # Consul refuses more than two empty blocks
+        yield from self._small_member(SUMS, "".join(f"{digest}  {name}\n" for name, digest in self._sums.items()).encode())
+        yield self._compressor.compress(bytes(2 * _BLOCK)) + self._compressor.flush()  # Consul refuses more than two empty blocks
 
-    def _small(self, name: str, data: bytes) -> Iterator[bytes]:
+    def _small_member(self, name: str, data: bytes) -> Iterator[bytes]:
         return self._member(name, [data], len(data))
 
     def _member(self, name: str, pieces: Iterable[bytes], size: int) -> Iterator[bytes]:
         head = tarfile.TarInfo(name)
         head.size, head.mode, head.mtime = size, 0o600, self._time
-        yield self._zipper.compress(head.tobuf(tarfile.USTAR_FORMAT))
+        yield self._compressor.compress(head.tobuf(tarfile.USTAR_FORMAT))
         digest, written = hashlib.sha256(), 0
         for piece in pieces:
             written += len(piece)
             for start in range(0, len(piece), DEFLATE_STEP_BYTES):
                 part = piece[start : start + DEFLATE_STEP_BYTES]
                 digest.update(part)
-                yield self._zipper.compress(part)
+                yield self._compressor.compress(part)
         assert written == size, "the state has the size that was announced"
         self._sums[name] = digest.hexdigest()
-        yield self._zipper.compress(bytes(-size % _BLOCK))
+        yield self._compressor.compress(bytes(-size % _BLOCK))
 
 
 class _Member:
@@ -207,23 +207,23 @@ class _Member:
         self.left = size
         self.padding = -size % _BLOCK
         self.digest = hashlib.sha256()
-        self.held = bytearray()
+        self.buffered = bytearray()
 
     @property
     def is_state(self) -> bool:
-        return self.name.startswith(STATE) or self.name == CONSULS_STATE
+        return self.name.startswith(STATE) or self.name == CONSUL_STATE
 
 
 class ArchiveReader:
     """Reads a backup as a stream. The state that ``feed`` yields is verified only once ``finish`` has returned.
 
-    ``is_consuls_format`` is known before the first part of the state is yielded.
+    ``is_consul_format`` is known before the first part of the state is yielded.
     """
 
     def __init__(self) -> None:
         self.meta: Meta | None = None
-        self.is_consuls_format = False
-        self._announced: int | None = None
+        self.is_consul_format = False
+        self._declared_size: int | None = None
         self._written_sums: bytes | None = None
         self._empty_bytes = 0
         self._inflater = zlib.decompressobj(_GZIP)
@@ -256,11 +256,11 @@ class ArchiveReader:
 
     def finish(self) -> tuple[Meta, int]:
         """Verifies at the end of the file that it is complete and intact. Returns its metadata, and the size of the state."""
-        if not self._inflater.eof or self._member is not None or self.meta is None or self._wanted():
+        if not self._inflater.eof or self._member is not None or self.meta is None or self._expected_members():
             raise BadSnapshot("the snapshot is cut off" if self._head else "the snapshot is empty")
         self._check_sums()
-        if self._announced != self._size:
-            raise BadSnapshot(f"the snapshot is damaged: its state has {self._size} bytes, not {self._announced}")
+        if self._declared_size != self._size:
+            raise BadSnapshot(f"the snapshot is damaged: its state has {self._size} bytes, not {self._declared_size}")
         return self.meta, self._size
 
     def _parse(self) -> Iterator[bytes]:
@@ -276,7 +276,7 @@ class ArchiveReader:
                     return
                 piece = bytes(self._buffer[: self._member.left])
                 del self._buffer[: len(piece)]
-                yield from self._take(self._member, piece)
+                yield from self._read_member_data(self._member, piece)
             elif len(self._buffer) < self._member.padding:
                 return
             else:
@@ -287,8 +287,8 @@ class ArchiveReader:
     def _open(self, block: bytes) -> None:
         if not any(block):
             self._empty_bytes += _BLOCK
-            if wanted := self._wanted():
-                raise BadSnapshot(f"the snapshot is cut off: it has no {' or '.join(wanted)}")
+            if expected := self._expected_members():
+                raise BadSnapshot(f"the snapshot is cut off: it has no {' or '.join(expected)}")
             if self._empty_bytes > SMALL_BYTES:
                 raise BadSnapshot("the snapshot has bytes after its end")
             return  # the two empty blocks at the end, and padding
@@ -297,65 +297,65 @@ class ArchiveReader:
         except (tarfile.TarError, UnicodeError):
             raise BadSnapshot("the file is damaged or no snapshot: its decompressed content is no tar archive") from None
         self._check_member_order(head.name)
-        limit = MAX_STATE_BYTES if head.name == CONSULS_STATE else MEMBER_BYTES if head.name.startswith(STATE) else SMALL_BYTES
+        limit = MAX_STATE_BYTES if head.name == CONSUL_STATE else MEMBER_BYTES if head.name.startswith(STATE) else SMALL_BYTES
         if not head.isfile() or not 0 <= head.size <= limit:
             raise BadSnapshot(f"the snapshot is damaged: {head.name} is not a file of at most {limit} bytes")
         self._member = _Member(head.name, head.size)
 
     def _check_member_order(self, name: str) -> None:
-        if not self._sums and name in (CONSULS_STATE, SUMS):
-            self.is_consuls_format = True
-        wanted = self._wanted()
-        if name in wanted:
+        if not self._sums and name in (CONSUL_STATE, SUMS):
+            self.is_consul_format = True
+        expected = self._expected_members()
+        if name in expected:
             return
         if not self._sums:
             raise BadSnapshot(f"the file is no snapshot: it begins with {name}, not with {META}")
-        problem = f"it has {name} instead of {' or '.join(wanted)}" if wanted else f"{name} comes after the end"
+        problem = f"it has {name} instead of {' or '.join(expected)}" if expected else f"{name} comes after the end"
         raise BadSnapshot(f"the snapshot is damaged: {problem}")
 
-    def _wanted(self) -> list[str]:
+    def _expected_members(self) -> list[str]:
         """Returns the names of the members that may come next, or an empty list at the end."""
-        if self.is_consuls_format:
-            return [name for name in (META, CONSULS_STATE, SUMS) if name not in self._sums]
+        if self.is_consul_format:
+            return [name for name in (META, CONSUL_STATE, SUMS) if name not in self._sums]
         if self.meta is None:
             return [META]
         if SUMMARY in self._sums:
             return [] if SUMS in self._sums else [SUMS]
         return [f"{STATE}{len(self._sums) - 1:06}", SUMMARY] if len(self._sums) < MAX_MEMBERS else [SUMMARY]
 
-    def _take(self, member: _Member, piece: bytes) -> Iterator[bytes]:
+    def _read_member_data(self, member: _Member, piece: bytes) -> Iterator[bytes]:
         member.left -= len(piece)
         member.digest.update(piece)
         if member.is_state:
             self._size += len(piece)
             yield piece
         else:
-            member.held += piece
+            member.buffered += piece
 
     def _close(self, member: _Member) -> None:
         match member.name:
             case "meta.json":
-                self._take_meta(bytes(member.held))
+                self._parse_meta(bytes(member.buffered))
             case "summary.json":
-                self._announced = _decoded(bytes(member.held), Summary, SUMMARY).size
+                self._declared_size = _decoded(bytes(member.buffered), Summary, SUMMARY).size
             case "SHA256SUMS":
-                self._written_sums = bytes(member.held)
+                self._written_sums = bytes(member.buffered)
             case _:
                 pass  # the records were passed on as they were read
         self._sums[member.name] = member.digest.hexdigest()
 
-    def _take_meta(self, data: bytes) -> None:
+    def _parse_meta(self, data: bytes) -> None:
         """Parses ``meta.json``. Checks format and version first, so that a file of another program gives a clear error."""
-        claims = _decoded(data, _Claims, META)
-        if claims.format and (claims.format != FORMAT or self.is_consuls_format):
+        claims = _decoded(data, _FormatAndVersion, META)
+        if claims.format and (claims.format != FORMAT or self.is_consul_format):
             raise BadSnapshot(f"the file is a snapshot of another program: its Format is {claims.format[:80]}")
         if claims.version != VERSION:
             raise BadSnapshot(f"the snapshot has format version {claims.version!s:.80}; this version of rostra reads {VERSION}")
         if claims.format:
             self.meta = _decoded(data, Meta, META)
         else:
-            self.meta, self._announced = consuls_meta(data)
-            self.is_consuls_format = True
+            self.meta, self._declared_size = parse_consul_meta(data)
+            self.is_consul_format = True
 
     def _check_sums(self) -> None:
         lines = (self._written_sums or b"").decode(errors="replace").split("\n", MAX_MEMBERS + 1)
@@ -378,7 +378,7 @@ def without_spacing(text: bytes) -> bytes:
     return text.translate(None, b" \t\r\n\0\xff\xfe\xef\xbb\xbf")
 
 
-def description_in(parts: Iterable[bytes]) -> Meta:
+def read_meta(parts: Iterable[bytes]) -> Meta:
     """Reads an unencrypted file up to its metadata, which rostra and Consul both write first. The rest is not verified."""
     reader = ArchiveReader()
     for data in parts:
@@ -388,13 +388,13 @@ def description_in(parts: Iterable[bytes]) -> Meta:
     return reader.finish()[0]
 
 
-def consuls_meta(data: bytes) -> tuple[Meta, int]:
+def parse_consul_meta(data: bytes) -> tuple[Meta, int]:
     """Decodes ``meta.json`` in Consul's format. Also returns the size of the state."""
-    meta = _decoded(data, _ConsulsMeta, META)
-    return Meta(format="", **{name: getattr(meta, name) for name in _SHARED}), meta.size
+    meta = _decoded(data, _ConsulMeta, META)
+    return Meta(format="", **{name: getattr(meta, name) for name in _SHARED_FIELDS}), meta.size
 
 
-class _Claims(msgspec.Struct, rename="pascal", frozen=True):
+class _FormatAndVersion(msgspec.Struct, rename="pascal", frozen=True):
     format: str = ""
     version: Any = 0
 

@@ -44,7 +44,7 @@ from rostra.errors import BadRequest
 
 S = TypeVar("S", bound=msgspec.Struct)
 
-OWN: Final = "Rostra"
+EXTRA_PREFIX: Final = "Rostra"
 """The name prefix of a field that only rostra stores."""
 SMALL_PROXY_BYTES: Final = 1024
 """The size of the largest ``Proxy`` value whose conversion is cached."""
@@ -55,7 +55,7 @@ _YEAR_1970_S: Final = 62_135_596_800
 _MAX_NS: Final = (1 << 63) - 1
 
 
-class OddField(ValueError):
+class InvalidField(ValueError):
     """A field has an invalid value. The message names the field, and never contains the value."""
 
 
@@ -78,15 +78,15 @@ def to_consul(record: msgspec.Struct) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     for field in _fields(type(record)):
         value = getattr(record, field.attribute)
-        if field.codec is not None and not (field.is_own and value == field.default):
+        if field.codec is not None and not (field.is_extra and value == field.default):
             fields[field.name] = field.codec.write(value)
             if field.codec.is_inexact and value:
-                fields[f"{OWN}{field.name}Text"] = value
+                fields[f"{EXTRA_PREFIX}{field.name}Text"] = value
     return fields
 
 
 def from_consul(kind: type[S], fields: Any) -> S:
-    """Builds a record from a msgpack map. Unknown fields are skipped, and missing ones get their default. Raises ``OddField``."""
+    """Builds a record from a msgpack map. Unknown fields are skipped, and missing ones get their default. Raises ``InvalidField``."""
     if type(fields) is not dict:
         raise TypeError(dict)
     defaults, slots = _layout(kind)
@@ -115,12 +115,12 @@ def _read_field(field: _Field, value: Any, fields: dict[bytes, Any]) -> Any:
     assert codec is not None, "the field is in the record"
     try:
         if codec.is_inexact:
-            return _as_written(codec, codec.read(value), text(fields.get(f"{OWN}{field.name}Text".encode())))
+            return _as_written(codec, codec.read(value), text(fields.get(f"{EXTRA_PREFIX}{field.name}Text".encode())))
         return codec.read(value)
-    except OddField as error:
-        raise OddField(f"{field.name}.{error}") from None
+    except InvalidField as error:
+        raise InvalidField(f"{field.name}.{error}") from None
     except (TypeError, ValueError, OverflowError, RecursionError, struct.error, BadRequest):
-        raise OddField(field.name) from None
+        raise InvalidField(field.name) from None
 
 
 def _as_written(codec: Codec, current: str, written: str) -> str:
@@ -132,7 +132,7 @@ def _as_written(codec: Codec, current: str, written: str) -> str:
 
 
 @cache
-def _exactly(kind: type) -> Callable[[Any], Any]:
+def _require_type(kind: type) -> Callable[[Any], Any]:
     def read(value: Any) -> Any:
         if type(value) is not kind:
             raise TypeError(kind)
@@ -141,12 +141,12 @@ def _exactly(kind: type) -> Callable[[Any], Any]:
     return read
 
 
-def _same(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 
 def _read_number(value: Any) -> float:
-    return float(_exactly(int)(value) if type(value) is not float else value)
+    return float(_require_type(int)(value) if type(value) is not float else value)
 
 
 def _write_time(time_ns: int) -> bytes:
@@ -163,24 +163,24 @@ def _read_time(value: Any) -> int:
     return min(max((seconds - _YEAR_1970_S) * 10**9 + nanoseconds, 1), _MAX_NS) if seconds else 0
 
 
-def _to_plain(value: Any, depth: int = MAX_DEPTH) -> Any:
+def _json_to_msgpack(value: Any, depth: int = MAX_DEPTH) -> Any:
     """Converts a JSON value for msgpack, which has no integers beyond 64 bits and limits the nesting depth."""
     if isinstance(value, dict):
-        return {key: _to_plain(each, depth - 1) for key, each in value.items()} if depth else None
+        return {key: _json_to_msgpack(each, depth - 1) for key, each in value.items()} if depth else None
     if isinstance(value, list):
-        return [_to_plain(each, depth - 1) for each in value] if depth else None
+        return [_json_to_msgpack(each, depth - 1) for each in value] if depth else None
     return min(max(value, -1e308), 1e308) * 1.0 if type(value) is int and abs(value) > _MAX_NS else value
 
 
-def _from_plain(value: Any) -> Any:
+def _msgpack_to_json(value: Any) -> Any:
     """Converts a msgpack value to JSON. Consul stores every JSON number as a float."""
     if isinstance(value, dict):
-        return {text(key): _from_plain(each) for key, each in value.items()}
+        return {text(key): _msgpack_to_json(each) for key, each in value.items()}
     if isinstance(value, list):
-        return [_from_plain(each) for each in value]
+        return [_msgpack_to_json(each) for each in value]
     if isinstance(value, float):
         return int(value) if value.is_integer() and abs(value) < 1 << 53 else value
-    return text(value) if isinstance(value, bytes) else value if value is None or isinstance(value, int) else _exactly(int)(value)
+    return text(value) if isinstance(value, bytes) else value if value is None or isinstance(value, int) else _require_type(int)(value)
 
 
 def _read_proxy(value: Any) -> str:
@@ -189,19 +189,19 @@ def _read_proxy(value: Any) -> str:
     if value == {}:
         return ""
     data = msgpack.packb(value)
-    return _small_proxy(data) if len(data) <= SMALL_PROXY_BYTES else proxy_text(documented_fields(_from_plain(value)))
+    return _small_proxy(data) if len(data) <= SMALL_PROXY_BYTES else proxy_text(documented_fields(_msgpack_to_json(value)))
 
 
 @lru_cache(maxsize=16)
 def _small_proxy(data: bytes) -> str:
-    return proxy_text(documented_fields(_from_plain(msgpack.unpackb(data, strict_map_key=False))))
+    return proxy_text(documented_fields(_msgpack_to_json(msgpack.unpackb(data, strict_map_key=False))))
 
 
-def _inside(name: str, kind: type = str) -> Codec:
+def _nested_field(name: str, kind: type = str) -> Codec:
     """Returns the codec for a value that Consul stores as the field ``name`` of a nested map."""
 
     def read(fields: Any) -> Any:
-        value = _exactly(dict)(fields).get(name.encode())
+        value = _require_type(dict)(fields).get(name.encode())
         return kind() if value is None else _codec(kind).read(value)
 
     return Codec(lambda value: {name: value}, read)
@@ -214,17 +214,17 @@ def _unless_empty(codec: Codec) -> Codec:
 def _list_of(item: Codec, empty: Any) -> Codec:
     return Codec(
         lambda values: [item.write(each) for each in values] or None,
-        lambda values: tuple([empty if each is None else item.read(each) for each in _exactly(list)(values)]),
+        lambda values: tuple([empty if each is None else item.read(each) for each in _require_type(list)(values)]),
     )
 
 
-_TEXT: Final = Codec(_same, lambda value: bytes.decode(value, errors="replace"), plain=str)
-SECONDS: Final = Codec(lambda seconds: round(seconds * 1e9), lambda value: max(_exactly(int)(value), 0) / 1e9)
+_TEXT: Final = Codec(_identity, lambda value: bytes.decode(value, errors="replace"), plain=str)
+SECONDS: Final = Codec(lambda seconds: round(seconds * 1e9), lambda value: max(_require_type(int)(value), 0) / 1e9)
 """Consul's durations are nanoseconds."""
 TIME: Final = Codec(_write_time, _read_time)
 JSON: Final = Codec(
-    lambda json: _to_plain(msgspec.json.decode(json)) if json else None,
-    lambda value: msgspec.json.encode(_from_plain(_exactly(dict)(value)), order="sorted").decode(),
+    lambda json: _json_to_msgpack(msgspec.json.decode(json)) if json else None,
+    lambda value: msgspec.json.encode(_msgpack_to_json(_require_type(dict)(value)), order="sorted").decode(),
     is_inexact=True,
 )
 """The codec for the text of a JSON object, which Consul stores as a map."""
@@ -248,7 +248,7 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
     Service: {
         "id": "ID", "name": "Service", "kind": "Kind", "tags": "Tags", "address": "Address", "tagged_addresses": "TaggedAddresses",
         "meta": "Meta", "port": "Port", "socket_path": "SocketPath", "weights": "Weights", "enable_tag_override": "EnableTagOverride",
-        "proxy": ("Proxy", PROXY), "connect_native": ("Connect", _inside("Native", bool)), "ports": "Ports", "locality": "Locality",
+        "proxy": ("Proxy", PROXY), "connect_native": ("Connect", _nested_field("Native", bool)), "ports": "Ports", "locality": "Locality",
         **_INDEXES,
     },
     ServicePort: {"name": "Name", "port": "Port", "default": "Default"},
@@ -269,7 +269,7 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
     },
     Session: {
         "id": "ID", "node": "Node", "name": "Name", "lock_delay_ns": "LockDelay", "behavior": "Behavior", "ttl": "TTL",
-        "node_checks": "NodeChecks", "service_checks": ("ServiceChecks", _list_of(_inside("ID"), "")), "checks": "Checks", **_INDEXES,
+        "node_checks": "NodeChecks", "service_checks": ("ServiceChecks", _list_of(_nested_field("ID"), "")), "checks": "Checks", **_INDEXES,
     },
     KeyValue: {"key": "Key", "value": "Value", "flags": "Flags", "session": "Session", "lock_index": "LockIndex", **_INDEXES},
     Policy: {"id": "ID", "name": "Name", "description": "Description", "rules": "Rules", "datacenters": "Datacenters", **_INDEXES},
@@ -283,7 +283,7 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
     ServiceIdentity: {"service": "ServiceName", "datacenters": "Datacenters"},
     NodeIdentity: {"node": "NodeName", "datacenter": "Datacenter"},
     TemplatedPolicy: {
-        "template": "TemplateName", "name": ("TemplateVariables", _unless_empty(_inside("Name"))), "datacenters": "Datacenters",
+        "template": "TemplateName", "name": ("TemplateVariables", _unless_empty(_nested_field("Name"))), "datacenters": "Datacenters",
     },
     AuthMethod: {
         "name": "Name", "type": "Type", "display_name": "DisplayName", "description": "Description", "max_token_ttl_ns": "MaxTokenTTL",
@@ -291,19 +291,19 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
     },
     BindingRule: {
         "id": "ID", "auth_method": "AuthMethod", "bind_type": "BindType", "bind_name": "BindName", "selector": "Selector",
-        "description": "Description", "template_variable": ("BindVars", _unless_empty(_inside("Name"))), **_INDEXES,
+        "description": "Description", "template_variable": ("BindVars", _unless_empty(_nested_field("Name"))), **_INDEXES,
     },
     Bootstrap: {"modify_index": "Value"},
     PreparedQuery: {
         "id": "ID", "name": "Name", "session": "Session", "token": "Token", "template": "Template", "service": "Service",
-        "dns_ttl": ("DNS", _inside("TTL")), **_INDEXES,
+        "dns_ttl": ("DNS", _nested_field("TTL")), **_INDEXES,
     },
     QueryTemplate: {"type": "Type", "regexp": "Regexp", "remove_empty_tags": "RemoveEmptyTags"},
     ServiceQuery: {
         "service": "Service", "failover": "Failover", "only_passing": "OnlyPassing", "ignore_check_ids": "IgnoreCheckIDs", "near": "Near",
         "tags": "Tags", "node_meta": "NodeMeta", "service_meta": "ServiceMeta", "connect": "Connect",
     },
-    QueryFailover: {"nearest_n": "NearestN", "datacenters": "Datacenters", "targets": ("Targets", _list_of(_inside("Datacenter"), ""))},
+    QueryFailover: {"nearest_n": "NearestN", "datacenters": "Datacenters", "targets": ("Targets", _list_of(_nested_field("Datacenter"), ""))},
     AutopilotConfiguration: {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
@@ -321,19 +321,19 @@ class _Field(NamedTuple):
     key: bytes
     codec: Codec | None
     default: Any
-    is_own: bool
+    is_extra: bool
 
 
 @cache
 def _fields(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
     found = []
     for field in msgspec.structs.fields(kind):
-        row = NAMES.get(kind, {}).get(field.name, OWN + field.name.title().replace("_", ""))
+        row = NAMES.get(kind, {}).get(field.name, EXTRA_PREFIX + field.name.title().replace("_", ""))
         default = field.default_factory() if field.default_factory is not msgspec.NODEFAULT else field.default
         if default is msgspec.NODEFAULT:
             default = _empty(field.type)
         name, codec = ("", None) if row is None else row if isinstance(row, tuple) else (row, _codec(field.type))
-        found.append(_Field(field.name, name, name.encode(), codec, default, is_own=name.startswith(OWN)))
+        found.append(_Field(field.name, name, name.encode(), codec, default, is_extra=name.startswith(EXTRA_PREFIX)))
     return tuple(found)
 
 
@@ -374,7 +374,7 @@ def _codec(kind: Any) -> Codec:
         item, empty = _codec(parts[1]), _empty(parts[1])
         return Codec(
             lambda pairs: {key: item.write(pairs[key]) for key in sorted(pairs)} or None,  # so that equal states have equal bytes
-            lambda pairs: {text(key): empty if each is None else item.read(each) for key, each in _exactly(dict)(pairs).items()},
+            lambda pairs: {text(key): empty if each is None else item.read(each) for key, each in _require_type(dict)(pairs).items()},
         )
     if issubclass(kind, msgspec.Struct):
         return Codec(to_consul, lambda fields: from_consul(kind, fields))
@@ -383,6 +383,6 @@ def _codec(kind: Any) -> Codec:
     simple: dict[type, Codec] = {
         str: _TEXT,
         float: Codec(float, _read_number),
-        **{each: Codec(_same, _exactly(each), plain=each) for each in (bytes, int, bool)},
+        **{each: Codec(_identity, _require_type(each), plain=each) for each in (bytes, int, bool)},
     }
     return simple[kind]

@@ -18,7 +18,7 @@ import msgpack
 from msgspec.structs import replace
 
 from rostra.common.backup.archive import BadSnapshot
-from rostra.common.backup.consul_fields import OddField, from_consul, text, to_consul
+from rostra.common.backup.consul_fields import InvalidField, from_consul, text, to_consul
 from rostra.common.backup.consul_keys import KEY_TYPE, KeyRun, leading_keys
 from rostra.common.backup.frames import decode_frame, from_frame, to_frame
 from rostra.common.backup.records import KINDS, DeletedKey, Finding, Record, ServiceOnNode, finding, shown
@@ -74,16 +74,21 @@ class Type(enum.IntEnum):
     FEATURE_GATES = 45
 
 
-_STORED: Final[Mapping[int, type[Any]]] = {
+_RECORD_CLASSES: Final[Mapping[int, type[Any]]] = {
     Type.KEY: KeyValue, Type.SESSION: Session, Type.QUERY: PreparedQuery, Type.AUTOPILOT: AutopilotConfiguration, Type.TOKEN: Token,
     Type.POLICY: Policy, Type.ROLE: Role, Type.BINDING_RULE: BindingRule, Type.AUTH_METHOD: AuthMethod,
 }  # fmt: skip
-_TYPE_OF: Final = {kind: number for number, kind in _STORED.items()}
-_INTERNAL: Final = {13: "root certificate", 14: "key of the authority", 15: "configuration of the authority", 30: "federation state"}
+_TYPE_OF: Final = {kind: number for number, kind in _RECORD_CLASSES.items()}
+_MESH_INTERNAL_TYPES: Final = {
+    13: "root certificate",
+    14: "key of the authority",
+    15: "configuration of the authority",
+    30: "federation state",
+}
 _NO_MESH: Final = "rostra has no service mesh"
 _STATUSES: Final = {status.value for status in HealthStatus}
 _HEADER: Final = -1
-_MAPS: Final = frozenset({*_STORED, Type.REGISTRATION, Type.DELETED_KEY, Type.INDEX})
+_MAP_TYPES: Final = frozenset({*_RECORD_CLASSES, Type.REGISTRATION, Type.DELETED_KEY, Type.INDEX})
 _SCOPES: Final = frozenset({b"PeerName", b"Namespace", b"Partition"})
 
 
@@ -143,24 +148,24 @@ class StateReader:
         self.datacenter = ""
         # The scanner only finds the end of each value, so a length in the file allocates no memory before that many bytes have arrived.
         self._scanner = msgpack.Unpacker(max_buffer_size=2 * MAX_RECORD_BYTES)
-        self._held = bytearray()
+        self._buffer = bytearray()
         self._start = 0
         self._type: int | None = _HEADER
 
     @property
-    def is_whole(self) -> bool:
+    def is_at_record_boundary(self) -> bool:
         """Whether the bytes so far end with a complete record."""
         return self._type is None
 
     def feed(self, data: bytes) -> Iterator[tuple[list[Record | Finding], int] | KeyRun]:
         """Yields the content and the size of each Consul record that ``data`` completes. Most keys are instead yielded in batches, as a
         ``KeyRun``."""
-        scanner, held = self._scanner, self._held
+        scanner, buffer = self._scanner, self._buffer
         scanner.feed(data)
-        held += data
-        while held:
+        buffer += data
+        while buffer:
             if self._type is None:
-                if held[0] == KEY_TYPE and (run := leading_keys(held)).keys:
+                if buffer[0] == KEY_TYPE and (run := leading_keys(buffer)).keys:
                     self._drop(len(scanner.read_bytes(sum(run.sizes))))
                     yield run
                     continue
@@ -169,19 +174,19 @@ class StateReader:
             try:
                 scanner.skip()
             except msgpack.OutOfData:
-                if len(held) > MAX_RECORD_BYTES:
+                if len(buffer) > MAX_RECORD_BYTES:
                     raise BadSnapshot(f"the snapshot has a record of more than {MAX_RECORD_BYTES} bytes") from None
                 return
             except ValueError:
                 raise BadSnapshot("the snapshot is damaged: its state is no msgpack") from None
             size = scanner.tell() - self._start
-            number, self._type, value = self._type, None, held[:size]
+            number, self._type, value = self._type, None, buffer[:size]
             self._drop(size)
             yield self._content(number, value), size + 1
 
     def _drop(self, size: int) -> None:
         self._start += size
-        del self._held[:size]
+        del self._buffer[:size]
 
     def _content(self, number: int, data: bytearray) -> list[Record | Finding]:
         value = _unpacked(data)
@@ -191,14 +196,14 @@ class StateReader:
             return []
         if value is None and len(data) > 1:
             return [Finding(f"record of type {number}", "", "it is too large, or has values that rostra cannot read")]
-        if number not in _MAPS:
-            return _coordinates(value) if number == Type.COORDINATES else _foreign(number, value)
+        if number not in _MAP_TYPES:
+            return _coordinates(value) if number == Type.COORDINATES else _unsupported(number, value)
         if not isinstance(value, dict):
             raise BadSnapshot(f"the snapshot is damaged: a record of type {number} is no map")
         try:
             return _out_of_scope(number, value) or self._converted(number, value)
-        except OddField as error:
-            return [Finding(*_named(number, value), f"rostra cannot read its field {error}")]
+        except InvalidField as error:
+            return [Finding(*_kind_and_name(number, value), f"rostra cannot read its field {error}")]
 
     def _converted(self, number: int, fields: dict[bytes, Any]) -> list[Record | Finding]:
         match number:
@@ -216,7 +221,7 @@ class StateReader:
             case Type.QUERY:
                 return _query(fields)
             case _:
-                return [from_consul(_STORED[number], fields)]
+                return [from_consul(_RECORD_CLASSES[number], fields)]
 
 
 def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Finding]:
@@ -225,11 +230,11 @@ def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Findin
     parts = [fields, fields.get(b"Service"), fields.get(b"Check")]
     scoped = [part for part in parts if isinstance(part, dict) and not _SCOPES.isdisjoint(part)]
     if scoped and (peer := next((text(part[b"PeerName"]) for part in scoped if part.get(b"PeerName")), None)):
-        return [Finding(*_named(number, fields), f"it belongs to the peer {shown(peer)}")]
+        return [Finding(*_kind_and_name(number, fields), f"it belongs to the peer {shown(peer)}")]
     for part in scoped:
         for scope in (b"Namespace", b"Partition"):
             if (name := text(part.get(scope))) not in ("", "default"):
-                where = f"{' '.join(_named(number, fields))} is in the {scope.decode().lower()} {shown(name)}"
+                where = f"{' '.join(_kind_and_name(number, fields))} is in the {scope.decode().lower()} {shown(name)}"
                 raise BadSnapshot(f"{where}; rostra has only the default namespace and partition")
     return []
 
@@ -271,7 +276,7 @@ def _registration(fields: dict[bytes, Any]) -> list[Record | Finding]:
             return [ServiceOnNode(text(fields.get(b"Node")), read if read.port else replace(read, port=default_port(read.ports)))]
         return [from_consul(Node, fields)] if check is None else _check({**check})
     except TypeError:
-        raise OddField("Service" if service is not None else "Check") from None
+        raise InvalidField("Service" if service is not None else "Check") from None
 
 
 def _check(fields: dict[bytes, Any]) -> list[Record | Finding]:
@@ -288,7 +293,7 @@ def _coordinates(value: Any) -> list[Record | Finding]:
     """Converts a list of coordinates. An unreadable list is dropped without a finding, because Consul ignores it too."""
     try:
         return [CoordinateUpdate(text(each[b"Node"]), from_consul(Coordinate, each[b"Coord"])) for each in value]
-    except (TypeError, KeyError, OddField):
+    except (TypeError, KeyError, InvalidField):
         return []
 
 
@@ -302,7 +307,7 @@ def _history(data: Any) -> Record:
         frame = decode_frame(data)
         if (kind := frame.WhichOneof("content")) in ("history_prefix", "past_change", "link"):
             return from_frame(frame, kind)
-    raise OddField(HISTORY.decode())
+    raise InvalidField(HISTORY.decode())
 
 
 def _token(fields: dict[bytes, Any]) -> list[Record | Finding]:
@@ -325,11 +330,13 @@ def _query(fields: dict[bytes, Any]) -> list[Record | Finding]:
     return [query, finding(query, "it loses the failover targets that are no datacenters", is_kept=True)]
 
 
-def _named(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
+def _kind_and_name(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
     """Returns the kind and the name of an unconverted record, for a finding."""
     if number != Type.REGISTRATION:
         names = (text(fields.get(name)) for name in (b"AccessorID", b"Key", b"Name", b"ID"))
-        return KINDS[_STORED[number]].singular if number in _STORED else f"record of type {number}", shown(next(filter(None, names), ""))
+        return KINDS[_RECORD_CLASSES[number]].singular if number in _RECORD_CLASSES else f"record of type {number}", shown(
+            next(filter(None, names), "")
+        )
     node = text(fields.get(b"Node"))
     for kind, name in ((b"Service", b"ID"), (b"Check", b"CheckID")):
         if isinstance(part := fields.get(kind), dict):
@@ -337,7 +344,7 @@ def _named(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
     return "node", shown(node)
 
 
-def _foreign(number: int, value: Any) -> list[Record | Finding]:
+def _unsupported(number: int, value: Any) -> list[Record | Finding]:
     """Returns the finding for a record type that rostra does not store."""
     fields = value if isinstance(value, dict) else {}
     if number == Type.CHUNKS:  # parts of a write that was not finished
@@ -350,8 +357,8 @@ def _foreign(number: int, value: Any) -> list[Record | Finding]:
         return [Finding("system metadata", shown(text(fields.get(b"Key"))), "only Consul's servers need it", is_internal=True)]
     if number == Type.FEATURE_GATES:  # since Consul 2.1
         return [Finding("feature gate state", "", "only Consul's servers need it", is_internal=True)]
-    if number in _INTERNAL:
-        return [Finding(f"mesh's {_INTERNAL[number]}", "", _NO_MESH, is_internal=True)]
+    if number in _MESH_INTERNAL_TYPES:
+        return [Finding(f"mesh's {_MESH_INTERNAL_TYPES[number]}", "", _NO_MESH, is_internal=True)]
     # The ID is not shown, because the ID of a token from before Consul 1.4 is its secret.
     return [Finding(f"record of type {number}", shown(text(fields.get(b"Name") or fields.get(b"Key"))), "rostra does not know the type")]
 

@@ -22,7 +22,7 @@ CONNECTIONS: Final = 16
 _CHECKSUM_OPTIONS: Final = ("request_checksum_calculation", "response_checksum_validation")
 
 
-class Stored(NamedTuple):
+class StoredFile(NamedTuple):
     """A file at a destination. ``time_s`` is its Unix modification time."""
 
     name: str
@@ -36,26 +36,26 @@ class Directory:
     def __init__(self, path: Path) -> None:
         self._path = path
 
-    def where(self, name: str) -> str:
+    def location_of(self, name: str) -> str:
         return str(self._path / name)
 
-    def files(self, prefix: str = "") -> list[Stored]:
+    def files(self, prefix: str = "") -> list[StoredFile]:
         """Returns the files whose names start with ``prefix``."""
         found = []
         for path in self._path.iterdir():
             with suppress(FileNotFoundError):  # the server that wrote it has just deleted it
                 if path.name.startswith(prefix) and path.is_file():
                     status = path.stat()
-                    found.append(Stored(path.name, status.st_size, int(status.st_mtime)))
+                    found.append(StoredFile(path.name, status.st_size, int(status.st_mtime)))
         return found
 
-    def broken_links(self) -> list[Stored]:
+    def broken_links(self) -> list[StoredFile]:
         """Returns the symbolic links whose target is unreachable, as on a disk that is not mounted. The time is that of the link itself."""
         found = []
         for path in self._path.iterdir():
             with suppress(FileNotFoundError):
                 if stat.S_ISLNK((status := path.lstat()).st_mode) and not os.path.exists(path):
-                    found.append(Stored(path.name, 0, int(status.st_mtime)))
+                    found.append(StoredFile(path.name, 0, int(status.st_mtime)))
         return found
 
     def read(self, name: str) -> tuple[IO[bytes], int]:
@@ -63,7 +63,7 @@ class Directory:
         file = (self._path / name).open("rb")
         return file, os.fstat(file.fileno()).st_size
 
-    def start_of(self, file: Stored) -> Generator[bytes]:
+    def read_chunks(self, file: StoredFile) -> Generator[bytes]:
         """Yields the file in chunks, for a caller that needs only its start."""
         with (self._path / file.name).open("rb") as opened:
             while data := opened.read(START_BYTES):
@@ -83,13 +83,13 @@ class Bucket:
         self._settings: list[bytes] = []
         """The content of the files in ``~/.aws`` when the session was created."""
 
-    def where(self, name: str) -> str:
+    def location_of(self, name: str) -> str:
         return f"s3://{self._bucket}/{self._prefix}{name}"
 
-    def files(self, prefix: str = "") -> list[Stored]:
+    def files(self, prefix: str = "") -> list[StoredFile]:
         pages = self._connect().get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix + prefix, Delimiter="/")
         return [
-            Stored(each["Key"].removeprefix(self._prefix), each["Size"], int(each["LastModified"].timestamp()))
+            StoredFile(each["Key"].removeprefix(self._prefix), each["Size"], int(each["LastModified"].timestamp()))
             for page in pages
             for each in page.get("Contents", ())
         ]
@@ -98,7 +98,7 @@ class Bucket:
         response = self._connect().get_object(Bucket=self._bucket, Key=self._prefix + name)
         return response["Body"], response["ContentLength"]
 
-    def start_of(self, file: Stored) -> Generator[bytes]:
+    def read_chunks(self, file: StoredFile) -> Generator[bytes]:
         """Yields the file in chunks. Several threads may call this concurrently, after ``files``."""
         for start in range(0, file.size, START_BYTES):
             part = f"bytes={start}-{start + START_BYTES - 1}"
@@ -114,12 +114,12 @@ class Bucket:
 
         if self._last_use.ends_pause() and self._client is not None:
             self._client.close()  # closes only its idle connections; the next request opens one
-        if self._session is None or self._settings != _settings(self._session):
+        if self._session is None or self._settings != _read_aws_files(self._session):
             logging.getLogger("botocore").setLevel(logging.WARNING)  # its debug lines have the headers of requests
             session = Session()
             if self._session is not None:
                 session.register_component("data_loader", self._session.get_component("data_loader"))  # it has most of the 15 MB
-            self._session, self._settings, self._client = session, _settings(session), None
+            self._session, self._settings, self._client = session, _read_aws_files(session), None
         if self._client is None:
             if self._session.get_credentials() is None:  # a client that is created without credentials never searches for them again
                 raise NoCredentialsError
@@ -132,7 +132,7 @@ class Bucket:
         return self._client
 
 
-def _settings(session: Any) -> list[bytes]:
+def _read_aws_files(session: Any) -> list[bytes]:
     found = []
     for name in ("credentials_file", "config_file"):
         with suppress(OSError):

@@ -59,18 +59,18 @@ _FRAMES: Final[Mapping[str, tuple[type, Callable[[Any], Any], Callable[[Any], Re
     "autopilot": (AutopilotConfiguration, proto.autopilot_to_proto, proto.autopilot_from_proto),
 }
 _OF_TYPE: Final = {kind: (name, to_proto) for name, (kind, to_proto, _) in _FRAMES.items()}
-CONTENT: Final = tuple(_FRAMES)
+FRAME_KINDS: Final = tuple(_FRAMES)
 """The kinds of frames in the order in which a backup has them. A reader thus always finds a node before its services and checks."""
 
 
 def to_frame(record: Record) -> command_pb2.StateFrame:
-    """Returns the frame for a record of one of the kinds in ``CONTENT``."""
+    """Returns the frame for a record of one of the kinds in ``FRAME_KINDS``."""
     name, to_proto = _OF_TYPE[type(record)]
     return command_pb2.StateFrame(**{name: to_proto(record)})
 
 
 def from_frame(frame: command_pb2.StateFrame, kind: str) -> Record:
-    """Returns the record in a frame. ``kind`` is the frame's kind, one of ``CONTENT``."""
+    """Returns the record in a frame. ``kind`` is the frame's kind, one of ``FRAME_KINDS``."""
     return _FRAMES[kind][2](getattr(frame, kind))
 
 

@@ -56,24 +56,30 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
     """Returns the newest of the files, of which at least one must be a possible backup. With ``needs_secrets``, a backup that has the
     cluster secrets (``heritage``, with the CA) is preferred. Raises ``ValueError`` if only the operator can decide."""
     clusters = _by_cluster([each for each in files if not each.is_other])
-    strays = clusters.pop("", [])
-    lasting = [own for own in clusters.values() if not any(_continues(other, own) for other in clusters.values() if other is not own)]
-    if len(lasting or clusters) > 1:
-        newest = [_newest(own) for own in lasting or clusters.values()]
+    unattributed = clusters.pop("", [])
+    not_superseded = [
+        cluster_files
+        for cluster_files in clusters.values()
+        if not any(_supersedes(other, cluster_files) for other in clusters.values() if other is not cluster_files)
+    ]
+    if len(not_superseded or clusters) > 1:
+        newest = [_newest(cluster_files) for cluster_files in not_superseded or clusters.values()]
         raise ValueError(f"it has backups of {len(newest)} unrelated clusters. Name one of these files:{_table(newest)}")
-    own = next(iter(lasting), strays)
-    chosen = _newest(own)
+    cluster_files = next(iter(not_superseded), unattributed)
+    chosen = _newest(cluster_files)
     if chosen.meta is None:
         raise ValueError(_may_be_newest(chosen))  # a second attempt might read it, but nothing shows that it is the newest
-    notes = _check_unread(chosen, [each for each in (*own, *strays) if each.meta is None], own, now_s, has_key=has_key)
-    for rival in own:
+    notes = _check_unreadable(
+        chosen, [each for each in (*cluster_files, *unattributed) if each.meta is None], cluster_files, now_s, has_key=has_key
+    )
+    for rival in cluster_files:
         if saved_s(rival.meta) > saved_s(chosen.meta) and _index(rival) < _index(chosen):
             if saved_s(rival.meta) <= now_s:
                 raise ValueError(
                     f"a log or a clock was set back, so the later backup has the lower index. Specify one:{_table([chosen, rival])}"
                 )
             notes.append(f"{rival.source} is passed over: its time is in the future, and its index is lower")
-    if needs_secrets and not chosen.meta.heritage and (usable := [each for each in own if each.meta and each.meta.heritage]):
+    if needs_secrets and not chosen.meta.heritage and (usable := [each for each in cluster_files if each.meta and each.meta.heritage]):
         notes.insert(
             0, f"{chosen.source} is newer, but is passed over: it lacks the key of the CA, so a cluster cannot be restored from it"
         )
@@ -116,24 +122,26 @@ def _index(file: Candidate) -> int:
     return -1 if file.meta is None else file.meta.index
 
 
-def _continues(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool:
+def _supersedes(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool:
     """Whether the cluster of ``later`` was restored from that of ``earlier``, in the same datacenter, and replaced it. A cluster that kept
     saving backups was only copied."""
-    heir, last = _newest(later), _newest(earlier)
-    if heir.meta is None:
+    successor, last = _newest(later), _newest(earlier)
+    if successor.meta is None:
         return False
     if last.meta is None:
-        return any(each.startswith(last.cluster) for each in heir.meta.lineage[:-1]) and last.time_s <= heir.time_s
-    is_here = last.meta.datacenter in ("", heir.meta.datacenter)
-    return is_here and last.cluster in heir.meta.lineage[:-1] and saved_s(last.meta) <= saved_s(heir.meta)
+        return any(each.startswith(last.cluster) for each in successor.meta.lineage[:-1]) and last.time_s <= successor.time_s
+    is_same_datacenter = last.meta.datacenter in ("", successor.meta.datacenter)
+    return is_same_datacenter and last.cluster in successor.meta.lineage[:-1] and saved_s(last.meta) <= saved_s(successor.meta)
 
 
-def _check_unread(chosen: Candidate, unread: Sequence[Candidate], own: Sequence[Candidate], now_s: float, *, has_key: bool) -> list[str]:
+def _check_unreadable(
+    chosen: Candidate, unreadable: Sequence[Candidate], cluster_files: Sequence[Candidate], now_s: float, *, has_key: bool
+) -> list[str]:
     """Raises ``ValueError`` if an unreadable file may be the newest backup. Returns notes about the other unreadable files, except those
     that are certainly older."""
-    known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=0)
+    known_s = max((each.time_s for each in cluster_files if each.meta is not None and each.time_s <= now_s), default=0)
     notes = []
-    for each in sorted(unread, key=lambda file: -file.time_s):
+    for each in sorted(unreadable, key=lambda file: -file.time_s):
         is_ambiguous = not each.cluster and (each.time_s == known_s or (each.is_sealed and not has_key))
         if each.time_s > known_s or is_ambiguous:
             raise ValueError(

@@ -46,7 +46,7 @@ def is_other_archive(name: str, parts: Iterable[bytes]) -> bool:
         if may_be_backup(start) or start.startswith(archive.META.encode()):
             return not start.strip() and is_log_or_marker(name)
         if (member := _first_member(start)) is not None:
-            return member.rpartition("/")[2] not in (archive.META, archive.CONSULS_STATE, archive.SUMS)
+            return member.rpartition("/")[2] not in (archive.META, archive.CONSUL_STATE, archive.SUMS)
         if not _CONTROL_CHARACTER.search(start):
             return True
         size = len(start)

@@ -12,9 +12,9 @@ from rostra.common.access.rules import read_rules
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta, RecordStats, Summary
 from rostra.common.backup.consul_keys import KeyRun
 from rostra.common.backup.consul_state import StateReader
-from rostra.common.backup.frames import CONTENT, LENGTH, FrameReader, decode_frame, decode_keys, from_frame
+from rostra.common.backup.frames import FRAME_KINDS, LENGTH, FrameReader, decode_frame, decode_keys, from_frame
+from rostra.common.backup.record_validation import MAY_LOSE_EFFECTS, RecordValidator, lost_effects
 from rostra.common.backup.records import KINDS, Finding, Record, ServiceOnNode, finding, identify, shown
-from rostra.common.backup.soundness import MAY_LOSE_EFFECTS, Soundness, lost_effects
 from rostra.common.model.access import Policy
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node
 from rostra.common.model.keys import KeyValue
@@ -71,10 +71,10 @@ class SnapshotReader:
         self._archive = ArchiveReader()
         self._consul = StateReader()
         self._frames = FrameReader()
-        self._soundness = Soundness()
+        self._validator = RecordValidator()
         self._tally = Tally()
         self._kind_position = 0
-        """The position in ``CONTENT`` of the last frame's kind. Frames must come in that order."""
+        """The position in ``FRAME_KINDS`` of the last frame's kind. Frames must come in that order."""
         self._records = 0
 
     @property
@@ -106,11 +106,11 @@ class SnapshotReader:
         record. The caller must call ``check_rules`` for each policy, and ``finish`` at the end."""
         for piece in self._archive.feed(data):
             yield None
-            yield from self._consuls_records(piece) if self._archive.is_consuls_format else self._own_records(piece)
+            yield from self._consul_records(piece) if self._archive.is_consul_format else self._rostra_records(piece)
 
     def frame_of(self, record: Record) -> command_pb2.StateFrame:
         """Returns the frame of a record. The frame of the last record is reused."""
-        return self._soundness.frame_of(record)
+        return self._validator.frame_of(record)
 
     def check_rules(self, policy: Policy) -> None:
         """Adds a finding if rostra cannot parse the policy. This can take half a second."""
@@ -122,9 +122,9 @@ class SnapshotReader:
     def finish(self) -> None:
         """Checks that the file is complete and intact."""
         meta, size = self._archive.finish()
-        if not (self._consul.is_whole if self._archive.is_consuls_format else self._frames.is_empty):
+        if not (self._consul.is_at_record_boundary if self._archive.is_consul_format else self._frames.is_empty):
             raise BadSnapshot("the snapshot is damaged: its state ends within a record")
-        for name in self._soundness.missing_auth_methods() if meta.is_from_consul else ():
+        for name in self._validator.missing_auth_methods() if meta.is_from_consul else ():
             self.report(Finding("auth method", shown(name), "it is not in the file; some versions of Consul save only the first one"))
         self.meta, self.summary = replace(meta, datacenter=meta.datacenter or self._consul.datacenter), self._tally.summary(size)
 
@@ -135,10 +135,10 @@ class SnapshotReader:
         else:
             self.unlisted += 1
 
-    def _consuls_records(self, piece: bytes) -> Iterator[Record | KeyRun | None]:
+    def _consul_records(self, piece: bytes) -> Iterator[Record | KeyRun | None]:
         for found in self._consul.feed(piece):
             if isinstance(found, KeyRun):
-                yield from self._sound_keys(found)
+                yield from self._valid_keys(found)
                 continue
             content, size = found
             self._count()
@@ -149,70 +149,70 @@ class SnapshotReader:
                     self.report(each)
                     yield None
                 else:
-                    yield self._if_sound(each, size // len(content) if type(each) is CoordinateUpdate else size)
+                    yield self._if_valid(each, size // len(content) if type(each) is CoordinateUpdate else size)
 
-    def _sound_keys(self, run: KeyRun) -> Iterable[Record | KeyRun | None]:
+    def _valid_keys(self, run: KeyRun) -> Iterable[Record | KeyRun | None]:
         self._count(len(run.keys))
-        return [run] if self._accept_keys(run) else map(self._if_sound, run.keys, run.sizes)
+        return [run] if self._accept_keys(run) else map(self._if_valid, run.keys, run.sizes)
 
     def _accept_keys(self, run: KeyRun) -> bool:
         """Adds the keys to the summary and returns True if all of them are valid."""
         try:
-            self._soundness.check_keys(run.keys)
+            self._validator.check_keys(run.keys)
         except BadRequest:
             return False
         self._tally.add(KeyValue, sum(run.sizes), len(run.keys))
         return True
 
-    def _if_sound(self, record: Record, size: int) -> Record | None:
-        if isinstance(record, KeyValue) and record.session and not self._soundness.has_session(record.session):
+    def _if_valid(self, record: Record, size: int) -> Record | None:
+        if isinstance(record, KeyValue) and record.session and not self._validator.has_session(record.session):
             self.report(finding(record, "it loses its lock, because the session is missing", is_kept=True))
             record = replace(record, session="")
         if type(record) is Session and self.is_from_consul:  # Consul also binds a session to the checks in its old field
             record = replace(record, node_checks=tuple(dict.fromkeys((*record.node_checks, *record.checks))))
         try:
-            self._soundness.check(record)
+            self._validator.check(record)
         except BadRequest as error:
             if not isinstance(record, CoordinateUpdate):  # Consul keeps the coordinates of nodes that are gone
                 self.report(finding(record, str(error)))
             return None
-        return self._taken(record, size)
+        return self._accept(record, size)
 
-    def _own_records(self, piece: bytes) -> Iterator[Record | KeyRun]:
+    def _rostra_records(self, piece: bytes) -> Iterator[Record | KeyRun]:
         """Yields the records of rostra's own format. rostra writes only records that it can restore, so an invalid one means a corrupt
         file."""
         self._frames.feed(piece)
         try:
             while frames := self._frames.take(FRAME_BATCH_SIZE):
                 self._count(len(frames))
-                if run := self._own_keys(frames):
+                if run := self._rostra_keys(frames):
                     yield run
                 else:
-                    yield from map(self._own_record, frames)
+                    yield from map(self._rostra_record, frames)
         except Conflict as error:
             raise BadSnapshot(str(error)) from None
 
-    def _own_keys(self, frames: Sequence[bytes]) -> KeyRun | None:
+    def _rostra_keys(self, frames: Sequence[bytes]) -> KeyRun | None:
         """Returns the frames as one run if they are all valid keys and follow a key."""
-        if CONTENT[self._kind_position] != "key" or (keys := decode_keys(frames)) is None:
+        if FRAME_KINDS[self._kind_position] != "key" or (keys := decode_keys(frames)) is None:
             return None
         run = KeyRun(keys, [LENGTH.size + len(data) for data in frames])
         return run if self._accept_keys(run) else None
 
-    def _own_record(self, data: bytes) -> Record:
+    def _rostra_record(self, data: bytes) -> Record:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content")
-        if kind is None or kind not in CONTENT[self._kind_position :]:
+        if kind is None or kind not in FRAME_KINDS[self._kind_position :]:
             raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
-        self._kind_position = CONTENT.index(kind)
+        self._kind_position = FRAME_KINDS.index(kind)
         record = from_frame(frame, kind)
         if len(data) <= SMALL_FRAME_BYTES:
-            self._soundness.reuse_frame(record, frame)
+            self._validator.reuse_frame(record, frame)
         try:
-            self._soundness.check(record)
+            self._validator.check(record)
         except BadRequest as error:
             raise Conflict(f"the snapshot is damaged: {' '.join(identify(record))}: {error}") from None
-        return self._taken(record, LENGTH.size + len(data))
+        return self._accept(record, LENGTH.size + len(data))
 
     def _count(self, records: int = 1) -> None:
         self._records += records
@@ -221,7 +221,7 @@ class SnapshotReader:
         if self.unlisted > MAX_UNLISTED:
             raise BadSnapshot(f"the snapshot has more than {MAX_UNLISTED} records that rostra cannot restore. {self.findings[-1]}")
 
-    def _taken(self, record: Record, size: int) -> Record:
+    def _accept(self, record: Record, size: int) -> Record:
         if type(record) in MAY_LOSE_EFFECTS:
             for effect in lost_effects(record):
                 self.report(finding(record, effect, is_kept=True))

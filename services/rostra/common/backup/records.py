@@ -90,7 +90,7 @@ class Restored(Struct, frozen=True, rename="pascal"):
     revived: tuple[str, ...] = ()
 
 
-class Kind(NamedTuple):
+class RecordKind(NamedTuple):
     """How reports refer to a type of record. ``plural`` is its name in the summary of a backup, and ``name`` returns the name of one
     record."""
 
@@ -103,25 +103,25 @@ def _key_name(record: KeyValue | DeletedKey) -> str:
     return record.key.decode(errors="backslashreplace")
 
 
-KINDS: Final[Mapping[type, Kind]] = {
-    Node: Kind("node", "nodes", lambda node: node.name),
-    ServiceOnNode: Kind("service", "services", lambda record: f"{record.node}/{record.service.id}"),
-    Check: Kind("check", "checks", lambda check: f"{check.node}/{check.check_id}"),
-    CoordinateUpdate: Kind("coordinate", "coordinates", lambda update: update.node),
-    Session: Kind("session", "sessions", lambda session: _described(session.id, session.name)),
-    KeyValue: Kind("key", "keys", _key_name),
-    DeletedKey: Kind("deleted key", "deleted keys", _key_name),
-    Policy: Kind("policy", "policies", lambda policy: policy.name),
-    Role: Kind("role", "roles", lambda role: role.name),
-    AuthMethod: Kind("auth method", "auth methods", lambda method: method.name),
-    BindingRule: Kind("binding rule", "binding rules", lambda rule: rule.id),
-    Token: Kind("token", "tokens", lambda token: _described(token.accessor_id, token.description)),
-    Bootstrap: Kind("bootstrap", "bootstraps", lambda bootstrap: ""),
-    PreparedQuery: Kind("query", "queries", lambda query: _described(query.id, query.name)),
-    HistoryPrefix: Kind("history prefix", "history prefixes", lambda prefix: prefix.prefix.decode(errors="backslashreplace")),
-    PastChange: Kind("key version", "key versions", lambda change: key_at(change.key).decode(errors="backslashreplace")),
-    ClusterLink: Kind("link", "links", lambda link: link.name),
-    AutopilotConfiguration: Kind("autopilot", "autopilot", lambda configuration: ""),
+KINDS: Final[Mapping[type, RecordKind]] = {
+    Node: RecordKind("node", "nodes", lambda node: node.name),
+    ServiceOnNode: RecordKind("service", "services", lambda record: f"{record.node}/{record.service.id}"),
+    Check: RecordKind("check", "checks", lambda check: f"{check.node}/{check.check_id}"),
+    CoordinateUpdate: RecordKind("coordinate", "coordinates", lambda update: update.node),
+    Session: RecordKind("session", "sessions", lambda session: _described(session.id, session.name)),
+    KeyValue: RecordKind("key", "keys", _key_name),
+    DeletedKey: RecordKind("deleted key", "deleted keys", _key_name),
+    Policy: RecordKind("policy", "policies", lambda policy: policy.name),
+    Role: RecordKind("role", "roles", lambda role: role.name),
+    AuthMethod: RecordKind("auth method", "auth methods", lambda method: method.name),
+    BindingRule: RecordKind("binding rule", "binding rules", lambda rule: rule.id),
+    Token: RecordKind("token", "tokens", lambda token: _described(token.accessor_id, token.description)),
+    Bootstrap: RecordKind("bootstrap", "bootstraps", lambda bootstrap: ""),
+    PreparedQuery: RecordKind("query", "queries", lambda query: _described(query.id, query.name)),
+    HistoryPrefix: RecordKind("history prefix", "history prefixes", lambda prefix: prefix.prefix.decode(errors="backslashreplace")),
+    PastChange: RecordKind("key version", "key versions", lambda change: key_at(change.key).decode(errors="backslashreplace")),
+    ClusterLink: RecordKind("link", "links", lambda link: link.name),
+    AutopilotConfiguration: RecordKind("autopilot", "autopilot", lambda configuration: ""),
 }
 """The kind of each record type, in the order of a summary."""
 

@@ -85,13 +85,13 @@ def private_keys(text: str) -> list[X25519PrivateKey]:
     return keys
 
 
-class Sealer:
+class Encryptor:
     """Encrypts one file. It knows that file's symmetric key, so it can also read the file back without a private key."""
 
     def __init__(self, recipient: str) -> None:
-        theirs, ours = public_key(recipient), X25519PrivateKey.generate()
-        share, file_key, nonce = ours.public_key().public_bytes_raw(), os.urandom(FILE_KEY_BYTES), os.urandom(NONCE_BYTES)
-        wrapped = _wrapper(ours.exchange(theirs), share, theirs).encrypt(bytes(12), file_key, None)
+        recipient_key, ephemeral_key = public_key(recipient), X25519PrivateKey.generate()
+        share, file_key, nonce = ephemeral_key.public_key().public_bytes_raw(), os.urandom(FILE_KEY_BYTES), os.urandom(NONCE_BYTES)
+        wrapped = _wrapping_cipher(ephemeral_key.exchange(recipient_key), share, recipient_key).encrypt(bytes(12), file_key, None)
         header = b"%s\n-> X25519 %s\n%s\n---" % (_VERSION, _base64(share), _base64(wrapped))
         self._head = b"%s %s\n%s" % (header, _mac(file_key, header), nonce)
         self._cipher = ChaCha20Poly1305(_derived(file_key, nonce, b"payload"))
@@ -107,12 +107,12 @@ class Sealer:
             yield b"".join(self._cipher.encrypt(*chunk, None) for chunk in chunks.feed(piece))
         yield self._cipher.encrypt(*chunks.last(), None)
 
-    def reader(self) -> Opener:
+    def reader(self) -> Decryptor:
         """Returns a decryptor for the file that ``seal`` has produced."""
-        return Opener(self._cipher, self._head)
+        return Decryptor(self._cipher, self._head)
 
 
-class Opener:
+class Decryptor:
     """Decrypts a file whose header is already known. Its methods raise ``BadSnapshot``. The file is complete only when ``finish`` has
     returned."""
 
@@ -128,16 +128,16 @@ class Opener:
                 raise BadSnapshot(_CORRUPT_HEADER)
             self._head, data = self._head[len(data) :], data[len(self._head) :]
         for chunk in self._chunks.feed(data):
-            yield self._opened(*chunk)
+            yield self._decrypt(*chunk)
 
     def finish(self) -> bytes:
         """Decrypts and returns the last chunk."""
-        data = self._opened(*self._chunks.last())
+        data = self._decrypt(*self._chunks.last())
         if not data and self._chunks.count:
             raise BadSnapshot("the sealed snapshot is damaged: its last chunk is empty")
         return data
 
-    def _opened(self, nonce: bytes, chunk: bytes) -> bytes:
+    def _decrypt(self, nonce: bytes, chunk: bytes) -> bytes:
         try:
             return self._cipher.decrypt(nonce, chunk, None)
         except InvalidTag:
@@ -145,28 +145,28 @@ class Opener:
 
 
 def seal(pieces: Iterable[bytes], recipient: str) -> Iterator[bytes]:
-    """Encrypts a stream to the recipient. See ``Sealer.seal``."""
-    return Sealer(recipient).seal(pieces)
+    """Encrypts a stream to the recipient. See ``Encryptor.seal``."""
+    return Encryptor(recipient).seal(pieces)
 
 
 def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterator[bytes]:
     """Returns an iterator over the decrypted file. The call itself reads the header, and raises ``WrongKey`` or ``BadSnapshot``. The
     iterator raises ``BadSnapshot``."""
-    rest, held = _without_armor(iter(pieces)), b""
-    while (end := _HEADER_END.search(held, 0, MAX_HEADER_BYTES)) is None:
-        if len(held) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
+    rest, buffer = _without_armor(iter(pieces)), b""
+    while (end := _HEADER_END.search(buffer, 0, MAX_HEADER_BYTES)) is None:
+        if len(buffer) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
             raise BadSnapshot(_CORRUPT_HEADER)
-        held += piece
-    header = held[: end.start() + len(b"\n---")]
+        buffer += piece
+    header = buffer[: end.start() + len(b"\n---")]
     file_key = _file_key(header.removesuffix(b"---"), keys)
     if not hmac.compare_digest(_mac(file_key, header), end[1]):
         raise BadSnapshot(_CORRUPT_HEADER)
-    opener = Opener(ChaCha20Poly1305(_derived(file_key, end[0][-NONCE_BYTES:], b"payload")))
+    decryptor = Decryptor(ChaCha20Poly1305(_derived(file_key, end[0][-NONCE_BYTES:], b"payload")))
 
     def plain() -> Iterator[bytes]:
-        for piece in chain([held[end.end() :]], rest):
-            yield from opener.feed(piece)
-        if last := opener.finish():
+        for piece in chain([buffer[end.end() :]], rest):
+            yield from decryptor.feed(piece)
+        if last := decryptor.finish():
             yield last
 
     return plain()
@@ -179,21 +179,21 @@ def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
     if SEALED_MAGIC.startswith(first[:1]):
         yield from chain([first], pieces)
         return
-    held, is_in_armor = b"", False
+    buffer, is_in_armor = b"", False
     for piece in chain([first], pieces):
-        held += without_spacing(piece)
-        if not is_in_armor and held.startswith(ARMOR_BEGIN):
-            held, is_in_armor = held.removeprefix(ARMOR_BEGIN), True
+        buffer += without_spacing(piece)
+        if not is_in_armor and buffer.startswith(ARMOR_BEGIN):
+            buffer, is_in_armor = buffer.removeprefix(ARMOR_BEGIN), True
         if is_in_armor:
-            size = len(held.partition(b"-")[0]) // 4 * 4
+            size = len(buffer.partition(b"-")[0]) // 4 * 4
             try:
-                data, held = base64.b64decode(held[:size], validate=True), held[size:]
+                data, buffer = base64.b64decode(buffer[:size], validate=True), buffer[size:]
             except ValueError:
                 break
             yield data
-        if len(held) > len(ARMOR_BEGIN):
+        if len(buffer) > len(ARMOR_BEGIN):
             break
-    if not is_in_armor or held != _ARMOR_END:
+    if not is_in_armor or buffer != _ARMOR_END:
         raise BadSnapshot("the sealed snapshot is damaged or cut off: its ASCII armor cannot be read")
 
 
@@ -204,33 +204,33 @@ class _Chunks:
     def __init__(self, size: int) -> None:
         self.count = 0
         self._size = size
-        self._held = bytearray()
+        self._buffer = bytearray()
 
     def feed(self, data: bytes) -> Iterator[tuple[bytes, bytes]]:
-        self._held += data
-        while len(self._held) > self._size:
-            chunk = self.count.to_bytes(11) + b"\x00", bytes(self._held[: self._size])
-            del self._held[: self._size]
+        self._buffer += data
+        while len(self._buffer) > self._size:
+            chunk = self.count.to_bytes(11) + b"\x00", bytes(self._buffer[: self._size])
+            del self._buffer[: self._size]
             self.count += 1
             yield chunk
 
     def last(self) -> tuple[bytes, bytes]:
-        return self.count.to_bytes(11) + b"\x01", bytes(self._held)
+        return self.count.to_bytes(11) + b"\x01", bytes(self._buffer)
 
 
 def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
-    for share, wrapped in _own_stanzas(header):
+    for share, wrapped in _x25519_stanzas(header):
         for key in keys:
             try:
                 shared = key.exchange(X25519PublicKey.from_public_bytes(share))
             except ValueError:  # a wrong length, or a point of low order
                 raise BadSnapshot(_CORRUPT_HEADER) from None
             with suppress(InvalidTag):
-                return _wrapper(shared, share, key.public_key()).decrypt(bytes(12), wrapped, None)
+                return _wrapping_cipher(shared, share, key.public_key()).decrypt(bytes(12), wrapped, None)
     raise WrongKey("it was sealed to another key")
 
 
-def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
+def _x25519_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
     """Returns the ephemeral share and the wrapped file key of each X25519 stanza. Stanzas of other types are only checked for syntax."""
     if not header.startswith(_VERSION + b"\n"):
         raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
@@ -249,7 +249,7 @@ def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
     return found
 
 
-def _wrapper(shared: bytes, share: bytes, recipient: X25519PublicKey) -> ChaCha20Poly1305:
+def _wrapping_cipher(shared: bytes, share: bytes, recipient: X25519PublicKey) -> ChaCha20Poly1305:
     return ChaCha20Poly1305(_derived(shared, share + recipient.public_bytes_raw(), _VERSION + b"/X25519"))
 
 

@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, NamedTuple
 
 from rostra.common.backup import archive
-from rostra.common.backup.archive import BadSnapshot, description_in
-from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, Stored
+from rostra.common.backup.archive import BadSnapshot, read_meta
+from rostra.common.backup.destinations import CONNECTIONS, Bucket, Directory, StoredFile
 from rostra.common.backup.newest import Candidate, choose, saved_s
 from rostra.common.backup.other_files import is_log_or_marker, is_other_archive, may_be_backup
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
@@ -38,7 +38,7 @@ log = logging.getLogger("rostra.agent")
 KEY_VARIABLE: Final = "ROSTRA_BACKUP_KEY_FILE"
 PART_BYTES: Final = 128 * 1024
 MAX_KEY_FILE_BYTES: Final = 1 << 20
-AHEAD_S: Final = 86400
+MAX_CLOCK_AHEAD_S: Final = 86400
 """A backup whose time is further in the future than this comes from a wrong clock."""
 MAX_SERVERS: Final = 32
 """The maximum number of servers per cluster whose files are opened. Those that saved most recently are chosen."""
@@ -60,19 +60,19 @@ class StoredBackup(NamedTuple):
 def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator[bytes]]]:
     """Opens a backup from which a cluster can be bootstrapped. Yields its path or URL, and its decrypted content in parts. Logs the files
     that were skipped."""
-    keys = Keys(key_file)
+    keys = BackupKeys(key_file)
     with open_stored(source, keys, needs_secrets=True) as stored:
         for note in stored.notes:
             log.warning("a backup is passed over", extra={"reason": note})
         parts, is_sealed = peek_seal(stored.parts)
-        yield stored.name, keys.unsealed(stored.name, parts) if is_sealed else parts
+        yield stored.name, keys.decrypt(stored.name, parts) if is_sealed else parts
 
 
 @contextmanager
-def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
+def open_stored(source: str, keys: BackupKeys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
     """Opens a backup without decrypting it. ``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix means its newest backup
     (``newest.choose``)."""
-    with _explained(f"Error opening snapshot file: open {source}"):
+    with _as_bad_request(f"Error opening snapshot file: open {source}"):
         name, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
         try:
@@ -85,7 +85,7 @@ def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iter
 
 def parts_of(file: IO[bytes], name: str) -> Iterator[bytes]:
     while True:
-        with _explained(f"Error reading snapshot file: {name}"):
+        with _as_bad_request(f"Error reading snapshot file: {name}"):
             part = file.read(PART_BYTES)
         if not part:
             return
@@ -115,11 +115,11 @@ def read_keys(key_file: str) -> list[X25519PrivateKey]:
 
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
-    with _explained(f"Error reading the backup key {key_file}"), open(key_file, "rb") as file:
+    with _as_bad_request(f"Error reading the backup key {key_file}"), open(key_file, "rb") as file:
         return private_keys(as_utf8(file.read(MAX_KEY_FILE_BYTES)).decode("utf-8-sig", errors="replace"))
 
 
-class Keys:
+class BackupKeys:
     """The private keys in ``key_path(key_file)``. The file is read when it is first needed, and only once, because it may be a pipe."""
 
     def __init__(self, key_file: str) -> None:
@@ -134,7 +134,7 @@ class Keys:
                 self._keys = read_keys(self.path)
             return self._keys
 
-    def unsealed(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
+    def decrypt(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
         """Returns an iterator over the decrypted file. The call itself raises ``WrongKey`` for a missing or wrong key."""
         from rostra.common.backup.seal import WrongKey, recipient_of, unseal
 
@@ -149,39 +149,39 @@ class Keys:
 def list_backups(source: str, key_file: str = "") -> list[Candidate]:
     """Returns the backups in a directory or below ``s3://BUCKET/PREFIX``, the oldest first. Files with the name of a scheduled backup are
     not opened."""
-    with _explained(f"Error listing {source}"):
+    with _as_bad_request(f"Error listing {source}"):
         destination = _bucket(source) or Directory(Path(source))
-        files = _visible(destination)
-        found = [named for each in files if (named := _by_name(destination, each))]
-        found += _described(destination, [each for each in files if not _by_name(destination, each)], Keys(key_file))
+        files = _visible_files(destination)
+        found = [named for each in files if (named := _candidate_from_name(destination, each))]
+        found += _inspect_all(destination, [each for each in files if not _candidate_from_name(destination, each)], BackupKeys(key_file))
         backups = [each for each in found if not each.is_other]
         return sorted(backups, key=lambda each: (each.time_s, each.meta.index if each.meta else 0, each.source))
 
 
-def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
+def _open(source: str, keys: BackupKeys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
     """Resolves the source to one file. Returns its name, the notes about other files, the open file and its size."""
     destination: Bucket | Directory
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
-        above = _bucket(prefix) if name and prefix != "s3:/" else None
+        parent = _bucket(prefix) if name and prefix != "s3:/" else None
         try:
-            destination, files = bucket, [] if above and source.endswith((ENDING, SEALED_ENDING)) else _visible(bucket)
+            destination, files = bucket, [] if parent and source.endswith((ENDING, SEALED_ENDING)) else _visible_files(bucket)
         except Exception as refusal:
-            if above is None or not hasattr(refusal, "response"):
+            if parent is None or not hasattr(refusal, "response"):
                 raise
             try:
-                return source, (), *above.read(name)  # reading an object needs no permission to list
+                return source, (), *parent.read(name)  # reading an object needs no permission to list
             except Exception:
                 raise refusal from None
-        if not files and above is not None:
-            return source, (), *above.read(name)
+        if not files and parent is not None:
+            return source, (), *parent.read(name)
     elif os.path.isdir(source):
         destination = Directory(Path(source))
-        files = _visible(destination)
+        files = _visible_files(destination)
     else:
         file = open(source, "rb")  # noqa: SIM115 (the caller closes it)
         return source, (), file, size_of(file)
-    candidates = _described(destination, _worth_opening(files), keys)
+    candidates = _inspect_all(destination, _worth_opening(files), keys)
     if all(each.is_other for each in candidates):
         raise ValueError("it has no file that is a backup")
     try:
@@ -202,64 +202,68 @@ def _bucket(source: str) -> Bucket | None:
     return Bucket(*parts)
 
 
-def _visible(destination: Directory | Bucket) -> list[Stored]:
+def _visible_files(destination: Directory | Bucket) -> list[StoredFile]:
     """Returns the files whose names are not hidden. A file that is still being written has a hidden name."""
     files = [*destination.files(), *(destination.broken_links() if isinstance(destination, Directory) else ())]
     return [each for each in files if each.name and not each.name.startswith(".")]
 
 
-def _scheduled(name: str) -> tuple[str, str, int] | None:
+def _parse_scheduled_name(name: str) -> tuple[str, str, int] | None:
     """Returns the cluster, the server's prefix and the time in the name of a scheduled backup, or None for any other name."""
     return (found[1], *named) if (named := prefix_and_time(name)) and (found := _CLUSTER.match(named[0])) else None
 
 
-def _by_name(destination: Directory | Bucket, file: Stored) -> Candidate | None:
+def _candidate_from_name(destination: Directory | Bucket, file: StoredFile) -> Candidate | None:
     """Returns what the name of a scheduled backup says about it, or None for any other file."""
-    if (named := _scheduled(file.name)) is None:
+    if (named := _parse_scheduled_name(file.name)) is None:
         return None
-    return Candidate(destination.where(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
+    return Candidate(destination.location_of(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
 
 
-def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
+def _worth_opening(files: Sequence[StoredFile]) -> list[StoredFile]:
     """Returns the last scheduled backup of each server, and all files with other names. A backup with a time in the future does not hide
     the earlier ones."""
     now_s, others = time.time(), []
-    last: defaultdict[str, dict[tuple[str, bool, bool], tuple[int, Stored]]] = defaultdict(dict)
+    last: defaultdict[str, dict[tuple[str, bool, bool], tuple[int, StoredFile]]] = defaultdict(dict)
     for each in files:
-        if (named := _scheduled(each.name)) is None:
+        if (named := _parse_scheduled_name(each.name)) is None:
             others.append(each)
         else:
             cluster, server, time_s = named
-            key = server, time_s > now_s, time_s > now_s + AHEAD_S
+            key = server, time_s > now_s, time_s > now_s + MAX_CLOCK_AHEAD_S
             last[cluster][key] = max(last[cluster].get(key, (time_s, each)), (time_s, each))
     return others + [each for servers in last.values() for _, each in sorted(servers.values())[-MAX_SERVERS:]]
 
 
 def _before_unreadable(
-    destination: Directory | Bucket, files: Sequence[Stored], opened: Sequence[Candidate], keys: Keys
+    destination: Directory | Bucket, files: Sequence[StoredFile], opened: Sequence[Candidate], keys: BackupKeys
 ) -> list[Candidate]:
     """Returns the readable ones among the skipped files of each cluster that has an unreadable scheduled backup."""
     clusters, sources = {each.named_cluster for each in opened if each.meta is None}, {each.source for each in opened}
     skipped = [
-        each for each in files if (named := _by_name(destination, each)) and named.cluster in clusters and named.source not in sources
+        each
+        for each in files
+        if (named := _candidate_from_name(destination, each)) and named.cluster in clusters and named.source not in sources
     ]
-    return [each for each in _described(destination, skipped, keys) if each.meta is not None]
+    return [each for each in _inspect_all(destination, skipped, keys) if each.meta is not None]
 
 
-def _described(destination: Directory | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
+def _inspect_all(destination: Directory | Bucket, files: Sequence[StoredFile], keys: BackupKeys) -> list[Candidate]:
     """Reads the start of each file, and returns the candidates. Omits only files whose start shows that they are not backups."""
-    describe = partial(_describe, destination, keys)
+    inspect_file = partial(_inspect, destination, keys)
     if isinstance(destination, Directory):
-        return list(filter(None, map(describe, files)))
+        return list(filter(None, map(inspect_file, files)))
     from concurrent.futures import ThreadPoolExecutor  # imported only for a bucket
 
     with ThreadPoolExecutor(CONNECTIONS, "backup") as pool:
-        return list(filter(None, pool.map(describe, files)))
+        return list(filter(None, pool.map(inspect_file, files)))
 
 
-def _describe(destination: Directory | Bucket, keys: Keys, file: Stored) -> Candidate | None:
-    found = _by_name(destination, file) or Candidate(destination.where(file.name), file.size, file.time_s, is_sealed=False)
-    with closing(destination.start_of(file)) as start:
+def _inspect(destination: Directory | Bucket, keys: BackupKeys, file: StoredFile) -> Candidate | None:
+    found = _candidate_from_name(destination, file) or Candidate(
+        destination.location_of(file.name), file.size, file.time_s, is_sealed=False
+    )
+    with closing(destination.read_chunks(file)) as start:
         try:
             head = _head_of(start)
         except Exception as error:  # including botocore's errors
@@ -271,7 +275,7 @@ def _describe(destination: Directory | Bucket, keys: Keys, file: Stored) -> Cand
         if is_sealed:
             keys.load()  # raises here, so that a bad key file is not blamed on this backup
         try:
-            meta = description_in(keys.unsealed("it", parts) if is_sealed else parts)
+            meta = read_meta(keys.decrypt("it", parts) if is_sealed else parts)
         except BadSnapshot as error:
             return found._replace(problem=_reason(error), is_other=_is_other(destination, keys, file, head))
         except Exception as error:
@@ -279,16 +283,16 @@ def _describe(destination: Directory | Bucket, keys: Keys, file: Stored) -> Cand
     return found._replace(meta=meta, time_s=found.time_s if found.named_cluster else int(saved_s(meta)) or found.time_s)
 
 
-def _is_other(destination: Directory | Bucket, keys: Keys, file: Stored, head: bytes) -> bool:
+def _is_other(destination: Directory | Bucket, keys: BackupKeys, file: StoredFile, head: bytes) -> bool:
     """Whether a file without valid metadata belongs to another program. ``head`` is its start."""
     if file.name.endswith((ENDING, SEALED_ENDING)):
         return False
     is_sealed = archive.is_sealed(head)
     if not is_sealed and not head.startswith(archive.GZIP_MAGIC):
         return is_log_or_marker(file.name)
-    with closing(destination.start_of(file)) as parts:
+    with closing(destination.read_chunks(file)) as parts:
         try:
-            return is_other_archive(file.name, keys.unsealed("it", parts) if is_sealed else parts)
+            return is_other_archive(file.name, keys.decrypt("it", parts) if is_sealed else parts)
         except Exception:  # including botocore's errors; the caller reports the file as unreadable
             return False
 
@@ -306,10 +310,10 @@ def _reason(error: Exception) -> str:
 
 
 @contextmanager
-def _explained(doing: str) -> Iterator[None]:
+def _as_bad_request(context: str) -> Iterator[None]:
     try:
         yield
     except RostraError:
         raise
     except Exception as error:  # botocore and urllib3 have no common base
-        raise BadRequest(f"{doing}: {_reason(error)}") from None
+        raise BadRequest(f"{context}: {_reason(error)}") from None

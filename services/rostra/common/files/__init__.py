@@ -1,7 +1,7 @@
 """Writes and locks files.
 
 ``durable``           writes files that survive a power failure; ``locks`` locks their directory
-``disk_threads``      threads for file I/O; ``late_writes`` queues the latest write of each file for them
+``disk_threads``      threads for file I/O; ``write_behind`` queues the latest write of each file for them
 ``memory_files``      in-memory files for secrets
 ``shared_directory``  locates rostra's files in a data directory that Consul has used
 """

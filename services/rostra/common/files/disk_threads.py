@@ -28,16 +28,16 @@ class DiskThreads(Executor):
         self._free = limit
         self._name = name
         self._calls: deque[tuple[Future[Any], Callable[[], object]]] = deque()
-        self._news = threading.Condition()
+        self._condition = threading.Condition()
         self._has_idle = False
         self._is_closed = False
 
     def submit(self, work: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         result: Future[T] = Future()
-        with self._news:
+        with self._condition:
             if self._has_idle:
                 self._has_idle = False
-                self._news.notify()
+                self._condition.notify()
             elif self._free:
                 threading.Thread(target=self._run, name=self._name, daemon=True).start()
                 self._free -= 1
@@ -46,10 +46,10 @@ class DiskThreads(Executor):
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Lets the threads exit after the last call. It neither waits nor cancels."""
-        with self._news:
+        with self._condition:
             self._is_closed = True
             self._has_idle = False
-            self._news.notify()
+            self._condition.notify()
 
     def _run(self) -> None:
         while self._run_next():
@@ -57,13 +57,13 @@ class DiskThreads(Executor):
 
     def _run_next(self) -> bool:
         """Runs the next call. Returns False if this thread is no longer needed."""
-        with self._news:
+        with self._condition:
             while not self._calls:
                 if self._has_idle or self._is_closed:
                     self._free += 1
                     return False
                 self._has_idle = True
-                self._news.wait()
+                self._condition.wait()
             result, work = self._calls.popleft()
         if result.set_running_or_notify_cancel():
             try:

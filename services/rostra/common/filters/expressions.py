@@ -37,7 +37,7 @@ _TOKEN: Final = re.compile(
 _ESCAPE: Final = re.compile(r"\\(?:([abfnrtv\\\"'])|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-7]{3}))")
 _LETTERS: Final = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _VALUES: Final = frozenset({"string", "raw", "number", "word"})
-_TRUTHS: Final = {"1": True, "t": True, "T": True, "TRUE": True, "true": True, "True": True} | {
+_BOOLEANS: Final = {"1": True, "t": True, "T": True, "TRUE": True, "true": True, "True": True} | {
     "0": False, "f": False, "F": False, "FALSE": False, "false": False, "False": False
 }  # fmt: skip
 
@@ -145,7 +145,7 @@ class _Parser:
                 self._expect(")")
                 return inner
             test = self._match()
-            return self._doubtful(test) if self._schema.has_unknowns else test
+            return self._fail_closed(test) if self._schema.has_unknowns else test
         finally:
             self._depth -= 1
 
@@ -199,9 +199,9 @@ class _Parser:
         if self._size_of_patterns > MAX_SIZE:
             raise _error(self._text, token.offset, "the patterns are too large")
         test = selected.predicate(lambda found: (found is not None and compile_pattern(pattern).is_found_in(found)) is not negated)
-        return self._doubtful(test)
+        return self._fail_closed(test)
 
-    def _doubtful(self, test: Predicate) -> Predicate:
+    def _fail_closed(self, test: Predicate) -> Predicate:
         """Wraps a test for the case that a value is unknown, or too long for a pattern. The test then returns the result that counts
         against the whole expression: False, or True under an odd number of ``not``."""
         result = self._negations % 2 == 1
@@ -225,8 +225,8 @@ class _Parser:
                 return text
             case FieldKind.NUMBER if re.fullmatch(r"[+-]?[0-9]{1,19}", text):
                 return int(text)
-            case FieldKind.TRUTH if text in _TRUTHS:
-                return _TRUTHS[text]
+            case FieldKind.TRUTH if text in _BOOLEANS:
+                return _BOOLEANS[text]
             case FieldKind.NUMBER | FieldKind.TRUTH:
                 word = "a whole number" if selected.kind is FieldKind.NUMBER else "true or false"
                 raise _error(self._text, token.offset, f'"{text}" is not {word}, which "{selected.name}" is')

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from operator import itemgetter
 from typing import Any, Final, TypeAlias
 
-from rostra.common.filters.selectors import Field, FieldKind, Get, Schema, UnknownValue
+from rostra.common.filters.selectors import Field, FieldKind, Getter, Schema, UnknownValue
 
 Identity: TypeAlias = Mapping[str, Mapping[str, Any]]
 """``{"value": {"user": "bob"}, "list": {"groups": ("ops",)}}``, or for Kubernetes ``{"serviceaccount": {"name": …, "namespace": …,
@@ -40,7 +40,7 @@ class MappedClaims(Mapping[str, Any]):
         return len(self._known)
 
 
-def _part(name: str) -> Get:
+def _part(name: str) -> Getter:
     def get(identity: Identity) -> Mapping[str, Any]:
         if name not in identity:
             raise UnknownValue(f'this type of auth method has no "{name}"')

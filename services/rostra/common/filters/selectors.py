@@ -13,7 +13,7 @@ from rostra.common.model.catalog import Locality
 from rostra.common.model.proxies import proxy_fields
 from rostra.errors import RostraError
 
-Get: TypeAlias = Callable[[Any], Any]
+Getter: TypeAlias = Callable[[Any], Any]
 
 
 class UnknownValue(RostraError):
@@ -37,7 +37,7 @@ class Field(Struct, frozen=True):
     ``items`` is the kind of its values."""
 
     kind: FieldKind
-    get: Get
+    get: Getter
     inner: Schema | None = None
     items: FieldKind = FieldKind.TEXT
 
@@ -59,7 +59,7 @@ class Selected(Struct, frozen=True):
 
     name: str
     kind: FieldKind
-    steps: Sequence[tuple[Get, bool]]
+    steps: Sequence[tuple[Getter, bool]]
 
     def predicate(self, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
         """Returns a predicate on records: whether the selected value, or any of several, passes ``test``."""
@@ -70,7 +70,7 @@ class Selected(Struct, frozen=True):
 
 def select(schema: Schema, parts: Sequence[str]) -> Selected | None:
     """Returns the selector with these parts, or None if the schema does not have it."""
-    steps: list[tuple[Get, bool]] = []
+    steps: list[tuple[Getter, bool]] = []
     field = Field(FieldKind.RECORD, lambda record: record, schema)
     for part in parts:
         if field.kind is FieldKind.MAP:
@@ -85,15 +85,15 @@ def select(schema: Schema, parts: Sequence[str]) -> Selected | None:
     return Selected(".".join(parts), field.kind, tuple(steps))
 
 
-def _one_of(get: Get, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
+def _one_of(get: Getter, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
     return lambda record: test(get(record) if record is not None else None)
 
 
-def _any_of(get: Get, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
+def _any_of(get: Getter, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
     return lambda record: any(test(item) for item in (get(record) if record is not None else ()))
 
 
-def _item(key: str) -> Get:
+def _item(key: str) -> Getter:
     return lambda found: found.get(key)
 
 
@@ -105,7 +105,7 @@ def _number(path: str) -> Field:
     return Field(FieldKind.NUMBER, attrgetter(path))
 
 
-def _truth(path: str) -> Field:
+def _boolean(path: str) -> Field:
     return Field(FieldKind.TRUTH, attrgetter(path))
 
 
@@ -129,32 +129,32 @@ def _in_json(**fields: FieldKind | Schema | list[Schema]) -> Schema:
             return Field(FieldKind.RECORD, methodcaller("get", name, {}), kind)
         if isinstance(kind, list):
             return Field(FieldKind.LIST, methodcaller("get", name, ()), kind[0])
-        return Field(kind, methodcaller("get", name, {_TEXT: "", _NUMBER: 0, _TRUTH: False}[kind]))
+        return Field(kind, methodcaller("get", name, {_TEXT: "", _NUMBER: 0, _BOOLEAN: False}[kind]))
 
     return Schema({name: field(name, kind) for name, kind in fields.items()})
 
 
-_TEXT, _NUMBER, _TRUTH = FieldKind.TEXT, FieldKind.NUMBER, FieldKind.TRUTH
+_TEXT, _NUMBER, _BOOLEAN = FieldKind.TEXT, FieldKind.NUMBER, FieldKind.TRUTH
 _ADDRESS: Final = Schema({"Address": _text("address"), "Port": _number("port")})
 _WEIGHTS: Final = Schema({"Passing": _number("passing"), "Warning": _number("warning")})
 
-_PORT: Final = Schema({"Default": _truth("default"), "Name": _text("name"), "Port": _number("port")})
+_PORT: Final = Schema({"Default": _boolean("default"), "Name": _text("name"), "Port": _number("port")})
 _LOCALITY: Final = Schema({"Region": _text("region"), "Zone": _text("zone")})
-_NOWHERE: Final = Locality()
+_NO_LOCALITY: Final = Locality()
 
 _MODE: Final = _in_json(Mode=_TEXT)
 _UPSTREAM: Final = _in_json(
     Datacenter=_TEXT, DestinationName=_TEXT, DestinationNamespace=_TEXT, DestinationType=_TEXT, LocalBindAddress=_TEXT,
     LocalBindPort=_NUMBER, MeshGateway=_MODE,
 )  # fmt: skip
-_PATH: Final = _in_json(ListenerPort=_NUMBER, LocalPathPort=_NUMBER, ParsedFromCheck=_TRUTH, Path=_TEXT, Protocol=_TEXT)
+_PATH: Final = _in_json(ListenerPort=_NUMBER, LocalPathPort=_NUMBER, ParsedFromCheck=_BOOLEAN, Path=_TEXT, Protocol=_TEXT)
 _PROXY: Final = _in_json(
     DestinationServiceID=_TEXT, DestinationServiceName=_TEXT, LocalServiceAddress=_TEXT, LocalServicePort=_NUMBER, Mode=_TEXT,
     MeshGateway=_MODE, Upstreams=[_UPSTREAM],
-    Expose=_in_json(Checks=_TRUTH, Paths=[_PATH]),
+    Expose=_in_json(Checks=_BOOLEAN, Paths=[_PATH]),
     TransparentProxy=_in_json(OutboundListenerPort=_NUMBER),
 )  # fmt: skip
-_CONNECT: Final = Schema({"Native": _truth("connect_native")})
+_CONNECT: Final = Schema({"Native": _boolean("connect_native")})
 
 CHECK: Final = Schema({
     "CheckID": _text("check_id"),
@@ -172,10 +172,10 @@ CHECK: Final = Schema({
 SERVICE: Final = Schema({
     "Address": _text("address"),
     "Connect": Field(FieldKind.RECORD, lambda service: service, _CONNECT),
-    "EnableTagOverride": _truth("enable_tag_override"),
+    "EnableTagOverride": _boolean("enable_tag_override"),
     "ID": _text("id"),
     "Kind": _text("kind"),
-    "Locality": Field(FieldKind.RECORD, lambda service: service.locality or _NOWHERE, _LOCALITY),
+    "Locality": Field(FieldKind.RECORD, lambda service: service.locality or _NO_LOCALITY, _LOCALITY),
     "Meta": _map("meta"),
     "Port": _number("port"),
     "Ports": Field(FieldKind.LIST, attrgetter("ports"), _PORT),
@@ -219,28 +219,28 @@ class Schemas(Struct, frozen=True):
 
 def schemas_of(datacenter: str) -> Schemas:
     """Creates the schemas for a datacenter. Call this once for each process: compiled filters are cached by schema identity."""
-    own = Field(FieldKind.TEXT, lambda _: datacenter)
+    datacenter_field = Field(FieldKind.TEXT, lambda _: datacenter)
     node = Schema({
         "Address": _text("address"),
-        "Datacenter": own,
+        "Datacenter": datacenter_field,
         "ID": _text("id"),
-        "Locality": Field(FieldKind.RECORD, lambda node: node.locality or _NOWHERE, _LOCALITY),
+        "Locality": Field(FieldKind.RECORD, lambda node: node.locality or _NO_LOCALITY, _LOCALITY),
         "Meta": _map("meta"),
         "Node": _text("name"),
         "TaggedAddresses": _map("tagged_addresses"),
     })  # fmt: skip
     catalog_service = Schema({
         "Address": _text("node.address"),
-        "Datacenter": own,
+        "Datacenter": datacenter_field,
         "ID": _text("node.id"),
         "Node": _text("node.name"),
         "NodeMeta": _map("node.meta"),
         "ServiceAddress": _text("service.address"),
         "ServiceConnect": _record("service", _CONNECT),
-        "ServiceEnableTagOverride": _truth("service.enable_tag_override"),
+        "ServiceEnableTagOverride": _boolean("service.enable_tag_override"),
         "ServiceID": _text("service.id"),
         "ServiceKind": _text("service.kind"),
-        "ServiceLocality": Field(FieldKind.RECORD, lambda found: found.service.locality or _NOWHERE, _LOCALITY),
+        "ServiceLocality": Field(FieldKind.RECORD, lambda found: found.service.locality or _NO_LOCALITY, _LOCALITY),
         "ServiceMeta": _map("service.meta"),
         "ServiceName": _text("service.name"),
         "ServicePort": _number("service.port"),

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from rostra.common.files.disk_threads import on_disk
-from rostra.common.kubernetes.kubeconfig import Access, read_access
+from rostra.common.kubernetes.kubeconfig import ApiAccess, read_access
 from rostra.common.model.addresses import host_port
 from rostra.common.net.http_exchange import ExchangeError, Response, Tail, exchange
 from rostra.common.net.http_route import HttpRoute, endpoint, http_url
@@ -65,7 +65,7 @@ class Api:
 
     def __init__(self, kubeconfig: str) -> None:
         self._kubeconfig = kubeconfig
-        self._kept: Access | None = None
+        self._cached_access: ApiAccess | None = None
 
     async def read(self, path: str, kind: type[T], timeout_s: float) -> T:
         """Returns one object."""
@@ -81,36 +81,36 @@ class Api:
             if not (rest := page.metadata.rest):
                 return
 
-    async def watch(self, path: str, query: Mapping[str, str], kind: type[T], version: str, take: Callable[[T, bool], None]) -> str:
+    async def watch(self, path: str, query: Mapping[str, str], kind: type[T], version: str, on_change: Callable[[T, bool], None]) -> str:
         """Calls the callback with ``(item, exists)`` for each change after ``version``, until the server closes the watch. Returns the
         version from which the next watch continues."""
 
-        def take_line(line: bytes) -> None:
+        def on_line(line: bytes) -> None:
             nonlocal version
             event = _decoded(line, _Event)
             if event.type == "ERROR":
                 raise _refusal(_decoded(event.object, _Status))
             if event.type != "BOOKMARK":
-                take(_decoded(event.object, kind), event.type != "DELETED")
+                on_change(_decoded(event.object, kind), event.type != "DELETED")
             version = _decoded(event.object, _Versioned).metadata.version
 
         watching = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version, "timeoutSeconds": str(WATCH_S)}
-        await self._get(path, {**query, **watching}, WATCH_S + TIMEOUT_S, _Lines(take_line))
+        await self._get(path, {**query, **watching}, WATCH_S + TIMEOUT_S, _Lines(on_line))
         return version
 
     async def _get(self, path: str, query: Mapping[str, str], timeout_s: float, lines: _Lines | None = None) -> bytes:
         # Files are read for each request, because their tokens are rotated. A plugin's credentials are cached until a request fails.
-        kept, self._kept = self._kept, None
-        access = kept or await on_disk(read_access, self._kubeconfig)
+        cached, self._cached_access = self._cached_access, None
+        access = cached or await on_disk(read_access, self._kubeconfig)
         route = HttpRoute(http_url(access.server, "the server of the cluster"), access.proxy)
         try:
             async with asyncio.timeout(timeout_s):
                 response = await _request(route, access, f"{path}?{urlencode(query)}", lines)
         except TimeoutError:
-            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s{route.through}") from None
+            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s{route.proxy_phrase}") from None
         except ExchangeError as error:
             raise Unavailable(f"Kubernetes gave no answer: {error}") from None
-        if response.status == 401 and kept is not None:
+        if response.status == 401 and cached is not None:
             return await self._get(path, query, timeout_s, lines)
         if response.status != 200:
             status = _Status(message=response.status_line[4:])
@@ -121,7 +121,7 @@ class Api:
             raise lines.error
         if lines is None and not response.is_complete:  # a load balancer may close an idle watch, which then resumes
             raise Unavailable(f"the answer of Kubernetes was cut off after {response.tail.total} bytes")
-        self._kept = access if access.is_from_plugin else None
+        self._cached_access = access if access.is_from_plugin else None
         return response.tail.data
 
 
@@ -129,10 +129,10 @@ class _Lines(Tail):
     """Calls a callback for each line of a response body. The body parser stops at an exception but discards it, so the exception is stored
     in ``error``."""
 
-    def __init__(self, take: Callable[[bytes], None]) -> None:
+    def __init__(self, on_line: Callable[[bytes], None]) -> None:
         super().__init__(0)
         self.error: Exception | None = None
-        self._take = take
+        self._on_line = on_line
         self._partial_line = bytearray()
 
     def write(self, data: bytes) -> None:
@@ -140,7 +140,7 @@ class _Lines(Tail):
         *ends, rest = data.split(b"\n")
         try:
             for end in ends:
-                self._take(bytes(self._partial_line) + end)
+                self._on_line(bytes(self._partial_line) + end)
                 self._partial_line.clear()
             self._partial_line += rest
             if len(self._partial_line) > MAX_BYTES:
@@ -161,7 +161,7 @@ def _refusal(status: _Status) -> Unavailable:
     return (Expired if status.code == 410 else Unavailable)(f"Kubernetes answered {status.code}: {status.message[:500]}")
 
 
-async def _request(route: HttpRoute, access: Access, target: str, lines: _Lines | None) -> Response:
+async def _request(route: HttpRoute, access: ApiAccess, target: str, lines: _Lines | None) -> Response:
     headers = [("Host", host_port(*endpoint(route.server))), ("Accept", "application/json"), ("User-Agent", "rostra")]
     if access.token:
         headers.append(("Authorization", f"Bearer {access.token}"))

@@ -27,7 +27,7 @@ SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 PLUGIN_TIMEOUT_S: Final = 30.0
 
 
-class Access(NamedTuple):
+class ApiAccess(NamedTuple):
     """The address and credentials for the API. ``token`` is empty if ``tls`` has a client certificate instead. ``server_name`` and
     ``proxy`` are empty unless a kubeconfig sets them."""
 
@@ -39,7 +39,7 @@ class Access(NamedTuple):
     is_from_plugin: bool = False
 
 
-def read_access(kubeconfig: str) -> Access:
+def read_access(kubeconfig: str) -> ApiAccess:
     """Reads the kubeconfig, or the pod's service account if the path is empty. Blocks. Raises ``Unavailable`` or ``OSError``."""
     try:
         return _from_file(kubeconfig) if kubeconfig else _in_pod()
@@ -47,15 +47,15 @@ def read_access(kubeconfig: str) -> Access:
         raise Unavailable(f"{kubeconfig or SERVICE_ACCOUNT} has a value of a wrong form ({type(error).__name__})") from None
 
 
-def _in_pod() -> Access:
+def _in_pod() -> ApiAccess:
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT")
     if not host or not port:
         raise Unavailable("this is not a pod, and there is no ~/.kube/config: specify a kubeconfig")
     token = _token((SERVICE_ACCOUNT / "token").read_text())
-    return Access(f"https://{host_port(host, int(port))}", client_context(ca_file=str(SERVICE_ACCOUNT / "ca.crt")), token)
+    return ApiAccess(f"https://{host_port(host, int(port))}", client_context(ca_file=str(SERVICE_ACCOUNT / "ca.crt")), token)
 
 
-def _from_file(path: str) -> Access:
+def _from_file(path: str) -> ApiAccess:
     file = Path(path).expanduser()
     document = _parsed(file.read_bytes())
     if not isinstance(document, dict):
@@ -72,13 +72,13 @@ def _from_file(path: str) -> Access:
         return Path(file.parent, entry[name]).read_text() if entry.get(name) else ""
 
     authorities = content(cluster, "certificate-authority")
-    given = _credentials_of_plugin(user["exec"], _cluster_info(cluster, authorities), file.parent) if user.get("exec") else {}
+    from_plugin = _credentials_of_plugin(user["exec"], _cluster_info(cluster, authorities), file.parent) if user.get("exec") else {}
     tls = client_context(is_verified=not cluster.get("insecure-skip-tls-verify"), authorities=authorities)
-    if certificate := given.get("clientCertificateData") or content(user, "client-certificate"):
-        _show(tls, certificate, given.get("clientKeyData") or content(user, "client-key"))
-    token = _token(given.get("token") or content(user, "tokenFile") or user.get("token") or "")
+    if certificate := from_plugin.get("clientCertificateData") or content(user, "client-certificate"):
+        _load_client_certificate(tls, certificate, from_plugin.get("clientKeyData") or content(user, "client-key"))
+    token = _token(from_plugin.get("token") or content(user, "tokenFile") or user.get("token") or "")
     server, name, proxy = (str(cluster.get(key) or "") for key in ("server", "tls-server-name", "proxy-url"))
-    return Access(server, tls, token, name, proxy, is_from_plugin=bool(given))
+    return ApiAccess(server, tls, token, name, proxy, is_from_plugin=bool(from_plugin))
 
 
 def _parsed(text: bytes) -> object:
@@ -105,7 +105,7 @@ def _token(text: str) -> str:
     return token
 
 
-def _show(tls: ssl.SSLContext, certificate: str, key: str) -> None:
+def _load_client_certificate(tls: ssl.SSLContext, certificate: str, key: str) -> None:
     """Loads the certificate and key through in-memory files, because OpenSSL reads a key only from a file."""
     both = f"{certificate}\n{key}".encode()
     with memory_file(both) as chain_path, memory_file(both) as key_path:

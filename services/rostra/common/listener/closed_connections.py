@@ -18,7 +18,7 @@ _REQUEST: Final = struct.Struct("=IHHII BBBxI HH16s16sI8s")
 """nlmsghdr, then inet_diag_req_v2 with inet_diag_sockid; ports and addresses are in network order."""
 
 _HEADER: Final = struct.Struct("=IHHII")
-_FOUND: Final = struct.Struct("=BBBB2s2s16s16s")
+_DIAG_MESSAGE: Final = struct.Struct("=BBBB2s2s16s16s")
 """The start of inet_diag_msg: family, state, two timers; local and remote port; local and remote address."""
 
 _NETLINK_SOCK_DIAG: Final = 4
@@ -57,13 +57,13 @@ def has_open_connections(port: int, host: str) -> bool:
 
 def _find(port: int, host: str, states: int) -> set[ClosedConnection]:
     own = ip_address(host.partition("%")[0] or "::")
-    here = "" if own.is_unspecified else str(own)
+    local_host = "" if own.is_unspecified else str(own)
     with socket.socket(_netlink(), socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as netlink:
         netlink.settimeout(_TIMEOUT_S)
         found: set[ClosedConnection] = set()
         for family in (socket.AF_INET, socket.AF_INET6):
             netlink.send(_request(family, port, states))
-            while _read(netlink.recv(_RESPONSE_BYTES), found, here):
+            while _read(netlink.recv(_RESPONSE_BYTES), found, local_host):
                 pass
     return found
 
@@ -76,7 +76,7 @@ def _netlink() -> int:
 
 
 def _request(family: int, port: int, states: int) -> bytes:
-    here, nowhere = socket.htons(port), bytes(16)
+    network_port, any_address = socket.htons(port), bytes(16)
     return _REQUEST.pack(
         _REQUEST.size,
         _SOCK_DIAG_BY_FAMILY,
@@ -87,16 +87,16 @@ def _request(family: int, port: int, states: int) -> bytes:
         socket.IPPROTO_TCP,
         0,
         states,
-        here,
+        network_port,
         0,
-        nowhere,
-        nowhere,
+        any_address,
+        any_address,
         0,
         b"\xff" * 8,
     )
 
 
-def _read(response: bytes, found: set[ClosedConnection], here: str) -> bool:
+def _read(response: bytes, found: set[ClosedConnection], local_host: str) -> bool:
     """Adds the connections in one datagram from the kernel. Returns False after the last datagram."""
     offset = 0
     while offset + _HEADER.size <= len(response):
@@ -106,8 +106,8 @@ def _read(response: bytes, found: set[ClosedConnection], here: str) -> bool:
         if kind == _ERROR:
             (number,) = struct.unpack_from("=i", response, offset + _HEADER.size)
             raise OSError(-number, "sock_diag")
-        family, _, _, _, _, port, own, address = _FOUND.unpack_from(response, offset + _HEADER.size)
-        if not here or _host(family, own) == here:
+        family, _, _, _, _, port, own, address = _DIAG_MESSAGE.unpack_from(response, offset + _HEADER.size)
+        if not local_host or _host(family, own) == local_host:
             found.add(ClosedConnection(_host(family, address), int.from_bytes(port, "big")))
         offset += (size + 3) & ~3
     return True

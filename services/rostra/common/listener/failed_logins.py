@@ -21,7 +21,7 @@ MAX_WAIT_S: Final = 5.0
 """The longest wait for a token. The client of a login waits 10 s."""
 MAX_WAITING: Final = 1000
 """The maximum number of waiting attempts per source."""
-MAX_KEPT: Final = 10_000
+MAX_REMEMBERED: Final = 10_000
 """The maximum number of sources, and of failed credentials, that are remembered. Beyond this, the oldest are forgotten."""
 
 
@@ -43,19 +43,19 @@ class FailureLimit:
         ``Busy`` if the attempt gets no token."""
         bucket = self._buckets[source] = self._buckets.get(source) or _Bucket(self._burst, self._rate)
         self._buckets.move_to_end(source)
-        if len(self._buckets) > MAX_KEPT:
+        if len(self._buckets) > MAX_REMEMBERED:
             self._buckets.popitem(last=False)
-        mark = hash(credentials)
-        if not (bucket.take() or (mark not in self._failed and await bucket.wait_and_take())):
+        credentials_hash = hash(credentials)
+        if not (bucket.take() or (credentials_hash not in self._failed and await bucket.wait_and_take())):
             raise Busy(self._refusal, retry_after_s=1.0)
         try:
             yield
         except PermissionDenied:
-            self._failed[mark] = None
-            if len(self._failed) > MAX_KEPT:
+            self._failed[credentials_hash] = None
+            if len(self._failed) > MAX_REMEMBERED:
                 self._failed.popitem(last=False)
             raise
-        self._failed.pop(mark, None)
+        self._failed.pop(credentials_hash, None)
         bucket.give_back()
 
 
@@ -68,7 +68,7 @@ class _Bucket:
         self._tokens = float(burst)
         self._counted_at = time.monotonic()
         self._waiting = 0
-        self._first = asyncio.Lock()
+        self._queue_head = asyncio.Lock()
         """Held by the attempt that has waited longest."""
         self._given_back = asyncio.Event()
 
@@ -82,7 +82,7 @@ class _Bucket:
             return False
         self._waiting += 1
         try:
-            async with asyncio.timeout(MAX_WAIT_S), self._first:
+            async with asyncio.timeout(MAX_WAIT_S), self._queue_head:
                 while not self._take():
                     self._given_back.clear()
                     with suppress(TimeoutError):

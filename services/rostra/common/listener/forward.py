@@ -99,13 +99,13 @@ def _forwarder(
         return grpc.unary_stream_rpc_method_handler(stream)
     exchange: Any = channel.stream_stream(path)
 
-    async def both(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
+    async def bidirectional(requests: Any, context: Any) -> AsyncGenerator[bytes, None]:
         _take_stream_caller(context)
         async with contextlib.aclosing(_relay_responses(exchange(), requests, context)) as responses:
             async for response in responses:
                 yield response
 
-    return grpc.stream_stream_rpc_method_handler(both)
+    return grpc.stream_stream_rpc_method_handler(bidirectional)
 
 
 async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: float) -> bytes:

@@ -17,7 +17,7 @@ from urllib.parse import unquote
 import grpc
 from prometheus_client import Counter
 
-from rostra.common.listener.who_may_call import ListenerKind, Only, Peer, Permission, Who, offered
+from rostra.common.listener.who_may_call import CallerRule, ListenerKind, Only, Peer, Permission, offered
 from rostra.common.log_limit import LogLimit
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
@@ -28,7 +28,7 @@ log = logging.getLogger("rostra.rpc")
 
 RECHECK_S: Final = 1.0
 """A stream that was accepted provisionally is checked again before a message, if this much time has passed."""
-MAX_NAMED: Final = 16
+MAX_LOGGED_HOSTS: Final = 16
 """Within an interval of ``LogLimit``, a listener logs the first refusal of each host, for this many hosts."""
 
 _REFUSED = Counter(
@@ -38,7 +38,7 @@ _REFUSED = Counter(
 )
 
 
-class Standing(enum.Enum):
+class PeerStatus(enum.Enum):
     """Whether a caller has proved that it is the kind of peer that a method requires."""
 
     NO = enum.auto()
@@ -60,10 +60,10 @@ class TokenAuthorizer(Protocol):
         ...
 
 
-class Judges(NamedTuple):
+class Authorizers(NamedTuple):
     """The checks with which a listener enforces the rows of the kind ``Only``."""
 
-    standing: Callable[[Peer, Any], Awaitable[Standing]]
+    peer_status: Callable[[Peer, Any], Awaitable[PeerStatus]]
     """Determines from the context of a call whether the caller is the given kind of peer."""
     tokens: TokenAuthorizer
     for_tokens: Handlers | None = None
@@ -71,18 +71,20 @@ class Judges(NamedTuple):
     token."""
 
 
-def guarded(handlers: Handlers, listener: ListenerKind, judges: Judges | None = None, rows: Mapping[str, Who] | None = None) -> Handlers:
-    """Returns the methods that the listener offers, each restricted to the callers that its row names. Without ``judges``, restricted
+def guarded(
+    handlers: Handlers, listener: ListenerKind, authorizers: Authorizers | None = None, rows: Mapping[str, CallerRule] | None = None
+) -> Handlers:
+    """Returns the methods that the listener offers, each restricted to the callers that its row names. Without ``authorizers``, restricted
     methods are not offered at all. ``rows`` replaces the listener's own rules."""
-    rows, shown = rows or offered(listener), Handlers()
-    gate = _Gate(listener, judges) if judges is not None else None
+    rows, permitted = rows or offered(listener), Handlers()
+    gate = _Gate(listener, authorizers) if authorizers is not None else None
     for path in handlers.methods.keys() & rows.keys():
         who = rows[path]
         if not isinstance(who, Only):
-            shown.methods[path] = handlers.methods[path]
+            permitted.methods[path] = handlers.methods[path]
         elif gate is not None:
-            shown.methods[path] = gate.before(path, who, handlers.methods[path])
-    return shown
+            permitted.methods[path] = gate.wrap(path, who, handlers.methods[path])
+    return permitted
 
 
 class Refusals:
@@ -90,7 +92,7 @@ class Refusals:
 
     def __init__(self, listener: ListenerKind) -> None:
         self._listener = listener
-        self._limit = LogLimit(MAX_NAMED)
+        self._limit = LogLimit(MAX_LOGGED_HOSTS)
 
     def report(self, path: str, only_for: str, context: Any, *, link: str = "") -> None:
         """Counts a refused call, and logs it within the log limit. ``link`` is the member name of the caller, if it is a linked cluster."""
@@ -106,21 +108,21 @@ class Refusals:
 
 
 class _Gate:
-    def __init__(self, listener: ListenerKind, judges: Judges) -> None:
+    def __init__(self, listener: ListenerKind, authorizers: Authorizers) -> None:
         self._listener = listener
-        self._judges = judges
+        self._authorizers = authorizers
         self._refusals = Refusals(listener)
 
-    def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+    def wrap(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """Returns a handler that checks the caller, and then calls the method."""
-        judges = self._judges
-        for_token: Any = judges.for_tokens.methods.get(path) if judges.for_tokens is not None else None
+        authorizers = self._authorizers
+        for_token: Any = authorizers.for_tokens.methods.get(path) if authorizers.for_tokens is not None else None
         assert who.or_token is None or not handler.stream_stream, "its requests would outlive the rights of its token"
 
         async def unary(request: Any, context: Any) -> Any:
-            if await judges.standing(who.peer, context) is not Standing.NO:
+            if await authorizers.peer_status(who.peer, context) is not PeerStatus.NO:
                 return await handler.unary_unary(request, context)
-            if for_token is not None and judges.tokens.is_on:
+            if for_token is not None and authorizers.tokens.is_on:
                 return await for_token.unary_unary(request, context)
             try:
                 await self._require_token(path, who, context)
@@ -129,35 +131,35 @@ class _Gate:
             return await handler.unary_unary(request, context)
 
         async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
-            standing = await judges.standing(who.peer, context)
-            if standing is Standing.NO:
+            peer_status = await authorizers.peer_status(who.peer, context)
+            if peer_status is PeerStatus.NO:
                 await refuse(path, self._refusal(path, who, context), context)
-            if standing is Standing.FOR_NOW and handler.stream_stream:
+            if peer_status is PeerStatus.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
             # Attach sends the log without further requests. The streams of the server port only respond to requests.
-            checks_responses = standing is Standing.FOR_NOW and self._listener is ListenerKind.ROLE_PORT
+            checks_responses = peer_status is PeerStatus.FOR_NOW and self._listener is ListenerKind.ROLE_PORT
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
-                    if checks_responses and await judges.standing(who.peer, context) is Standing.NO:
+                    if checks_responses and await authorizers.peer_status(who.peer, context) is PeerStatus.NO:
                         await refuse(path, self._refusal(path, who, context), context)
                     yield message
 
-        async def judge(context: Any) -> Standing:
+        async def authorize(context: Any) -> PeerStatus:
             """Refuses the call unless the caller or its token is permitted."""
-            standing = await judges.standing(who.peer, context)
-            if standing is Standing.NO:
+            peer_status = await authorizers.peer_status(who.peer, context)
+            if peer_status is PeerStatus.NO:
                 try:
                     await self._require_token(path, who, context)
                 except RostraError as error:
                     await refuse(path, error, context)
-            return standing
+            return peer_status
 
         async def stream_for_tokens(request: Any, context: Any) -> AsyncIterator[Any]:
-            standing = await judge(context)
+            peer_status = await authorize(context)
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
-                    if standing is not Standing.YES:  # the token may have lost its permission
-                        standing = await judge(context)
+                    if peer_status is not PeerStatus.YES:  # the token may have lost its permission
+                        peer_status = await authorize(context)
                     yield message
 
         return with_behaviour(handler, unary, stream if who.or_token is None else stream_for_tokens)
@@ -167,7 +169,7 @@ class _Gate:
             raise self._refusal(path, who, context)
         take_token(context)
         try:
-            await self._judges.tokens.require(who.or_token)
+            await self._authorizers.tokens.require(who.or_token)
         except PermissionDenied:
             self._refusals.report(path, who.peer.value, context)
             raise
@@ -175,11 +177,11 @@ class _Gate:
     async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
         """Yields the requests of a provisionally accepted stream, and checks the caller again periodically. Otherwise an unauthenticated
         caller could open a stream during an upgrade, and use it long afterwards."""
-        standing, judged_at = Standing.FOR_NOW, time.monotonic()
+        peer_status, checked_at = PeerStatus.FOR_NOW, time.monotonic()
         async for request in requests:
-            if standing is Standing.FOR_NOW and time.monotonic() - judged_at >= RECHECK_S:
-                standing, judged_at = await self._judges.standing(who.peer, context), time.monotonic()
-            if standing is Standing.NO:
+            if peer_status is PeerStatus.FOR_NOW and time.monotonic() - checked_at >= RECHECK_S:
+                peer_status, checked_at = await self._authorizers.peer_status(who.peer, context), time.monotonic()
+            if peer_status is PeerStatus.NO:
                 raise self._refusal(path, who, context)
             yield request
 

@@ -20,16 +20,16 @@ from msgspec import Struct
 
 from rostra.common.listener import intake
 from rostra.common.listener.addressee import Recipient
-from rostra.common.listener.followed_calls import for_call
-from rostra.common.listener.intake_turns import Senders
+from rostra.common.listener.intake_turns import ExemptionCheck
 from rostra.common.listener.reflection import reflection_handlers
+from rostra.common.listener.traced_calls import traced_handler
 from rostra.common.net.listening import (
     ALL_IPV4,
     OWN_PORTS,
     Ownership,
     Ports,
     implies_ipv6,
-    refusal,
+    listen_error,
     remove_closed_socket,
     remove_stale_socket,
 )
@@ -39,7 +39,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, health_handlers
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 from rostra.common.rpc.status import end_call
-from rostra.common.rpc.targets import only_its_family, to_grpc
+from rostra.common.rpc.targets import bind_ipv4_only, to_grpc
 from rostra.connecting.keepalive import QUIET_S, RESPONSE_S
 from rostra.connecting.stopping import draining
 from rostra.errors import AddressTaken, RostraError
@@ -50,7 +50,7 @@ STOP_GRACE_S: Final = 0.2
 FINISH_S: Final = 2.0
 MAX_CALLS: Final = 10_000
 """The maximum number of calls in progress. As many again can wait for the event loop to accept them."""
-OF_OWNER: Final = Ownership(mode=0o600)
+OWNER_ONLY: Final = Ownership(mode=0o600)
 
 _OPTIONS: Final = (
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
@@ -80,7 +80,7 @@ class PortLimits(Struct, frozen=True):
     port: str
     """A key of ``port_budgets.GRPC_SHARES``."""
     handshake_timeout_s: float
-    senders: Senders | None
+    senders: ExemptionCheck | None
     """Determines which callers are exempt from the limit on concurrently read requests (see ``intake``). None if every caller that
     completes the handshake is trusted."""
 
@@ -106,7 +106,7 @@ class GrpcListener:
         readiness: Readiness,
         credentials: grpc.ServerCredentials | None = None,
         *,
-        ownership: Ownership = OF_OWNER,
+        ownership: Ownership = OWNER_ONLY,
         if_taken: LateOpener | None = None,
         is_public: bool = False,
         ports: Ports = OWN_PORTS,
@@ -114,7 +114,7 @@ class GrpcListener:
         keepalive_s: tuple[float, float] = KEEPALIVE_S,
         recipient: Recipient | None = None,
         explain_missing: Callable[[str], str] | None = None,
-        marked: Callable[[], Handlers] | None = None,
+        link_handlers: Callable[[], Handlers] | None = None,
     ) -> None:
         """Configures the listener. ``start`` opens it.
 
@@ -124,10 +124,10 @@ class GrpcListener:
         - ``ports`` are shared with other processes by ``SO_REUSEPORT``, because gRPC cannot adopt another process's socket.
         - With ``recipient``, calls that are meant for another process are refused.
         - ``explain_missing`` returns the error message for a path without a method.
-        - ``marked`` returns the only methods for calls whose metadata marks them as coming from a linked cluster. Without it, that mark is
-          ignored.
+        - ``link_handlers`` returns the only methods for calls whose metadata marks them as coming from a linked cluster. Without it, that
+          mark is ignored.
         """
-        self._marked = marked
+        self._link_handlers = link_handlers
         self.name = name
         self._ownership = ownership
         self._if_taken = if_taken
@@ -212,13 +212,13 @@ class GrpcListener:
         handlers.merge(self._handlers)
         handlers.merge(health_handlers(self._readiness))
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
-        table = _Table(methods, is_public=self._is_public, recipient=self._recipient, marked=self._marked)
+        table = _MethodTable(methods, is_public=self._is_public, recipient=self._recipient, link_handlers=self._link_handlers)
         tables = [table, *reflection_handlers(handlers.services, methods)]
         if self._limits is not None and self._limits.senders is not None:
             tables = [intake.Intake(tables, self._limits.senders, self._limits.handshake_timeout_s)]
         server.add_generic_rpc_handlers(tables)
         if self._explain_missing is not None:
-            server.add_generic_rpc_handlers((_Missing(self._explain_missing),))
+            server.add_generic_rpc_handlers((_MissingMethodHandler(self._explain_missing),))
         return server
 
     @cached_property
@@ -255,7 +255,7 @@ class GrpcListener:
             _refuse_taken_port(self.name, address)
         hosts = [each.rpartition(":")[0] for each in self.addresses if not each.startswith("unix:")]
         try:
-            with contextlib.nullcontext() if self._is_public and implies_ipv6(hosts) else only_its_family(address):
+            with contextlib.nullcontext() if self._is_public and implies_ipv6(hosts) else bind_ipv4_only(address):
                 if self._credentials is None or address.startswith("unix:"):
                     bound = server.add_insecure_port(to_grpc(address))
                 else:
@@ -282,19 +282,19 @@ def _refuse_taken_port(listener: str, address: str) -> None:
         try:
             probe.bind((host, int(port)))
         except OSError as error:
-            raise refusal(listener, address, error) from None
+            raise listen_error(listener, address, error) from None
 
 
-class _Table(grpc.GenericRpcHandler):
+class _MethodTable(grpc.GenericRpcHandler):
     def __init__(
         self,
         methods: Mapping[str, grpc.RpcMethodHandler[Any, Any]],
         *,
         is_public: bool,
         recipient: Recipient | None,
-        marked: Callable[[], Handlers] | None = None,
+        link_handlers: Callable[[], Handlers] | None = None,
     ) -> None:
-        self._marked = marked
+        self._link_handlers = link_handlers
         self._recipient = recipient
         self._methods = methods
         self._is_public = is_public
@@ -302,14 +302,14 @@ class _Table(grpc.GenericRpcHandler):
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
         path, metadata = handler_call_details.method, handler_call_details.invocation_metadata or ()
         handler = self._methods.get(path)
-        if self._marked is not None and any(key == LINK_KEY for key, _ in metadata):
-            handler = self._marked().methods.get(path)
+        if self._link_handlers is not None and any(key == LINK_KEY for key, _ in metadata):
+            handler = self._link_handlers().methods.get(path)
         if self._recipient is not None and not self._recipient.accepts(metadata):
             return self._recipient.refusal(handler)
-        return handler and (for_call(path, handler, metadata, is_public=self._is_public) or handler)
+        return handler and (traced_handler(path, handler, metadata, is_public=self._is_public) or handler)
 
 
-class _Missing(grpc.GenericRpcHandler):
+class _MissingMethodHandler(grpc.GenericRpcHandler):
     """Rejects the calls that no earlier handler has taken."""
 
     def __init__(self, explain: Callable[[str], str]) -> None:

@@ -16,7 +16,7 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.common.listener.intake_turns import Senders, Turn, Turns
+from rostra.common.listener.intake_turns import ExemptionCheck, Turn, Turns
 from rostra.common.rpc.caller import peer_address, token_in
 from rostra.common.rpc.handlers import SMALL_REQUEST_BYTES
 from rostra.common.rpc.status import drop_tracebacks
@@ -31,14 +31,14 @@ OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WI
 IDLE_S: Final = 0.25
 """The longest turn of a call that may be idle: a stream, a blocking read, or a write that waits for a leader. It does not apply after a
 request of more than ``SMALL_REQUEST_BYTES``."""
-UNANSWERED: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNKNOWN)
+ABANDONED_CODES: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNKNOWN)
 
 
 class Intake(grpc.GenericRpcHandler):
     """Wraps the methods of ``tables`` so that each call waits for a turn. While other calls wait, a request must arrive within
     ``timeout_s``."""
 
-    def __init__(self, tables: Sequence[grpc.GenericRpcHandler], senders: Senders, timeout_s: float) -> None:
+    def __init__(self, tables: Sequence[grpc.GenericRpcHandler], senders: ExemptionCheck, timeout_s: float) -> None:
         self._tables = tables
         self._senders = senders
         self._timeout_s = timeout_s
@@ -70,7 +70,7 @@ class Intake(grpc.GenericRpcHandler):
 
         async def read_stream(requests: Any, context: Any) -> AsyncIterator[Any]:
             await self._turns.take(turn, secret, peer_address(context))
-            turn.end_after(IDLE_S)
+            turn.release_after(IDLE_S)
             async for request in requests:
                 yield request
 
@@ -89,7 +89,7 @@ class Intake(grpc.GenericRpcHandler):
                 async with aclosing(messages):
                     async for message in messages:
                         if size is not None:
-                            turn.end()
+                            turn.release()
                         yield message
             except aio.AbortError as error:
                 drop_tracebacks(error)  # as in ``end_call``, but a stream may take several loop iterations to close
@@ -104,19 +104,19 @@ class Intake(grpc.GenericRpcHandler):
     def _limit(self, turn: Turn, size: int, *, is_stream: bool) -> None:
         """Limits how long the first request of a call keeps its turn without a response."""
         if size <= WINDOW_BYTES:
-            turn.end()
+            turn.release()
         elif size <= SMALL_REQUEST_BYTES:
-            turn.end_after(IDLE_S)
+            turn.release_after(IDLE_S)
         elif is_stream:
-            turn.end_after(self._timeout_s)
+            turn.release_after(self._timeout_s)
 
     def _finish(self, turn: Turn, size: int, context: Any) -> None:
         """Releases the turn of a finished call. gRPC does not free an abandoned request immediately, so a very large one keeps its turn for
         a while."""
-        if size > SMALL_REQUEST_BYTES and (isinstance(sys.exception(), asyncio.CancelledError) or context.code() in UNANSWERED):
-            turn.end_after(self._timeout_s)
+        if size > SMALL_REQUEST_BYTES and (isinstance(sys.exception(), asyncio.CancelledError) or context.code() in ABANDONED_CODES):
+            turn.release_after(self._timeout_s)
         else:
-            turn.end()
+            turn.release()
 
     async def _read(self, path: str, turn: Turn, context: Any) -> Any:
         """Returns the bytes of the only request, or fails the call."""

@@ -19,7 +19,7 @@ PORT_TURNS: Final = 2
 """The number of requests that a port reads concurrently. The largest request takes about 50 MB while it is decoded."""
 
 
-class Senders(Protocol):
+class ExemptionCheck(Protocol):
     """Determines from a call's token whether the call is exempt from waiting for a turn."""
 
     def is_exempt(self, secret: str) -> bool:
@@ -36,24 +36,24 @@ class Turn:
         self.held: list[asyncio.Semaphore] = []
         self._timer: asyncio.TimerHandle | None = None
 
-    def end(self) -> None:
+    def release(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         while self.held:
             self.held.pop().release()
 
-    def end_after(self, seconds: float) -> None:
+    def release_after(self, seconds: float) -> None:
         """Releases the turn after this time. Replaces any earlier time limit."""
         if self._timer is not None:
             self._timer.cancel()
         if self.held:
-            self._timer = asyncio.get_running_loop().call_later(seconds, self.end)
+            self._timer = asyncio.get_running_loop().call_later(seconds, self.release)
 
 
 class Turns:
     """The turns of one port. A call queues for its connection, then for its host, then for the port, so that each level is fair."""
 
-    def __init__(self, senders: Senders) -> None:
+    def __init__(self, senders: ExemptionCheck) -> None:
         self.waiting = 0
         self._senders = senders
         self._port = asyncio.Semaphore(PORT_TURNS)
@@ -68,7 +68,7 @@ class Turns:
             return
         await run_until_first_ends(turn=self._acquire(turn, levels), token=self._until_exempt(secret))
         if len(turn.held) < len(levels):
-            turn.end()
+            turn.release()
 
     async def _acquire(self, turn: Turn, levels: Sequence[asyncio.Semaphore]) -> None:
         self.waiting += 1

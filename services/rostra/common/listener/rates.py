@@ -82,10 +82,10 @@ class Rates:
         }
         self.is_on = bool(self._buckets)
 
-    def admit(self, operation: Operation, *, of_own_client: bool) -> None:
-        """Counts a request, and raises ``Busy`` if it exceeds a limit. ``of_own_client`` means that it did not come through another
+    def admit(self, operation: Operation, *, is_direct_client: bool) -> None:
+        """Counts a request, and raises ``Busy`` if it exceeds a limit. ``is_direct_client`` means that it did not come through another
         agent."""
-        if of_own_client:
+        if is_direct_client:
             self._take("rpc_rate", AGENT_EXCEEDED)
         if operation is not Operation.OPERATOR:
             name = "write_rate" if operation is Operation.WRITE else "read_rate"

@@ -19,7 +19,7 @@ _REFUSED = Counter("rostra_server_port_refused", "Connections to the server port
 _INTERVAL_S: Final = 5.0
 """The polling interval. It is much shorter than the minute for which the kernel remembers closed connections."""
 
-_NAMED_MAX: Final = 1024
+_MAX_LOGGED_HOSTS: Final = 1024
 """Maximum number of peers in the log. Further ones are only counted."""
 
 
@@ -41,30 +41,30 @@ class RefusedPeers(Part):
         self._find_closed = find_closed
         self._sleep = sleep
         self._seen: set[ClosedConnection] = set()
-        self._named: set[str] = set()
-        self._first: asyncio.Task[set[ClosedConnection]] | None = None
+        self._logged_hosts: set[str] = set()
+        self._initial_scan: asyncio.Task[set[ClosedConnection]] | None = None
 
     async def start(self) -> None:
         """Starts to record the connections that an earlier process on this port closed, so that they are not logged. Does not wait for the
         result, so as not to delay other components."""
-        self._first = asyncio.create_task(self._found(), name="earlier connections to the server port")
+        self._initial_scan = asyncio.create_task(self._scan(), name="earlier connections to the server port")
 
     async def run(self) -> None:
         """Logs new refused connections until cancelled."""
-        assert self._first is not None
-        self._seen = await self._first
+        assert self._initial_scan is not None
+        self._seen = await self._initial_scan
         while True:
             await self._sleep(_INTERVAL_S)
-            found = await self._found()
+            found = await self._scan()
             for connection in sorted(found - self._seen):
                 self._report(connection)
             self._seen = found
 
     async def stop(self) -> None:
-        if self._first is not None:
-            self._first.cancel()
+        if self._initial_scan is not None:
+            self._initial_scan.cancel()
 
-    async def _found(self) -> set[ClosedConnection]:
+    async def _scan(self) -> set[ClosedConnection]:
         try:
             return await asyncio.to_thread(self._find_closed, self._port, self._host)
         except OSError:  # this system does not support the query; the connections are refused anyway, but not logged
@@ -72,9 +72,9 @@ class RefusedPeers(Part):
 
     def _report(self, connection: ClosedConnection) -> None:
         _REFUSED.inc()
-        if connection.host in self._named or len(self._named) >= _NAMED_MAX:
+        if connection.host in self._logged_hosts or len(self._logged_hosts) >= _MAX_LOGGED_HOSTS:
             return
-        self._named.add(connection.host)
+        self._logged_hosts.add(connection.host)
         _log.warning(
             "refused a connection to the server port: it was not gRPC, or TLS failed (Consul's agents cannot use this port)",
             extra={"peer": connection.host},

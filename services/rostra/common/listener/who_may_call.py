@@ -17,7 +17,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.listener.rates import Operation
 
 XDS_SERVICE: Final = "envoy.service.discovery.v3.AggregatedDiscoveryService"
-SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
+SERVICES_BY_ROLE: Final[Mapping[str, Sequence[str]]] = {
     "gossip": ("GossipService",),
     "consensus": ("ConsensusService",),
     "catalog": (
@@ -95,31 +95,31 @@ class Only(NamedTuple):
     or_token: Permission | None = None
 
 
-Who = Anybody | Token | Only
+CallerRule = Anybody | Token | Only
 
 
 class Row(NamedTuple):
     """One method. The first fields say who may call it, in the order of ``ListenerKind``."""
 
-    grpc_port: Who | None
-    server_port: Who | None
-    role_listener: Who | None
+    grpc_port: CallerRule | None
+    server_port: CallerRule | None
+    role_listener: CallerRule | None
     http: str = ""
     """The equivalent HTTP requests, separated by commas (``rostra.gateway.grpc_port.http_counterparts``)."""
     operation: Operation | None = None
     """How the method counts for the rate limits, or None if no limit applies. A stream counts once, when it is opened."""
 
-    def at(self, listener: ListenerKind) -> Who | None:
+    def at(self, listener: ListenerKind) -> CallerRule | None:
         """Returns who may call the method at this listener, or None if the listener does not offer it."""
         return dict(zip(ListenerKind, (self.grpc_port, self.server_port, self.role_listener), strict=True))[listener]
 
 
-def _everywhere(who: Who, http: str = "", operation: Operation | None = None) -> Row:
-    return Row(who, who, who, http, operation)
+def _everywhere(rule: CallerRule, http: str = "", operation: Operation | None = None) -> Row:
+    return Row(rule, rule, rule, http, operation)
 
 
-def _on_node(who: Who, http: str) -> Row:
-    return Row(who, None, who, http)
+def _on_node(rule: CallerRule, http: str) -> Row:
+    return Row(rule, None, rule, http)
 
 
 def _or_token(peer: Peer, permission: str) -> Only:
@@ -385,6 +385,6 @@ ROWS: Final[Mapping[str, Row]] = {f"/{service}/{method}": row for service, rows 
 """The row of each method, by its path."""
 
 
-def offered(listener: ListenerKind) -> Mapping[str, Who]:
+def offered(listener: ListenerKind) -> Mapping[str, CallerRule]:
     """Returns the methods that a listener offers, by path, and who may call each."""
-    return {path: who for path, row in ROWS.items() if (who := row.at(listener)) is not None}
+    return {path: rule for path, row in ROWS.items() if (rule := row.at(listener)) is not None}

@@ -25,7 +25,7 @@ class StreamTasks:
         """Runs ``work`` until it finishes or the stream closes. If ``work`` fails, it must itself cause the body of the stream to exit."""
         task = asyncio.get_running_loop().create_task(work, name=name)
         self._tasks.add(task)
-        task.add_done_callback(self._ended)
+        task.add_done_callback(self._on_done)
         return task
 
     async def __aenter__(self) -> StreamTasks:
@@ -40,7 +40,7 @@ class StreamTasks:
         if error is None and self._failure is not None:
             raise self._failure
 
-    def _ended(self, task: asyncio.Task[Any]) -> None:
+    def _on_done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and task.exception() is not None and self._failure is None:
             self._failure = task.exception()

@@ -120,7 +120,7 @@ async def take_turn(kind: str) -> None:
     loop = asyncio.get_running_loop()
     lanes = _lanes(loop).by_kind
     if kind not in lanes:
-        lanes[kind] = _Lane(loop, rests=False)
+        lanes[kind] = _Lane(loop, pauses_after_overrun=False)
     if not lanes[kind].take_if_free():
         await lanes[kind].wait(next(_numbers))
 
@@ -162,7 +162,7 @@ class TurnLimit:
         else:
             self._waiting[step] = copy_context()
 
-    def hurry(self, step: Callable[[], None]) -> None:
+    def run_now(self, step: Callable[[], None]) -> None:
         """Calls ``step`` immediately if it is queued."""
         if step in self._waiting:
             self._waiting.pop(step).run(step)
@@ -191,9 +191,9 @@ class _Lane:
     """A queue of tasks that share one slice per turn. A task often needs only a small part of it, so the lane wakes twice as many tasks as
     the last turn had time for. Those that find the slice used up keep their position."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, *, rests: bool) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, *, pauses_after_overrun: bool) -> None:
         self._loop = loop
-        self._rests = rests
+        self._pauses_after_overrun = pauses_after_overrun
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._woken = 0
         """The number of tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
@@ -227,7 +227,7 @@ class _Lane:
     def _take(self) -> bool:
         if not self._served:
             self._end = perf_counter() + SLICE_S
-            if self._rests:  # only if needed: this clock is a system call, at which a busy machine often switches processes
+            if self._pauses_after_overrun:  # only if needed: this clock is a system call, at which a busy machine often switches processes
                 self._cpu_s = thread_time()
             self._schedule()
         elif perf_counter() >= self._end:
@@ -241,7 +241,7 @@ class _Lane:
             self._loop.call_soon(self._end_turn)
 
     def _end_turn(self) -> None:
-        if self._rests and self._served and thread_time() - self._cpu_s > OVERRUN_S:
+        if self._pauses_after_overrun and self._served and thread_time() - self._cpu_s > OVERRUN_S:
             self._loop.call_later(min(perf_counter() - self._end, MAX_REST_S), self._wake)
         else:
             self._wake()
@@ -268,4 +268,10 @@ class _Lanes(NamedTuple):
 
 @lru_cache(maxsize=16)  # an agent has one event loop; an application that embeds agents may have more
 def _lanes(loop: asyncio.AbstractEventLoop) -> _Lanes:
-    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True), _Lane(loop, rests=True), {})
+    return _Lanes(
+        _Lane(loop, pauses_after_overrun=False),
+        _Lane(loop, pauses_after_overrun=True),
+        _Lane(loop, pauses_after_overrun=True),
+        _Lane(loop, pauses_after_overrun=True),
+        {},
+    )

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-MAX_IN_TURN: Final = 1024
+MAX_READS_PER_ITERATION: Final = 1024
 """This exceeds the number of bytes that the socket holds. It only stops the draining if the thread keeps writing."""
 
 
@@ -42,7 +42,7 @@ def _until_empty(file: socket.socket, callback: Callable[..., object]) -> Callab
     readable.register(file, select.POLLIN)
 
     def take_all(*args: object) -> None:
-        for _ in range(MAX_IN_TURN):
+        for _ in range(MAX_READS_PER_ITERATION):
             callback(*args)
             if readable.poll(0) != [(file.fileno(), select.POLLIN)]:  # also if the callback has closed the socket
                 return

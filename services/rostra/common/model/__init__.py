@@ -28,7 +28,7 @@
 ``links``          the record of a link to another cluster that this one reads
 ``secret``         validates the secret of a token
 ``check_kinds``    registry: one row for each kind of health check
-``plain``          finds the host and port in an address that was written as a URL or with a port
+``address_parsing``          finds the host and port in an address that was written as a URL or with a port
 ``rules``          validates the content of a command before it is proposed; ``key_rules`` does so for keys and sessions, ``query_rules``
                    for prepared queries, ``access_rules`` for ACL records
 ``list_limits``    the limits for the lists and maps of a request, checked before it is converted
@@ -43,7 +43,7 @@
 ``topics``         the parts of the catalog that clients can watch; ``selections`` request pages; ``packed_instances`` encodes records
 ``small_reads``    the requests and results of small reads from the catalog
 ``wan_addresses``  nodes and services as other datacenters see them
-``history``        detects whether views come from the servers' current log, or from one before a rollback
+``log_position``        detects whether views come from the servers' current log, or from one before a rollback
 ``consistency``    how fresh a read must be
 ``proto``          converts all of these to protobuf messages and back; ``proto_keys`` does so for keys and sessions, ``proto_queries`` for
                    prepared queries, ``proto_access`` for ACL records, ``proto_topics`` for the entries of topics

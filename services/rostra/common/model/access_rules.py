@@ -117,14 +117,14 @@ def level_of_record(record: AccessRecord) -> int:
             is_new = not record.origin and any(each.template not in FIRST_TEMPLATES for each in record.templated_policies)
         case BindingRule():
             is_new = "/" in _VARIABLE.sub("", record.bind_name) and record.bind_name not in FIRST_TEMPLATES
-        case AuthMethod(type="jwt" | "oidc") if NEUTRAL_VALUES[record.type].keys() & _as_written(record).keys():
+        case AuthMethod(type="jwt" | "oidc") if NEUTRAL_VALUES[record.type].keys() & _decode_config(record).keys():
             return 6
-        case AuthMethod(type="oidc") if "OIDCDisableUserInfo" in _as_written(record):
+        case AuthMethod(type="oidc") if "OIDCDisableUserInfo" in _decode_config(record):
             return 5
         case AuthMethod(type="oidc"):
             return 4  # version 0.3 would show its client secret to tokens that may only read
         case AuthMethod():
-            is_new = any(value and isinstance(value, list) for value in map(_as_written(record).get, MAPPINGS))
+            is_new = any(value and isinstance(value, list) for value in map(_decode_config(record).get, MAPPINGS))
     return 3 if is_new else 1
 
 
@@ -211,7 +211,7 @@ def config_of(method: AuthMethod) -> Mapping[str, object]:
     As in Consul, keys may be written in any letter case; the result has them as in ``CONFIG_KEYS``. Claim mappings may be a list of maps,
     which is how tools convert an HCL block; the result merges them into one map.
     """
-    config = _as_written(method)
+    config = _decode_config(method)
     for name in MAPPINGS:
         maps = config.get(name)
         if isinstance(maps, list) and all(isinstance(each, dict) for each in maps):
@@ -219,7 +219,7 @@ def config_of(method: AuthMethod) -> Mapping[str, object]:
     return config
 
 
-def _as_written(method: AuthMethod) -> dict[str, object]:
+def _decode_config(method: AuthMethod) -> dict[str, object]:
     try:
         config = msgspec.json.decode(method.config, type=dict[str, object])
     except msgspec.DecodeError as error:

@@ -19,19 +19,19 @@ def host_port(host: str, port: int | str) -> str:
 def same_host(one: str, other: str) -> bool:
     """Whether two texts denote the same host. Gossip writes an IPv6 address in its shortest form and without a zone, while an agent writes
     it as it was configured."""
-    return one == other or _plain(one) == _plain(other)
+    return one == other or _normalized(one) == _normalized(other)
 
 
 def reachable_ip(text: str) -> str:
     """Returns the IP address in its shortest form. Returns an empty string if the text is not an IP address, or is the wildcard address."""
     try:
-        address = ipaddress.ip_address(_plain(text))
+        address = ipaddress.ip_address(_normalized(text))
     except ValueError:
         return ""
     return "" if address.is_unspecified else str(address)
 
 
-def _plain(host: str) -> str:
+def _normalized(host: str) -> str:
     try:
         address = ipaddress.ip_address(host.partition("%")[0])
     except ValueError:

@@ -17,7 +17,7 @@ class Authority(Struct, frozen=True):
     serial: int
     key_id: bytes
     not_before: datetime
-    ends: datetime
+    not_after: datetime
     is_active: bool
 
 

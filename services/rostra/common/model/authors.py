@@ -14,7 +14,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import command_pb2, common_pb2
 
 AUTHOR_LEVEL: Final = 3
-KEPT: Final = 256
+CACHE_SIZE: Final = 256
 """The number of cached authors. The same few authors write again and again."""
 
 
@@ -59,7 +59,7 @@ EXPIRY: Final = Author(AuthorKind.EXPIRY)
 _KINDS: Final = {kind.value: kind for kind in AuthorKind}
 
 
-@lru_cache(KEPT)
+@lru_cache(CACHE_SIZE)
 def client_author(accessor_id: str, is_agent: bool = False) -> Author:
     """Returns the author of a client's write. ``accessor_id`` is empty without access control. ``is_agent`` means that an agent is syncing
     its own node."""
@@ -67,13 +67,13 @@ def client_author(accessor_id: str, is_agent: bool = False) -> Author:
     return Author(AuthorKind.AGENT if is_agent else AuthorKind.TOKEN if accessor_id else AuthorKind.ANONYMOUS, accessor_id)
 
 
-@lru_cache(KEPT)
-def named(author: Author, name: str, account: str) -> Author:
+@lru_cache(CACHE_SIZE)
+def with_token_name(author: Author, name: str, account: str) -> Author:
     """Returns the author with the name and the account of its token."""
     return replace(author, name=name, account=account)
 
 
-@lru_cache(KEPT)
+@lru_cache(CACHE_SIZE)
 def encode_author(author: Author) -> bytes:
     """Encodes a ``Command`` that has only the author. Appending the result to an encoded command sets that field."""
     message = command_pb2.Author(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor_id=author.accessor_id)
@@ -84,12 +84,12 @@ def encode_author(author: Author) -> bytes:
 
 def author_from_proto(message: command_pb2.Author) -> Author:
     """Decodes an author. A missing author, or a kind from a newer version, gives ``UNKNOWN``."""
-    author = _shared(message.kind, message.accessor_id)
+    author = _cached_author(message.kind, message.accessor_id)
     if not message.HasField("ordered"):
         return author
     return Author(author.kind, author.accessor_id, EarlierCheck(message.ordered.index, message.ordered.node, message.ordered.check_id))
 
 
-@lru_cache(KEPT)
-def _shared(kind: int, accessor_id: str) -> Author:
+@lru_cache(CACHE_SIZE)
+def _cached_author(kind: int, accessor_id: str) -> Author:
     return Author(_KINDS[kind], accessor_id) if kind in _KINDS else UNKNOWN

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import Final
 
-_VERSION_AT: Final = 14
+_VERSION_OFFSET: Final = 14
 _RENAMED: Final = "8"
 
 
 def as_renamed(random_uuid: str) -> str:
     """Marks a random UUID as the new ID of an existing log."""
-    return random_uuid[:_VERSION_AT] + _RENAMED + random_uuid[_VERSION_AT + 1 :]
+    return random_uuid[:_VERSION_OFFSET] + _RENAMED + random_uuid[_VERSION_OFFSET + 1 :]
 
 
 def is_renamed(cluster_id: str) -> bool:
-    return cluster_id[_VERSION_AT : _VERSION_AT + 1] == _RENAMED
+    return cluster_id[_VERSION_OFFSET : _VERSION_OFFSET + 1] == _RENAMED

@@ -186,11 +186,11 @@ class EncodedCommand(Struct, frozen=True, eq=False):
 def encode_command(command: Command, request_id: bytes) -> EncodedCommand:
     row, message = _BY_TYPE[type(command)], command_to_proto(command, request_id)
     data = message.SerializeToString()
-    read = command if row.is_lossless(command) else command_from_proto(message)
+    decoded = command if row.is_lossless(command) else command_from_proto(message)
     level = max(level_of(message), row.level_of_values(command))
     if len(data) > SMALL_VALUE_BYTES and (len(data) > SMALL_COMMAND_BYTES or max(value_sizes(command), default=0) > SMALL_VALUE_BYTES):
         level = max(level, LARGE_LEVEL)
-    return EncodedCommand(data, request_id, read, level)
+    return EncodedCommand(data, request_id, decoded, level)
 
 
 def with_author(encoded: EncodedCommand, author: Author) -> EncodedCommand:

@@ -75,7 +75,7 @@ def encode_date(wall_ns: int) -> bytes:
     return wall_ns.to_bytes(DATE_BYTES) if wall_ns > 0 else b""
 
 
-TakeEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]
+ApplyEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]
 """A callback that applies committed entries synchronously. It returns False and does nothing if they are not the next ones, or if the state
 machine has to wait for something. The state machine then gets them from its stream."""
 
@@ -101,7 +101,7 @@ class InProcessLog(Protocol):
         first, which with ``by_quorum`` is the case whenever there are any."""
         ...
 
-    def deliver_by(self, take: TakeEntries) -> None:
+    def deliver_directly(self, apply: ApplyEntries) -> None:
         """Registers a callback that delivers entries to this process's state machine directly instead of by its stream, whenever
         possible."""
         ...

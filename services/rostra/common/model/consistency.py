@@ -6,7 +6,7 @@ import enum
 
 from msgspec import Struct
 
-SOUND_MS = 2000
+HEALTHY_CONTACT_MS = 2000
 """A healthy server has heard from the leader within this time."""
 
 
@@ -32,7 +32,7 @@ class Contact(Struct, frozen=True):
       records.
     - ``next_within_ms`` is when its next heartbeat is due on a Watch stream; 0 means in a second.
     - ``clock_ms`` is its wall clock, or 0 if it is not reported.
-    - ``hindrance`` is the reason why it cannot currently serve read barriers, unless that is only the lack of a leader.
+    - ``barrier_problem`` is the reason why it cannot currently serve read barriers, unless that is only the lack of a leader.
     """
 
     known_leader: bool = False
@@ -43,10 +43,10 @@ class Contact(Struct, frozen=True):
     caught_up: bool = False
     next_within_ms: int = 0
     clock_ms: int = 0
-    hindrance: str = ""
+    barrier_problem: str = ""
     consensus_process: str = ""
     """The ID of the consensus process whose hint (its read index in shared memory) is valid for this catalog, if any."""
 
     @property
-    def is_sound(self) -> bool:
-        return self.known_leader and self.last_contact_ms <= SOUND_MS and not self.hindrance
+    def is_healthy(self) -> bool:
+        return self.known_leader and self.last_contact_ms <= HEALTHY_CONTACT_MS and not self.barrier_problem

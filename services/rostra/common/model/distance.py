@@ -26,7 +26,7 @@ def distances_from(origin: str, coordinates: Mapping[str, Coordinate]) -> Callab
         return None
 
     def distance(node: str) -> float:
-        there = coordinates.get(node)
-        return distance_s(start, there) if there is not None else math.inf
+        coordinate = coordinates.get(node)
+        return distance_s(start, coordinate) if coordinate is not None else math.inf
 
     return distance

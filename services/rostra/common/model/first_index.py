@@ -16,13 +16,13 @@ remains."""
 WRITES_PER_S: Final = 10_000
 """The highest average write rate that a recovery allows for."""
 SIGNED_32_BITS: Final = 2**31
-LARGE: Final = 2**32
+UNSIGNED_32_BITS: Final = 2**32
 """No 32-bit client works from this index on, so a recovery may as well use the clock index, which does not depend on the backup."""
 EPOCH_S: Final = 1_735_689_600
 """The start of 2025, from which the clock index counts. It then has at most 14 digits until 2056, which is as many as Lua prints of a
 number."""
 INDEXES_PER_S: Final = 100_000
-LEAP: Final = 10**9
+FALLBACK_JUMP: Final = 10**9
 """The number of indexes that are reserved for writes after a backup, if the clock cannot be used."""
 MAX_BY_CLOCK: Final = 2**52
 """The cap on the clock index, so that a double, and thus JSON, can hold it exactly."""
@@ -32,51 +32,51 @@ CLOCK_SKEW_S: Final = 60
 """Clocks that differ by less cause no warning."""
 
 
-class Saved(NamedTuple):
+class BackupPoint(NamedTuple):
     """The last index of a backup, and when it was current, in seconds since 1970. An unknown time is 0, which counts as very old."""
 
     last_index: int = 0
     time_s: int = 0
 
 
-NO_BACKUP: Final = Saved()
+NO_BACKUP: Final = BackupPoint()
 
 
-def index_of_clock(wall_s: float) -> int:
+def clock_index(wall_s: float) -> int:
     """Returns the clock index for a Unix time. Version 0.6 starts every log there, and no log grows as fast as this index."""
     return min(max(int((wall_s - EPOCH_S) * INDEXES_PER_S), 1), MAX_BY_CLOCK)
 
 
-def first_index(wall_s: float, *, configured: int = 0, backup: Saved = NO_BACKUP) -> int:
+def first_index(wall_s: float, *, configured: int = 0, backup: BackupPoint = NO_BACKUP) -> int:
     """Returns the first index of a log that starts at ``wall_s``. ``configured`` is a lower bound; the value 1 also disables the use of the
     clock."""
     if not backup.last_index:
         return configured or 1
     if configured == 1:
-        return backup.last_index + LEAP
+        return backup.last_index + FALLBACK_JUMP
     return max(configured, recovery_index(backup, wall_s))
 
 
-def recovery_index(backup: Saved, wall_s: float) -> int:
+def recovery_index(backup: BackupPoint, wall_s: float) -> int:
     """Returns an index above any that the backup's cluster, or an earlier recovery from the backup, can have reached at ``wall_s``."""
-    by_clock = index_of_clock(wall_s)
+    by_clock = clock_index(wall_s)
     growth = min(max(int((wall_s - backup.time_s) * WRITES_PER_S), -MARGIN // 2), MAX_BY_CLOCK)
-    if backup.last_index >= LARGE:
-        return by_clock if by_clock > backup.last_index else backup.last_index + LEAP + max(growth, 0)
+    if backup.last_index >= UNSIGNED_32_BITS:
+        return by_clock if by_clock > backup.last_index else backup.last_index + FALLBACK_JUMP + max(growth, 0)
     estimate = backup.last_index + MARGIN + growth
-    return estimate if estimate < LARGE else max(estimate, by_clock)
+    return estimate if estimate < UNSIGNED_32_BITS else max(estimate, by_clock)
 
 
-def is_clear_of(index: int, backup: Saved) -> bool:
+def is_clear_of(index: int, backup: BackupPoint) -> bool:
     """Whether ``index`` is as far above the backup as every recovery puts it."""
-    return index > backup.last_index and (index >= LARGE or index >= backup.last_index + MARGIN // 2)
+    return index > backup.last_index and (index >= UNSIGNED_32_BITS or index >= backup.last_index + MARGIN // 2)
 
 
-def recovery_warnings(backup: Saved, wall_s: float, index: int) -> list[str]:
+def recovery_warnings(backup: BackupPoint, wall_s: float, index: int) -> list[str]:
     """Returns the warnings for a recovery that continues at ``index``."""
     warnings = []
-    if backup.time_s > wall_s + CLOCK_SKEW_S or backup.last_index >= max(LARGE, index_of_clock(wall_s)):
-        ahead = "time" if backup.last_index < LARGE else "index"
+    if backup.time_s > wall_s + CLOCK_SKEW_S or backup.last_index >= max(UNSIGNED_32_BITS, clock_index(wall_s)):
+        ahead = "time" if backup.last_index < UNSIGNED_32_BITS else "index"
         warnings.append(
             f"Check the clock of the server: the {ahead} of the backup is ahead of the clock. Fencing tokens may be below those of an "
             "earlier recovery from this backup"

@@ -42,7 +42,7 @@ class HistoryPrefix(Struct, frozen=True):
     modify_index: int = 0
 
 
-class Stamp(Struct, frozen=True, gc=False):
+class VersionStamp(Struct, frozen=True, gc=False):
     """When and by whom a version was created. ``author_kind`` is an ``AuthorKind``."""
 
     index: int
@@ -59,7 +59,7 @@ class PastChange(Struct, frozen=True, gc=False):
 
     key: bytes
     before: KeyValue | None
-    made: Stamp
+    made: VersionStamp
     modify_index: int
     is_first: bool = False
     create_index: int = 0
@@ -118,6 +118,6 @@ def past_to_proto(change: PastChange) -> command_pb2.PastChange:
 
 
 def past_from_proto(message: command_pb2.PastChange) -> PastChange:
-    old, made = message.before, Stamp(*(getattr(message.made, name) for name in Stamp.__struct_fields__))
+    old, made = message.before, VersionStamp(*(getattr(message.made, name) for name in VersionStamp.__struct_fields__))
     before = KeyValue(b"", old.value, old.flags, modify_index=old.modify_index) if message.HasField("before") else None
     return PastChange(message.place, before, made, message.modify_index, message.is_first)

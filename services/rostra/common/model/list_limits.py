@@ -20,7 +20,7 @@ MAX_ALL_ITEMS: Final = 131_072
 LOWEST_LIMIT: Final = MAX_LOCAL_CHECKS
 
 
-class Count:
+class ItemCounter:
     """Counts the items in the lists and maps of one request."""
 
     __slots__ = ("_all",)

@@ -53,7 +53,7 @@ _EMPTY: Final[Mapping[str, Any]] = {}
 _DEFAULT_WEIGHTS: Final = Weights()
 """Records share these two values, to save memory."""
 _MAX_SHARED_TAGS: Final = 256
-"""The maximum total length, in characters, of tags that are interned. It bounds the memory of ``_shared``."""
+"""The maximum total length, in characters, of tags that are interned. It bounds the memory of ``_interned``."""
 
 
 def status_to_proto(status: HealthStatus) -> catalog_pb2.HealthStatus.ValueType:
@@ -112,11 +112,11 @@ def _tags(texts: list[str]) -> tuple[str, ...]:
     """Returns the tags as an interned tuple. Instances and their checks repeat the same tags, and a copy for each would take a sixth of a
     view's memory."""
     tags = tuple(texts)
-    return _shared(tags) if tags and len(" ".join(tags)) <= _MAX_SHARED_TAGS else tags
+    return _interned(tags) if tags and len(" ".join(tags)) <= _MAX_SHARED_TAGS else tags
 
 
 @lru_cache(maxsize=1024)
-def _shared(tags: tuple[str, ...]) -> tuple[str, ...]:
+def _interned(tags: tuple[str, ...]) -> tuple[str, ...]:
     return tags
 
 

@@ -11,7 +11,7 @@ from msgspec import Struct
 NAME_PREFIX_MATCH: Final = "name_prefix_match"
 """The only type of template."""
 
-NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
+EMPTY_MAPPING: Final[Mapping[str, str]] = MappingProxyType({})
 
 
 class QueryTemplate(Struct, frozen=True):
@@ -43,8 +43,8 @@ class ServiceQuery(Struct, frozen=True):
     ignore_check_ids: tuple[str, ...] = ()
     near: str = ""
     tags: tuple[str, ...] = ()
-    node_meta: Mapping[str, str] = NOTHING
-    service_meta: Mapping[str, str] = NOTHING
+    node_meta: Mapping[str, str] = EMPTY_MAPPING
+    service_meta: Mapping[str, str] = EMPTY_MAPPING
     connect: bool = False
     written_empty: tuple[str, ...] = ()
     """The lists and maps that were written as empty, by their names in the HTTP API. Reads show them as empty instead of null."""

@@ -25,7 +25,7 @@ Fill = Callable[[str, str], str]
 """A function that returns a text with its expressions replaced. Its second argument names the field, for errors."""
 
 
-class _Name:
+class _RequestedName:
     """The name that a client requested, with the values that expressions derive from it."""
 
     def __init__(self, prefix: str, name: str, regexp: str) -> None:
@@ -78,7 +78,7 @@ def check_template(query: PreparedQuery) -> None:
 def fill_template(query: PreparedQuery, name: str) -> PreparedQuery:
     """Returns the query that results from expanding the template for a name. Raises ``BadRequest``."""
     try:
-        fill = _Name(query.name, name, query.template.regexp).fill
+        fill = _RequestedName(query.name, name, query.template.regexp).fill
     except PatternError as error:
         raise _error(f"Bad Regexp: error parsing regexp: {error}: `{query.template.regexp}`") from None
     service = _filled(query.service, fill)

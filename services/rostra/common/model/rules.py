@@ -130,20 +130,22 @@ def check_node_id(node: Node) -> None:
             raise BadRequest(f"Bad node ID: encoding/hex: invalid byte: U+{letter:04X} {chr(letter)!r}", field="ID")
 
 
-def check_service_meta(meta: Mapping[str, str], about: str) -> None:
-    """Checks the metadata of a service. ``about`` starts the error text."""
-    _check_meta(meta, about, "Service.Meta", reserved="consul-")
+def check_service_meta(meta: Mapping[str, str], error_prefix: str) -> None:
+    """Checks the metadata of a service. ``error_prefix`` starts the error text."""
+    _check_meta(meta, error_prefix, "Service.Meta", reserved="consul-")
 
 
 def _check_node_meta(node: Node) -> None:
-    about = f"Invalid Node Meta for node {node.name}"
+    error_prefix = f"Invalid Node Meta for node {node.name}"
     if len(node.meta) > MAX_NODE_META_PAIRS:
-        raise BadRequest(f"{about}: Node metadata cannot contain more than {MAX_NODE_META_PAIRS} key/value pairs", field="NodeMeta")
+        raise BadRequest(f"{error_prefix}: Node metadata cannot contain more than {MAX_NODE_META_PAIRS} key/value pairs", field="NodeMeta")
     for key, value in node.meta.items():
         if not 0 < len(key) <= MAX_NAME_LENGTH:
-            raise BadRequest(f"{about}: Key is blank or too long (limit: {MAX_NAME_LENGTH} characters)", field="NodeMeta")
+            raise BadRequest(f"{error_prefix}: Key is blank or too long (limit: {MAX_NAME_LENGTH} characters)", field="NodeMeta")
         if len(value) > MAX_NODE_META_VALUE_LENGTH:
-            raise BadRequest(f"{about}: Value of '{key}' is too long (limit: {MAX_NODE_META_VALUE_LENGTH} characters)", field="NodeMeta")
+            raise BadRequest(
+                f"{error_prefix}: Value of '{key}' is too long (limit: {MAX_NODE_META_VALUE_LENGTH} characters)", field="NodeMeta"
+            )
 
 
 def _check_service(node: str, service: Service) -> None:
@@ -230,12 +232,12 @@ def _check_duration(seconds: float, field: str) -> None:
         raise BadRequest(f"{field} is negative or longer than ten years", field=field)
 
 
-def _check_meta(meta: Mapping[str, str], about: str, field: str, *, reserved: str = "") -> None:
+def _check_meta(meta: Mapping[str, str], error_prefix: str, field: str, *, reserved: str = "") -> None:
     if len(meta.keys() - NO_SEGMENT.keys()) > MAX_META_PAIRS:
-        raise BadRequest(f"{about}: Node metadata cannot contain more than {MAX_META_PAIRS} key/value pairs", field=field)
+        raise BadRequest(f"{error_prefix}: Node metadata cannot contain more than {MAX_META_PAIRS} key/value pairs", field=field)
     for key, value in meta.items():
         if problem := _meta_problem(key, value, reserved):
-            raise BadRequest(f"{about}: Couldn't load metadata pair ('{key}', '{value}'): {problem}", field=field)
+            raise BadRequest(f"{error_prefix}: Couldn't load metadata pair ('{key}', '{value}'): {problem}", field=field)
 
 
 def _meta_problem(key: str, value: str, reserved: str) -> str:

@@ -16,12 +16,12 @@ from rostra.common.model.topics import Topic
 
 Page: TypeAlias = Sequence[Any]
 """A page of records of one type, which depends on the topic: ``Node``, ``ServiceSummary``, ``ServiceInstance`` or ``Check``."""
-SMALL: Final = 1000
+SMALL_TOPIC_ENTRIES: Final = 1000
 """Up to this many entries, a view takes only a few MB and can serve stale reads in an outage, so it is worth building even for a first
 read."""
 
 
-class Fields(enum.IntEnum):
+class FilterFields(enum.IntEnum):
     """Which fields a filter expression refers to. The value is the number in the protobuf enum of the same name."""
 
     OWN = 0
@@ -37,7 +37,7 @@ class Selection(Struct, frozen=True):
 
     topic: Topic
     conditions: Conditions = NO_CONDITIONS
-    fields: Fields = Fields.OWN
+    fields: FilterFields = FilterFields.OWN
     filter: str = ""
     wan_addresses: bool = False
     """Whether nodes and services are translated to their WAN addresses, before the filter is applied."""

@@ -12,7 +12,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_responses import FoundKey, FoundKeys, KeyPrefix
 from rostra.common.model.topics import Entry, Topic
 
-Wanted: TypeAlias = bytes | KeyPrefix | Topic
+ReadTarget: TypeAlias = bytes | KeyPrefix | Topic
 """What to read: a key, the keys with a prefix, or the topic of a service or node, with its name in lower case."""
 
 
@@ -38,7 +38,7 @@ class InProcessReads(Protocol):
         wait."""
         ...
 
-    def select(self, wanted: Wanted, secret: str) -> Found | None:
+    def select(self, wanted: ReadTarget, secret: str) -> Found | None:
         """Reads the current state with the permissions of a token. Returns None if the result is large, if the token is not known yet, or
         if it may not read the key or the whole list."""
         ...

@@ -40,9 +40,9 @@ UNCONFIRMED: Final = (
 CONFIRM_ALL: Final = "rostra maint -restored -disable"
 REPORT_S: Final = 5.0
 """How often a replica reports to the leader."""
-PACE_S: Final = 1.0
+FAST_REPORT_S: Final = 1.0
 """How often a gateway replica reports while virtual nodes exist, so that the leader notices a delay."""
-MAX_CARRIED: Final = 2048
+MAX_HEARTBEATS_PER_REPORT: Final = 2048
 """The maximum number of TTL heartbeats that one report carries."""
 _ID_NAMESPACE: Final = uuid.UUID("6f1d3c52-8a47-4b0e-9c35-d2e7a1b84f60")
 

@@ -29,7 +29,7 @@ HANDSHAKE_GRACE_S: Final = 0.5
 TLS_SHUTDOWN_S: Final = 365 * 86400.0
 """Disables the event loop's limit of 30 s for closing a TLS connection, which would truncate a response that the client is still reading.
 Each protocol disconnects a closing connection that makes no progress."""
-_WITH_TLS: Final = {"http": "https", "dns": "dns_tls"}
+_TLS_PORT_NAMES: Final = {"http": "https", "dns": "dns_tls"}
 _TCP_INFO: Final = struct.Struct("=52xI")
 """``tcpi_last_data_recv`` of Linux: milliseconds since a connection received its last bytes."""
 
@@ -62,7 +62,7 @@ class Acceptor:
         handshake_timeout_s: float | None = None,
         on_wait: Callable[[float], None] | None = None,
     ) -> None:
-        self._budget = budget_of(port_name if tls is None else _WITH_TLS[port_name])
+        self._budget = budget_of(port_name if tls is None else _TLS_PORT_NAMES[port_name])
         self._listener = listener
         self._connect = connect
         self._refusal = refusal if tls is None else b""

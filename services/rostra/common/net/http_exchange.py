@@ -30,7 +30,7 @@ a server logs errors if its client hangs up early."""
 MAX_PIECES: Final = 1 << 20
 """The maximum number of chunks that are read of a body, because each takes time however small it is."""
 CHUNK: Final = 65_536
-SHOWN: Final = 80
+MAX_QUOTED_BYTES: Final = 80
 """How many bytes of a non-HTTP response the error message quotes."""
 WITH_CONTENT: Final = frozenset({"POST", "PUT", "PATCH"})
 """Methods whose requests have a Content-Length even if it is 0 (RFC 9110 section 8.6); some servers require it."""
@@ -59,17 +59,17 @@ class Tail:
     def __init__(self, limit: int) -> None:
         self.total = 0
         self._limit = limit
-        self._kept = bytearray()
+        self._buffer = bytearray()
 
     def write(self, data: bytes) -> None:
         self.total += len(data)
-        self._kept += data
-        if len(self._kept) > 2 * self._limit:
-            del self._kept[: -self._limit]
+        self._buffer += data
+        if len(self._buffer) > 2 * self._limit:
+            del self._buffer[: -self._limit]
 
     @property
     def data(self) -> bytes:
-        return bytes(self._kept[-self._limit :])
+        return bytes(self._buffer[-self._limit :])
 
     @property
     def text(self) -> str:
@@ -142,14 +142,14 @@ async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
         searched = max(0, len(received) - 2)
         received += data
         while True:
-            beginning = bytes(received[:SHOWN]).lstrip()
+            beginning = bytes(received[:MAX_QUOTED_BYTES]).lstrip()
             if not b"HTTP/".startswith(beginning[:5]):
                 raise _malformed(beginning)
             end = _END_OF_HEAD.search(received, searched)
             if end is None:
                 break
             if head := bytes(received[: end.start()]).lstrip():
-                _take_head(head, response)
+                _parse_head(head, response)
             del received[: end.end()]
             searched = 0
             if response.head_done:
@@ -181,7 +181,7 @@ async def _read_body(reader: asyncio.StreamReader, response: Response, received:
         return
 
 
-def _take_head(head: bytes, response: Response) -> None:
+def _parse_head(head: bytes, response: Response) -> None:
     line, _, rest = head.partition(b"\n")
     found = _STATUS_LINE.fullmatch(line.rstrip(b"\r"))
     if found is None:
@@ -206,7 +206,7 @@ def _strict_head(headers: dict[str, str]) -> bytes:
 
 
 def _malformed(received: bytes) -> ExchangeError:
-    line = received.partition(b"\n")[0].rstrip()[:SHOWN]
+    line = received.partition(b"\n")[0].rstrip()[:MAX_QUOTED_BYTES]
     return NotHttp(f'malformed HTTP response "{line.decode("latin-1").encode("unicode_escape").decode()}"')
 
 

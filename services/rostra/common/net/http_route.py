@@ -46,7 +46,7 @@ class HttpRoute:
         self.server = server
 
     @property
-    def through(self) -> str:
+    def proxy_phrase(self) -> str:
         """The phrase that names the proxy in an error message, or an empty string if there is no proxy."""
         return f" through the proxy {self._proxy.hostname}" if self._proxy else ""
 
@@ -54,17 +54,19 @@ class HttpRoute:
         """Returns the whole request. Without a tunnel, the proxy gets the whole URL (RFC 9112, section 3.2.2)."""
         if self._proxy is None or self.server.scheme == "https":
             return request_bytes(method, path, headers, body)
-        return request_bytes(method, f"http://{self.server.netloc.rpartition('@')[2]}{path}", [*headers, *_login(self._proxy)], body)
+        return request_bytes(
+            method, f"http://{self.server.netloc.rpartition('@')[2]}{path}", [*headers, *_proxy_auth_headers(self._proxy)], body
+        )
 
     async def open(self, tls: ssl.SSLContext | None, server_name: str = "") -> Streams:
         """Returns a connection for one ``request``. An HTTPS server needs ``tls``. Raises ``OSError`` or ``ProxyError``."""
         host, port = endpoint(self.server)
         if self.server.scheme == "http":
-            return await (_reach(self._proxy) if self._proxy else open_streams(host, port))
+            return await (_connect_to_proxy(self._proxy) if self._proxy else open_streams(host, port))
         assert tls is not None
         if self._proxy is None:
             return await open_streams(host, port, ssl=tls, server_hostname=server_name or host)
-        reader, writer = await _reach(self._proxy)
+        reader, writer = await _connect_to_proxy(self._proxy)
         try:
             await _tunnel((reader, writer), self._proxy, host_port(host, port))
             await writer.start_tls(tls, server_hostname=server_name or host)
@@ -87,7 +89,7 @@ def endpoint(url: SplitResult) -> tuple[str, int]:
     return url.hostname or "", url.port or PORTS[url.scheme]
 
 
-async def _reach(proxy: SplitResult) -> Streams:
+async def _connect_to_proxy(proxy: SplitResult) -> Streams:
     tls = await on_disk(client_context) if proxy.scheme == "https" else None
     try:
         return await open_streams(*endpoint(proxy), ssl=tls)
@@ -99,7 +101,9 @@ async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
     """Requests a CONNECT tunnel (RFC 9110, section 9.3.6). Raises ``ProxyError`` if the proxy refuses or sends extra bytes, because bytes
     left in the reader would later be mistaken for data that TLS has verified."""
     reader, writer = streams
-    write_if_open(writer, "\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _login(proxy)), "", ""]).encode())
+    write_if_open(
+        writer, "\r\n".join([f"CONNECT {server} HTTP/1.1", f"Host: {server}", *map(": ".join, _proxy_auth_headers(proxy)), "", ""]).encode()
+    )
     received = b""
     while (head := _HEAD.match(received, 0, MAX_HEAD)) is None:
         data = b""
@@ -116,6 +120,6 @@ async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
         raise ProxyError(f"the proxy {proxy.hostname} sent data before the TLS handshake")
 
 
-def _login(proxy: SplitResult) -> list[tuple[str, str]]:
+def _proxy_auth_headers(proxy: SplitResult) -> list[tuple[str, str]]:
     secret = unquote(f"{proxy.username}:{proxy.password or ''}").encode()
     return [("Proxy-Authorization", f"Basic {b64encode(secret).decode()}")] if proxy.username else []

@@ -51,8 +51,8 @@ class Ownership(NamedTuple):
     def of(cls, user: str, group: str, mode: str) -> Ownership:
         """Converts names or numbers, and an octal mode. Empty strings keep the defaults. Raises ``ValueError``, which names the invalid
         value."""
-        user_id = _identifier("user", user, lambda name: pwd.getpwnam(name).pw_uid)
-        group_id = _identifier("group", group, lambda name: grp.getgrnam(name).gr_gid)
+        user_id = _numeric_id("user", user, lambda name: pwd.getpwnam(name).pw_uid)
+        group_id = _numeric_id("group", group, lambda name: grp.getgrnam(name).gr_gid)
         try:
             return cls(user_id, group_id, int(mode, 8) if mode else None)
         except ValueError:
@@ -66,7 +66,7 @@ class Ownership(NamedTuple):
             os.chown(path, self.user_id, self.group_id)
 
 
-AS_MADE: Final = Ownership()
+DEFAULT_OWNERSHIP: Final = Ownership()
 
 
 class Ports:
@@ -153,24 +153,24 @@ def bind_port(
     or ``Unavailable``, which name ``listener``, address and port."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        made = socket.socket(family, kind)
+        sock = socket.socket(family, kind)
     except OSError as error:
-        raise refusal(listener, host_port(address, port), error) from None
+        raise listen_error(listener, host_port(address, port), error) from None
     try:
         if kind is socket.SOCK_STREAM:
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if reuse_port:
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
-            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not with_ipv4)
-        made.bind((address, port))
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not with_ipv4)
+        sock.bind((address, port))
         if kind is socket.SOCK_STREAM:
-            made.listen()  # two processes can bind the port at the same time, but only one can listen
+            sock.listen()  # two processes can bind the port at the same time, but only one can listen
     except OSError as error:
-        made.close()
-        raise refusal(listener, host_port(address, port), error) from None
-    made.setblocking(False)
-    return made
+        sock.close()
+        raise listen_error(listener, host_port(address, port), error) from None
+    sock.setblocking(False)
+    return sock
 
 
 def bind_error(address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> int | None:
@@ -198,15 +198,15 @@ def bind_error(address: str, port: int, kind: socket.SocketKind, *, reuse_port: 
 def bind_path(listener: str, path: str, ownership: Ownership) -> socket.socket:
     """Binds a unix socket. Clients cannot connect before the owner and permissions are set. Raises the same errors as ``bind_port``."""
     remove_stale_socket(listener, path)
-    made = socket.socket(socket.AF_UNIX)
+    sock = socket.socket(socket.AF_UNIX)
     try:
-        made.bind(path)
+        sock.bind(path)
         ownership.apply(path)
     except OSError as error:
-        made.close()
-        raise refusal(listener, path, error) from None
-    made.setblocking(False)
-    return made
+        sock.close()
+        raise listen_error(listener, path, error) from None
+    sock.setblocking(False)
+    return sock
 
 
 def remove_stale_socket(listener: str, path: str) -> None:
@@ -220,7 +220,7 @@ def remove_stale_socket(listener: str, path: str) -> None:
     except FileNotFoundError:
         return
     except OSError as error:
-        raise refusal(listener, path, error) from None
+        raise listen_error(listener, path, error) from None
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(1.0)
         try:
@@ -240,7 +240,7 @@ def remove_closed_socket(path: str) -> None:
         remove_stale_socket("socket", path)
 
 
-def refusal(listener: str, address: str, error: OSError) -> RostraError:
+def listen_error(listener: str, address: str, error: OSError) -> RostraError:
     """Returns the error to raise for an address that cannot be bound."""
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
@@ -248,7 +248,7 @@ def refusal(listener: str, address: str, error: OSError) -> RostraError:
     return kind(f"{listener}: cannot listen on {address}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
 
 
-def _identifier(what: str, name: str, look_up: Callable[[str], Any]) -> int:
+def _numeric_id(what: str, name: str, look_up: Callable[[str], Any]) -> int:
     if not name:
         return -1
     if name.isascii() and name.isdecimal():

@@ -26,18 +26,18 @@ LAST_OUTPUT_S: Final = 1.0
 ``tee`` writes the last lines."""
 KILL_LIMIT_S: Final = 1.0
 """How long to wait for a killed program. It exits immediately unless it hangs in the kernel."""
-ORPHANS_S: Final = 0.1
+REAP_INTERVAL_S: Final = 0.1
 
 
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
-    that long before SIGKILL. With ``may_leave``, the program's child processes keep running if the program exits on its own.
+    that long before SIGKILL. With ``keep_children``, the program's child processes keep running if the program exits on its own.
     Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.text.typed_text``."""
 
-    def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, may_leave: bool = False) -> None:
+    def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, keep_children: bool = False) -> None:
         self._args = args
         self._grace_s = grace_s
-        self._may_leave = may_leave
+        self._keep_children = keep_children
         self._process: subprocess.Popen[bytes] | None = None
 
     async def run(
@@ -54,45 +54,47 @@ class Command:
         """
         if self._process is not None:
             raise TimeoutError
-        with contextlib.ExitStack() as ours:
-            with contextlib.ExitStack() as theirs:
-                outputs = [_Output(each, ours, theirs, stays=self._may_leave) for each in (tail, errors) if each is not None]
+        with contextlib.ExitStack() as parent_ends:
+            with contextlib.ExitStack() as child_ends:
+                outputs = [
+                    _Output(each, parent_ends, child_ends, keep_open=self._keep_children) for each in (tail, errors) if each is not None
+                ]
                 process = start_program(
                     self._args,
-                    stdin=_feed(stdin, ours, theirs) if stdin else subprocess.DEVNULL,
+                    stdin=_feed(stdin, parent_ends, child_ends) if stdin else subprocess.DEVNULL,
                     stdout=outputs[0].theirs,
                     stderr=outputs[-1].theirs,
                     env={**child_environment(), **variables},
                     start_new_session=True,
                 )
-            ended = end_of(process)
+            exited = watch_exit(process)
             self._process = process
             try:
                 async with asyncio.timeout(timeout_s):
-                    await asyncio.shield(ended)
+                    await asyncio.shield(exited)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(LAST_OUTPUT_S):
                         for output in outputs:
                             await output.closed.wait()
             finally:
-                await self._finish(process, ended)
+                await self._finish(process, exited)
         return process.returncode
 
-    async def _finish(self, process: subprocess.Popen[bytes], ended: asyncio.Future[None]) -> None:
-        kills = not (self._may_leave and ended.done())
+    async def _finish(self, process: subprocess.Popen[bytes], exited: asyncio.Future[None]) -> None:
+        kills = not (self._keep_children and exited.done())
         try:
-            if not ended.done() and self._grace_s:
+            if not exited.done() and self._grace_s:
                 _kill_group(process, signal.SIGTERM)
-                await asyncio.wait([ended], timeout=self._grace_s)
-            if not ended.done():
+                await asyncio.wait([exited], timeout=self._grace_s)
+            if not exited.done():
                 _kill_group(process)
-                await asyncio.wait([ended], timeout=KILL_LIMIT_S)
+                await asyncio.wait([exited], timeout=KILL_LIMIT_S)
         finally:
-            if ended.done():
+            if exited.done():
                 self._clear(process, kills)
             else:
                 _kill_group(process)  # the caller may have been cancelled during the grace
-                ended.add_done_callback(lambda _: self._clear(process, kills))
+                exited.add_done_callback(lambda _: self._clear(process, kills))
 
     def _clear(self, process: subprocess.Popen[bytes], kills: bool) -> None:
         """Cleans up after a program that has exited. Kills its group before reaping it, because afterwards the kernel may reuse the ID for
@@ -104,7 +106,7 @@ class Command:
         _reap_orphans(asyncio.get_running_loop(), process.pid)
 
 
-def ending(code: int) -> str:
+def describe_exit(code: int) -> str:
     """Describes an exit code for a message."""
     return f"exit status {code}" if code >= 0 else f"signal {-code}"
 
@@ -112,19 +114,19 @@ def ending(code: int) -> str:
 class _Output:
     """A pipe that copies a program's output to ``tail``. The two exit stacks close the parent's end and the child's end.
 
-    With ``stays``, the pipe is read until its last writer has closed it, because a child process that outlives the program would die at its
-    next write to a closed pipe.
+    With ``keep_open``, the pipe is read until its last writer has closed it, because a child process that outlives the program would die at
+    its next write to a closed pipe.
     """
 
-    def __init__(self, tail: Tail, ours: contextlib.ExitStack, theirs: contextlib.ExitStack, *, stays: bool) -> None:
+    def __init__(self, tail: Tail, parent_ends: contextlib.ExitStack, theirs: contextlib.ExitStack, *, keep_open: bool) -> None:
         self.closed = asyncio.Event()
         self._tail = tail
         self._loop = asyncio.get_running_loop()
         self._pipe, self.theirs = os.pipe()
         theirs.callback(os.close, self.theirs)
-        if not stays:
-            ours.callback(self._close)
-        ours.callback(self._drain)
+        if not keep_open:
+            parent_ends.callback(self._close)
+        parent_ends.callback(self._drain)
         os.set_blocking(self._pipe, False)
         self._loop.add_reader(self._pipe, self._drain)
 
@@ -148,12 +150,12 @@ class _Output:
             os.close(self._pipe)
 
 
-def _feed(data: bytes, ours: contextlib.ExitStack, theirs: contextlib.ExitStack) -> int:
+def _feed(data: bytes, parent_ends: contextlib.ExitStack, child_ends: contextlib.ExitStack) -> int:
     """Returns the end of a pipe from which a program reads ``data``."""
     loop, left = asyncio.get_running_loop(), memoryview(data)
     reading, writing = os.pipe()
-    theirs.callback(os.close, reading)
-    end = ours.enter_context(contextlib.ExitStack())
+    child_ends.callback(os.close, reading)
+    end = parent_ends.enter_context(contextlib.ExitStack())
     end.callback(os.close, writing)
     end.callback(loop.remove_writer, writing)
 
@@ -173,27 +175,27 @@ def _feed(data: bytes, ours: contextlib.ExitStack, theirs: contextlib.ExitStack)
     return reading
 
 
-def end_of(process: subprocess.Popen[bytes]) -> asyncio.Future[None]:
+def watch_exit(process: subprocess.Popen[bytes]) -> asyncio.Future[None]:
     """Returns a future that is done when the process has exited. The caller must still call ``wait``."""
     loop = asyncio.get_running_loop()
-    ended: asyncio.Future[None] = loop.create_future()
+    exited: asyncio.Future[None] = loop.create_future()
     try:
         handle = os.pidfd_open(process.pid)
     except (AttributeError, OSError):  # not in this kernel or Python, blocked by a system call filter, or no free descriptor
-        _wait_in_thread(process, ended)
-        return ended
+        _wait_in_thread(process, exited)
+        return exited
 
     def readable() -> None:
         loop.remove_reader(handle)
         os.close(handle)
-        ended.set_result(None)
+        exited.set_result(None)
 
     loop.add_reader(handle, readable)
-    return ended
+    return exited
 
 
-def _wait_in_thread(process: subprocess.Popen[bytes], ended: asyncio.Future[None]) -> None:
-    loop = ended.get_loop()
+def _wait_in_thread(process: subprocess.Popen[bytes], exited: asyncio.Future[None]) -> None:
+    loop = exited.get_loop()
 
     def wait() -> None:
         if hasattr(os, "waitid"):
@@ -201,7 +203,7 @@ def _wait_in_thread(process: subprocess.Popen[bytes], ended: asyncio.Future[None
         else:  # macOS before Python 3.13. The number of the group stays reserved only while the group has members
             process.wait()
         with contextlib.suppress(RuntimeError):  # the loop was closed in the meantime
-            loop.call_soon_threadsafe(ended.set_result, None)
+            loop.call_soon_threadsafe(exited.set_result, None)
 
     try:
         threading.Thread(target=wait, name=f"end of process {process.pid}", daemon=True).start()
@@ -225,4 +227,4 @@ def _reap_orphans(loop: asyncio.AbstractEventLoop, group: int) -> None:
             pass
     except ChildProcessError:
         return
-    loop.call_later(ORPHANS_S, _reap_orphans, loop, group)
+    loop.call_later(REAP_INTERVAL_S, _reap_orphans, loop, group)

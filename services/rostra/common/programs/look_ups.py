@@ -32,7 +32,7 @@ _CHOICES: Final = {
 }
 _SECRET_KEYS: Final = ("access_key_id", "secret_access_key", "session_token")
 _SHORTEST_SECRET: Final = 8
-_INSTEAD: Final = {
+_EXEC_ALTERNATIVES: Final = {
     "gce": "exec=gcloud compute instances list --filter=tags.items=TAG --format=value(networkInterfaces[0].networkIP)",
     "azure": "exec=az network nic list --query [?tags.NAME].ipConfigurations[0].privateIPAddress --output tsv",
     "digitalocean": "exec=doctl compute droplet list --tag-name TAG --format PrivateIPv4 --no-header",
@@ -99,7 +99,7 @@ def read_look_up(text: str) -> LookUp:
     if not re.fullmatch(r"[a-z0-9]{1,16}", provider):
         raise ValueError("an entry with = must begin with exec=, or name a provider, as in provider=aws tag_key=role tag_value=server")
     if provider not in KEYS:
-        instead = _INSTEAD.get(provider, "exec=/usr/local/bin/find-servers")
+        instead = _EXEC_ALTERNATIVES.get(provider, "exec=/usr/local/bin/find-servers")
         raise ValueError(f'provider={provider} is not built in, only aws and k8s. Specify a command that prints the addresses: "{instead}"')
     _check(provider, pairs)
     return LookUp(provider, pairs=pairs)

@@ -38,7 +38,7 @@ from rostra.common.model.proto_access import (
     token_from_proto,
 )
 from rostra.common.role_clients.access_replication import AccessReplicationClient
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.errors import Unsupported
 from rostra.v1 import acl_pb2
@@ -56,11 +56,11 @@ class AccessClient(ServerClient):
         """Creates the first management token, with this secret or a random one. Raises ``PermissionDenied`` if ACLs are already
         bootstrapped, and ``Unsupported`` if a server that handles the request does not support a given secret."""
         if not secret:
-            response = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), Repeat.NEVER)
+            response = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), RetryPolicy.NEVER)
             return token_from_proto(response.token)
         request = acl_pb2.BootstrapAclWithSecretRequest(secret_id=secret)
         try:
-            return token_from_proto((await self._call("BootstrapAclWithSecret", request, Repeat.NEVER)).token)
+            return token_from_proto((await self._call("BootstrapAclWithSecret", request, RetryPolicy.NEVER)).token)
         except Unsupported as error:
             raise Unsupported(
                 f"BootstrapSecret needs servers of version 0.3 or later with access control; nothing was changed: {error}"
@@ -93,17 +93,17 @@ class AccessClient(ServerClient):
         """Creates or replaces a record. ``ttl_ns`` is the time until a new token expires. Returns the stored record, and warnings about
         the rules of a policy."""
         request = acl_pb2.SetAclRecordRequest(record=access_record_to_proto(record), create=create, expiration_ttl_ns=ttl_ns)
-        response = await self._call("SetAclRecord", request, Repeat.NEVER)
+        response = await self._call("SetAclRecord", request, RetryPolicy.NEVER)
         stored = access_record_from_proto(response.record)
         await self._catch_up(stored.modify_index)
-        if _naming(stored) != _naming(record):
+        if _field_dropped_by_0_2(stored) != _field_dropped_by_0_2(record):
             return stored, [*response.warnings, "Name or TokenNameFormat was not stored: the server is older than version 0.3"]
         return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
         """Creates and returns a token with the same policies, roles and identities as another one."""
         request = acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id, description=description)
-        return token_from_proto((await self._call("CloneAclToken", request, Repeat.NEVER)).token)
+        return token_from_proto((await self._call("CloneAclToken", request, RetryPolicy.NEVER)).token)
 
     async def invite(self, terms: Invitation, ttl_ns: int = 0, *, never_expires: bool = False) -> tuple[Token, str]:
         """Creates an invitation, with which new nodes join the cluster. Returns its token without the secret, and the text for
@@ -116,7 +116,7 @@ class AccessClient(ServerClient):
             never_expires=never_expires,
             policies=links_to_proto(terms.policies),
         )
-        response = await self._call("CreateInvitation", request, Repeat.NEVER)
+        response = await self._call("CreateInvitation", request, RetryPolicy.NEVER)
         if terms.for_edges and not response.token.invitation.for_edges:
             await self.delete(AccessKind.TOKEN, response.token.accessor_id)
             raise Unsupported("an invitation for replicas needs version 0.6 on all servers")
@@ -134,12 +134,12 @@ class AccessClient(ServerClient):
     async def set_node_policies(self, name: str, policies: Sequence[Link]) -> AdmittedNode:
         """Replaces the policies of an admitted node. Raises ``NotFound``, and ``BadRequest`` for a policy that a node may not get."""
         request = acl_pb2.SetNodePoliciesRequest(name=name, policies=links_to_proto(policies))
-        return admitted_node_from_proto((await self._call("SetNodePolicies", request, Repeat.NEVER)).node)
+        return admitted_node_from_proto((await self._call("SetNodePolicies", request, RetryPolicy.NEVER)).node)
 
     async def remove_node(self, name: str, *, revoke_invitation: bool = False) -> NodeRemoval:
         """Removes an admitted node. Raises ``NotFound``, and ``Conflict`` if the other servers would have no quorum."""
         request = acl_pb2.RemoveAdmittedNodeRequest(name=name, revoke_invitation=revoke_invitation)
-        done = await self._call("RemoveAdmittedNode", request, Repeat.NEVER)
+        done = await self._call("RemoveAdmittedNode", request, RetryPolicy.NEVER)
         return NodeRemoval(
             done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, tuple(done.services), done.is_edge, done.is_link
         )
@@ -147,12 +147,12 @@ class AccessClient(ServerClient):
     async def delete(self, kind: AccessKind, record_id: str) -> int:
         """Removes a record. An unknown one is no error. Returns the log index."""
         request = acl_pb2.DeleteAclRecordRequest(kind=acl_pb2.AclKind.ValueType(kind.value), id=record_id)
-        return await self._catch_up((await self._call("DeleteAclRecord", request, Repeat.WITH_ID)).index)
+        return await self._catch_up((await self._call("DeleteAclRecord", request, RetryPolicy.WITH_ID)).index)
 
     async def login(self, auth_method: str, bearer_token: str, meta: Mapping[str, str] | None = None) -> Token:
         """Creates a token in exchange for the credentials of another system. Raises ``PermissionDenied`` if they are not valid."""
         request = acl_pb2.LoginAclRequest(auth_method=auth_method, bearer_token=bearer_token, meta=meta or {})
-        return token_from_proto((await self._call("LoginAcl", request, Repeat.NEVER)).token)
+        return token_from_proto((await self._call("LoginAcl", request, RetryPolicy.NEVER)).token)
 
     async def oidc_methods(self) -> Sequence[tuple[str, str]]:
         """Returns the name and the display name of each auth method of the type ``oidc``."""
@@ -162,17 +162,17 @@ class AccessClient(ServerClient):
         """Starts an OIDC login, and returns the provider's URL for the browser. The call is not retried, so that an error of the provider
         is reported immediately."""
         request = acl_pb2.BeginOidcLoginRequest(auth_method=auth_method, redirect_uri=redirect_uri, client_nonce=client_nonce, meta=meta)
-        return str((await self._call("BeginOidcLogin", request, Repeat.NEVER)).auth_url)
+        return str((await self._call("BeginOidcLogin", request, RetryPolicy.NEVER)).auth_url)
 
     async def finish_oidc_login(self, auth_method: str, callback: OidcCallback) -> Token:
         """Creates a token in exchange for the response of the provider. Raises ``PermissionDenied`` if that is not valid."""
         request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, **asdict(callback))
-        return token_from_proto((await self._call("FinishOidcLogin", request, Repeat.NEVER)).token)
+        return token_from_proto((await self._call("FinishOidcLogin", request, RetryPolicy.NEVER)).token)
 
     async def logout(self) -> int:
         """Deletes the token that the current task acts for, and returns the log index. Raises ``PermissionDenied`` if the token was not
         created by a login."""
-        response = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), Repeat.NEVER)
+        response = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), RetryPolicy.NEVER)
         return await self._catch_up(response.index)
 
     async def replication(self) -> Replication:
@@ -238,6 +238,6 @@ class AccessClient(ServerClient):
         return index
 
 
-def _naming(record: AccessRecord) -> str:
+def _field_dropped_by_0_2(record: AccessRecord) -> str:
     """Returns the value of the record's field that a server of version 0.2 does not store."""
     return record.name if isinstance(record, Token) else record.token_name_format if isinstance(record, AuthMethod) else ""

@@ -11,7 +11,7 @@ import copy
 from functools import cached_property
 from typing import Any
 
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.v1 import agentless_pb2
 from rostra.v1.agentless_pb2_grpc import AgentlessServiceStub
 
@@ -35,13 +35,13 @@ class AgentlessClient(ServerClient):
         change = agentless_pb2.ChangeVirtualNodeRequest(**fields)
         self.changes[id(change)] = asyncio.get_running_loop().time()
         try:
-            response = await self._call("ChangeVirtualNode", change, Repeat.WITH_ID, request_id=request_id)
+            response = await self._call("ChangeVirtualNode", change, RetryPolicy.WITH_ID, request_id=request_id)
         finally:
             del self.changes[id(change)]
-        return getattr(await self._shown(response), kind)
+        return getattr(await self._wait_until_visible(response), kind)
 
     async def send_heartbeat(self, request: agentless_pb2.SendHeartbeatRequest) -> agentless_pb2.SendHeartbeatResponse:
-        response: agentless_pb2.SendHeartbeatResponse = await self._shown(await self._call("SendHeartbeat", request))
+        response: agentless_pb2.SendHeartbeatResponse = await self._wait_until_visible(await self._call("SendHeartbeat", request))
         return response
 
     async def report(self, request: agentless_pb2.ReportReplicaRequest) -> Any:
@@ -51,7 +51,7 @@ class AgentlessClient(ServerClient):
         """Forwards a request that a follower has received to the leader."""
         return await self._call(method, copy.deepcopy(request), request_id=request.header.request_id, timeout_s=timeout_s)
 
-    async def _shown(self, response: Any) -> Any:
+    async def _wait_until_visible(self, response: Any) -> Any:
         if response.index:
             await self._servers.catch_up(response.index)
         return response

@@ -22,7 +22,7 @@ from rostra.common.rpc.batches.calling import Batches, BatchStream, fits
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.pages import all_pages
-from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, readable
+from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, require_decoded
 from rostra.errors import Unavailable
 from rostra.v1 import common_pb2
 
@@ -34,7 +34,7 @@ Attempt = Callable[[aio.Channel, float], Awaitable[T]]
 """A function that sends a request once. Its arguments are the channel to a server and the remaining hold time."""
 
 
-class Repeat(enum.Enum):
+class RetryPolicy(enum.Enum):
     """Whether a request is retried after a failure. A request that is known to have changed nothing is always retried."""
 
     FREELY = enum.auto()
@@ -56,7 +56,7 @@ class ServerChoice(ABC):
     """If set, short calls made in the same iteration of the event loop are sent together on one stream."""
 
     @abstractmethod
-    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         """Returns the result of the first attempt that succeeds."""
 
     @abstractmethod
@@ -71,7 +71,7 @@ class OneServer(ServerChoice):
         self.batches = batches
         self._channel = channel
 
-    async def call_with_retries(self, attempt: Attempt[T], repeat: Repeat) -> T:
+    async def call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
         return await attempt(self._channel, self.hold_s)
 
     async def catch_up(self, index: int) -> None:
@@ -100,7 +100,7 @@ class ServerClient:
         self,
         method: str,
         request: Any,
-        repeat: Repeat = Repeat.FREELY,
+        repeat: RetryPolicy = RetryPolicy.FREELY,
         *,
         request_id: bytes = b"",
         timeout_s: float = 0.0,
@@ -110,24 +110,24 @@ class ServerClient:
 
         ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s`` is how much longer the server may block.
         """
-        if repeat in (Repeat.WITH_ID, Repeat.NEVER):
+        if repeat in (RetryPolicy.WITH_ID, RetryPolicy.NEVER):
             request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
         # If a batch stream breaks, it is unknown which of its calls arrived, so it carries only calls that may be retried.
-        is_short = not wait_s and repeat in (Repeat.FREELY, Repeat.WITH_ID)
+        is_short = not wait_s and repeat in (RetryPolicy.FREELY, RetryPolicy.WITH_ID)
 
         async def attempt(channel: aio.Channel, hold_s: float) -> Any:
             if hasattr(request, "header"):
                 request.header.CopyFrom(request_header(self._datacenter, timeout_s or hold_s, request_id))
             limit_s = (timeout_s or call_limit_s(hold_s)) + wait_s
             if is_short and (stream := self._batch_stream(channel)) is not None and fits(data := request.SerializeToString()):
-                path, decode = _described(self.stub, method)
+                path, decode = _method_info(self.stub, method)
                 return _decoded(decode, await stream.call(path, data, limit_s))
             return await response_of(self._method(channel, method)(request, timeout=limit_s))
 
         return await self._servers.call_with_retries(attempt, repeat)
 
     async def _pages(
-        self, method: str, request: Any, repeat: Repeat = Repeat.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
+        self, method: str, request: Any, repeat: RetryPolicy = RetryPolicy.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
     ) -> AsyncIterator[Any]:
         """Calls a paged list method like ``_call``, and yields its pages. Only the request for the first page blocks.
 
@@ -161,17 +161,17 @@ class ServerClient:
         async def attempt(channel: aio.Channel, hold_s: float) -> tuple[Any, AsyncGenerator[Any, None]]:
             request.header.CopyFrom(request_header(self._datacenter, hold_s))
             if is_often_short and (stream := self._batch_stream(channel)) is not None and fits(data := request.SerializeToString()):
-                path, decode = _described(self.stub, method)
+                path, decode = _method_info(self.stub, method)
                 messages = converted(partial(_decoded, decode), stream.stream_responses(path, data))
             elif is_often_short and isinstance(channel, InProcessChannel):
-                messages = _in_process_responses(channel.stream_inline(_described(self.stub, method).path, request))
+                messages = _in_process_responses(channel.stream_inline(_method_info(self.stub, method).path, request))
             else:
                 messages = messages_of(self._method(channel, method), request)
             if (first := await anext(messages, None)) is None:
                 raise Unavailable("the server ended the call without an answer")
             return first, messages
 
-        return await self._servers.call_with_retries(attempt, Repeat.FREELY)
+        return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY)
 
     def _batch_stream(self, channel: aio.Channel) -> BatchStream | None:
         batches = self._servers.batches
@@ -184,23 +184,23 @@ class ServerClient:
         return getattr(self._last[1], name)
 
 
-class _Described(NamedTuple):
+class _MethodInfo(NamedTuple):
     path: str
     decode: Callable[[bytes], Any]
 
 
-class _Describing:
+class _MethodInfoChannel:
     """A fake channel. A stub that is built on it has the path and the decoder of each method instead of a callable."""
 
-    def unary_unary(self, path: str, *, response_deserializer: Callable[[bytes], Any], **_: Any) -> _Described:
-        return _Described(path, response_deserializer)
+    def unary_unary(self, path: str, *, response_deserializer: Callable[[bytes], Any], **_: Any) -> _MethodInfo:
+        return _MethodInfo(path, response_deserializer)
 
     unary_stream = stream_stream = unary_unary
 
 
 @cache
-def _described(stub: Any, method: str) -> _Described:
-    described: _Described = getattr(stub(_Describing()), method)
+def _method_info(stub: Any, method: str) -> _MethodInfo:
+    described: _MethodInfo = getattr(stub(_MethodInfoChannel()), method)
     return described
 
 
@@ -208,7 +208,7 @@ def _decoded(decode: Callable[[bytes], Any], response: bytes) -> Any:
     try:
         return decode(response)
     except DecodeError:
-        return readable(None)
+        return require_decoded(None)
 
 
 def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -> common_pb2.RequestHeader:
@@ -219,7 +219,7 @@ def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -
 async def response_of(call: Awaitable[T]) -> T:
     """Waits for the response of a unary call. Raises the server's error."""
     try:
-        return readable(await call)
+        return require_decoded(await call)
     except CALL_FAILURES as failure:
         raise error_from_failure(failure) from None
 
@@ -230,7 +230,7 @@ async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
     try:
         call = method(request)
         async for message in call:
-            yield readable(message)
+            yield require_decoded(message)
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
     except aio.UsageError as error:

@@ -31,14 +31,14 @@ from rostra.common.model.proto import (
     registration_to_proto,
 )
 from rostra.common.model.servers import Datacenter
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange
 from rostra.v1 import catalog_pb2, common_pb2, consensus_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 T = TypeVar("T")
 
-QUICK_S: Final = 1.0
+QUICK_TIMEOUT_S: Final = 1.0
 """The timeout of a request that will soon be repeated anyway."""
 
 
@@ -75,16 +75,18 @@ class CatalogClient(ServerClient):
     async def register(self, registration: Registration, *, request_id: bytes = b"") -> int:
         """Adds or updates a node, a service or checks. Returns the log index of the write."""
         request = catalog_pb2.RegisterRequest(registration=registration_to_proto(registration))
-        return int((await self._call("Register", request, Repeat.WITH_ID, request_id=request_id)).index)
+        return int((await self._call("Register", request, RetryPolicy.WITH_ID, request_id=request_id)).index)
 
     async def deregister(self, removal: Deregistration, *, request_id: bytes = b"") -> int:
         """Removes a node, a service or a check. Returns the log index of the write."""
         request = catalog_pb2.DeregisterRequest(deregistration=deregistration_to_proto(removal))
-        return int((await self._call("Deregister", request, Repeat.WITH_ID, request_id=request_id)).index)
+        return int((await self._call("Deregister", request, RetryPolicy.WITH_ID, request_id=request_id)).index)
 
     async def list_datacenters(self) -> Sequence[Datacenter]:
         """Returns the known datacenters, nearest first."""
-        response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(), Repeat.AT_EACH_SERVER, timeout_s=QUICK_S)
+        response = await self._call(
+            "ListDatacenters", catalog_pb2.ListDatacentersRequest(), RetryPolicy.AT_EACH_SERVER, timeout_s=QUICK_TIMEOUT_S
+        )
         return [Datacenter(each.name, tuple(each.servers), each.link_id, each.link_state) for each in response.known]
 
     async def list_inventory(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.ListInventoryResponse]:
@@ -105,14 +107,14 @@ class CatalogClient(ServerClient):
     async def update_coordinate(self, update: CoordinateUpdate) -> int:
         """Stores the coordinate of a node. Returns the log index of the write."""
         request = catalog_pb2.UpdateCoordinateRequest(update=coordinate_update_to_proto(update))
-        return int((await self._call("UpdateCoordinate", request, Repeat.WITH_ID)).index)
+        return int((await self._call("UpdateCoordinate", request, RetryPolicy.WITH_ID)).index)
 
     async def list_node_coordinates(self, timeout_s: float = 0.0, *, stored_only: bool = False) -> Mapping[str, Coordinate]:
         """Returns the coordinates of the datacenter's nodes, by node name. With ``stored_only``, returns only those that were set with
         ``update_coordinate``."""
         request = catalog_pb2.ListNodeCoordinatesRequest(told_only=stored_only)
         found: dict[str, Coordinate] = {}
-        async for page in self._pages("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s):
+        async for page in self._pages("ListNodeCoordinates", request, RetryPolicy.AT_EACH_SERVER, timeout_s=timeout_s):
             found |= {each.name: coordinate_from_proto(each.coordinate) async for each in in_slices(page.coordinates)}
         return found
 
@@ -124,37 +126,37 @@ class CatalogClient(ServerClient):
     async def set_autopilot(self, change: AutopilotChange) -> int:
         """Changes the autopilot configuration. Returns the log index of the write. Raises ``Conflict`` if it was changed meanwhile."""
         request = catalog_pb2.SetAutopilotRequest(change=autopilot_change_to_proto(change))
-        return int((await self._call("SetAutopilot", request, Repeat.WITH_ID)).index)
+        return int((await self._call("SetAutopilot", request, RetryPolicy.WITH_ID)).index)
 
     async def get_servers(self, *, from_leader: bool = True) -> Configuration:
         """Returns the Raft configuration, from the leader or from the server that handles the request."""
         request = catalog_pb2.GetServersRequest(from_leader=from_leader)
-        repeat = Repeat.FREELY if from_leader else Repeat.AT_EACH_SERVER
+        repeat = RetryPolicy.FREELY if from_leader else RetryPolicy.AT_EACH_SERVER
         return configuration_from_proto((await self._call("GetServers", request, repeat)).servers)
 
     async def remove_server(self, member: RaftMember) -> int:
         """Removes a server from the Raft configuration. Returns the index of the new configuration. Raises ``NotFound``."""
         peer = raft_pb2.PeerId(node_id=member.node_id, store_id=member.store_id)
         request = catalog_pb2.RemoveServerRequest(id=peer)
-        return int((await self._call("RemoveServer", request, Repeat.NEVER)).index)
+        return int((await self._call("RemoveServer", request, RetryPolicy.NEVER)).index)
 
     async def hand_over_leadership(self, node_id: str = "") -> str:
         """Transfers leadership to that node, or to the voter with the most entries. Returns the name of the new leader's node."""
         request = catalog_pb2.HandOverLeadershipRequest(node_id=node_id)
-        return str((await self._call("HandOverLeadership", request, Repeat.NEVER)).leader)
+        return str((await self._call("HandOverLeadership", request, RetryPolicy.NEVER)).leader)
 
     async def authorize(self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = 0.0) -> None:
         """Raises ``PermissionDenied`` unless the current task's token permits the gossip operation. ``member`` is the member that the
         operation affects."""
         request = catalog_pb2.AuthorizeOperationRequest(operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member)
-        await self._call("AuthorizeOperation", request, Repeat.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
+        await self._call("AuthorizeOperation", request, RetryPolicy.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
 
     async def mirror_key_change(self, action: KeyAction | None, key: bytes = b"", *, relay_factor: int = 0) -> KeyChange:
         """Makes a server apply to the WAN pool the keyring change that was made in the LAN pool. Does nothing without ``action``. Raises
         ``Unsupported`` if the server is too old."""
         number = gossip_pb2.KeyAction.ValueType(action.value if action else 0)
         request = catalog_pb2.MirrorKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
-        done = (await self._call("MirrorKeyChange", request, Repeat.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S if action else 0.0)).result
+        done = (await self._call("MirrorKeyChange", request, RetryPolicy.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S if action else 0.0)).result
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def mirror_wan_key_change(self, action: KeyAction, key: bytes, *, relay_factor: int = 0) -> KeyChange:
@@ -162,18 +164,18 @@ class CatalogClient(ServerClient):
         too old."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = catalog_pb2.MirrorWanKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
-        done = (await self._call("MirrorWanKeyChange", request, Repeat.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S)).result
+        done = (await self._call("MirrorWanKeyChange", request, RetryPolicy.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S)).result
         return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def describe_wan_pool(self) -> tuple[Sequence[str], Mapping[str, Coordinate]]:
         """Returns the datacenters in the WAN pool, and the coordinates of its members. Servers before version 0.7 send no coordinates."""
-        response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), Repeat.AT_EACH_SERVER)
+        response = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(wan_pool=True), RetryPolicy.AT_EACH_SERVER)
         return tuple(response.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in response.coordinates}
 
     async def fire_event(self, event: Event) -> int:
         """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent keeps a repeated event once."""
         request = catalog_pb2.FireEventRequest(event=event_to_proto(event))
-        return int((await self._call("FireEvent", request, Repeat.AT_EACH_SERVER)).ltime)
+        return int((await self._call("FireEvent", request, RetryPolicy.AT_EACH_SERVER)).ltime)
 
 
 def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:

@@ -23,9 +23,9 @@ from rostra.common.model.authors import AGENT, encode_author
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import LARGE_LEVEL, EncodedCommand, check_size, encode_command
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import LogPosition, Relation
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.packed_instances import LAYOUT, unpack
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
@@ -157,7 +157,7 @@ class _CatalogStream(BidiStream[Request, Response]):
 class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream_pb2.WatchResponse]):
     """Sends subscriptions and read barriers, and receives their events.
 
-    For a catalog in this process, ``reach`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
+    For a catalog in this process, ``local_barrier_index`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
 
     ``relation`` says how the server's log relates to the log position in the opening request. No event received so far reflects a log entry
     after ``position``. ``batches`` is whether the server accepts several requests in one message, and one-shot reads (``Subscribe.once``).
@@ -200,9 +200,9 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.marks_merged_deltas = message.marks_merged_deltas
         self.notifies_changes = message.tells_changes
         self.watches_tokens = message.watches_tokens
-        self._take_datacenters(message)
+        self._update_datacenters(message)
 
-    def _take_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:
+    def _update_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:
         if message.HasField("datacenters"):
             self.datacenters = [
                 Datacenter(each.name, tuple(each.servers), each.link_id, each.link_state) for each in message.datacenters.known
@@ -213,7 +213,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         """Whether the catalog is in this process."""
         return self._get_barrier is not None
 
-    def reach(self, consistency: Consistency) -> int:
+    def local_barrier_index(self, consistency: Consistency) -> int:
         """Returns the index with which an in-process catalog would respond to a barrier.
 
         Returns 0 if the catalog is in another process, if it must contact other servers first, or if the caller has not yet received
@@ -254,7 +254,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
                     max(self.position.index, message.delta.index, message.snapshot.index, message.contact.applied_index)
                 )
             if isinstance(event, Contact):
-                self._take_datacenters(message)
+                self._update_datacenters(message)
             self.received += 1  # count only after decoding: until then, no view can have the content
             if event is not None:
                 return event
@@ -281,7 +281,7 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
 
     on_progress: Callable[[WatchProgress], None] | None = None
 
-    def refusal_of(self, write: EncodedCommand) -> Unsupported | None:
+    def unsupported_error(self, write: EncodedCommand) -> Unsupported | None:
         """Returns an error if the write is too large for this catalog, or else None. A catalog of version 0.2, whose Hello has no access
         mode, would close the stream and so fail all other writes too."""
         if self.access is AccessMode.UNKNOWN and len(write.data) > SMALL_VALUE_BYTES and write.level >= LARGE_LEVEL:
@@ -407,6 +407,6 @@ def _contact(message: catalog_stream_pb2.Contact) -> Contact:
         caught_up=message.caught_up,
         next_within_ms=message.next_within_ms,
         clock_ms=message.clock_ms,
-        hindrance=message.hindrance,
+        barrier_problem=message.hindrance,
         consensus_process=message.consensus_process,
     )

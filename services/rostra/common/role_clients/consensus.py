@@ -33,7 +33,7 @@ from rostra.common.role_clients.catalog import configuration_from_proto
 from rostra.common.role_clients.streams import BidiStream, milliseconds
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.status import error_from_detail, error_from_rpc, readable
+from rostra.common.rpc.status import error_from_detail, error_from_rpc, require_decoded
 from rostra.errors import Conflict, RostraError, Unsupported
 from rostra.v1 import common_pb2, consensus_pb2, raft_pb2
 from rostra.v1.consensus_pb2_grpc import ConsensusServiceStub
@@ -306,7 +306,7 @@ def configuration_to_proto(configuration: Configuration) -> consensus_pb2.GetCon
 
 async def _call(method: Any, request: Any, timeout_s: float | None) -> Any:
     try:
-        return readable(await method(request, timeout=timeout_s))
+        return require_decoded(await method(request, timeout=timeout_s))
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
     except (asyncio.InvalidStateError, aio.UsageError) as error:

@@ -16,7 +16,7 @@ from rostra.common.role_clients.agentless import AgentlessClient
 from rostra.errors import Busy, RostraError
 from rostra.v1.agentless_pb2 import SendHeartbeatRequest, SendHeartbeatResponse
 
-GATHER_S: Final = 0.02
+BATCH_WINDOW_S: Final = 0.02
 """Calls that follow another within this time share a message, because a message costs more CPU time than a heartbeat."""
 MAX_SINGLE_CALLS: Final = 128
 """The most concurrent calls. More would overflow the batch stream into direct calls, which cost so much CPU time that the backlog never
@@ -46,17 +46,17 @@ class HeartbeatCalls:
         self._client = client
         self._pending: dict[Hashable, _Pending] = {}
         self._slots = asyncio.Semaphore(MAX_SINGLE_CALLS)
-        self._gathered: asyncio.Event | None = None
+        self._window_closed: asyncio.Event | None = None
 
     def may_change(self, check: Hashable, status: int) -> bool:
         """Whether a pending call could give the check a status other than ``status``."""
         pending = self._pending.get(check)
         return pending is not None and any(each.request.update_ttl.status != status for each in pending.waiters)
 
-    async def send(self, check: Hashable, request: SendHeartbeatRequest, end: float) -> SendHeartbeatResponse:
-        """Returns the response to this heartbeat, or to a newer one of the check. Raises ``Busy`` if no call starts by ``end``."""
+    async def send(self, check: Hashable, request: SendHeartbeatRequest, deadline: float) -> SendHeartbeatResponse:
+        """Returns the response to this heartbeat, or to a newer one of the check. Raises ``Busy`` if no call starts by ``deadline``."""
         pending = self._pending.setdefault(check, _Pending(asyncio.Lock()))
-        waiter = _Waiter(request, asyncio.timeout_at(end))
+        waiter = _Waiter(request, asyncio.timeout_at(deadline))
         pending.waiters[waiter] = None
         try:
             async with waiter.limit, pending.order:
@@ -73,7 +73,7 @@ class HeartbeatCalls:
 
     async def _send_newest(self, pending: _Pending) -> SendHeartbeatResponse | RostraError:
         """Sends the check's newest heartbeat, and gives the result to all of its waiters."""
-        await self._gather()
+        await self._wait_for_batch()
         async with self._slots:
             waiters = [each for each in pending.waiters if not each.limit.expired()]
             for each in waiters:
@@ -87,11 +87,11 @@ class HeartbeatCalls:
             each.result = result
         return result
 
-    async def _gather(self) -> None:
+    async def _wait_for_batch(self) -> None:
         """Waits until the current batch window closes. If none is open, opens one and returns in the next iteration of the event loop."""
-        if self._gathered is None or self._gathered.is_set():
-            self._gathered = asyncio.Event()
-            asyncio.get_running_loop().call_later(GATHER_S, self._gathered.set)
+        if self._window_closed is None or self._window_closed.is_set():
+            self._window_closed = asyncio.Event()
+            asyncio.get_running_loop().call_later(BATCH_WINDOW_S, self._window_closed.set)
             await asyncio.sleep(0)  # lets the other requests that the same report has woken join this batch
         else:
-            await self._gathered.wait()
+            await self._window_closed.wait()

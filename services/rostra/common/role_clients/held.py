@@ -23,11 +23,11 @@ READS: Final = ("Get", "List", "WaitFor", "Explain", "Find")
 T = TypeVar("T")
 
 
-class StandIn(NamedTuple):
+class Fallback(NamedTuple):
     """A substitute that serves the calls of an optional role while ``is_needed`` returns True."""
 
     channel: aio.Channel
-    for_bytes: aio.Channel
+    raw_channel: aio.Channel
     """The channel for forwarded calls, whose messages are raw bytes."""
     is_needed: Callable[[], Awaitable[bool]]
 
@@ -39,12 +39,12 @@ class HeldChannel:
     with ``UNKNOWN``. Once the role has been unavailable for ``hold_s``, calls fail immediately.
     """
 
-    def __init__(self, channel: aio.Channel, role: str, hold_s: float, stand_in: StandIn | None = None) -> None:
-        self._stand_in = stand_in
+    def __init__(self, channel: aio.Channel, role: str, hold_s: float, fallback: Fallback | None = None) -> None:
+        self._fallback = fallback
         self._channel = channel
         self._role = role
         self._hold_s = hold_s
-        self._away_since = self._missed_at = -math.inf
+        self._unavailable_since = self._last_failure_at = -math.inf
 
     def unary_unary(self, path: str, **options: Any) -> Any:
         choose = self._chooser(lambda channel: channel.unary_unary(path, **options), is_forwarded=not options)
@@ -73,32 +73,32 @@ class HeldChannel:
 
     def _chooser(self, method_of: Callable[[aio.Channel], Any], *, is_forwarded: bool) -> Callable[[], Awaitable[Any]]:
         """Returns a function that selects the method for one call: the role's or the fallback's."""
-        method, stand_in = method_of(self._channel), self._stand_in
+        method, fallback = method_of(self._channel), self._fallback
 
         async def choose() -> Any:
-            if stand_in is None or not await stand_in.is_needed():
+            if fallback is None or not await fallback.is_needed():
                 return method
-            return method_of(stand_in.for_bytes if is_forwarded else stand_in.channel)
+            return method_of(fallback.raw_channel if is_forwarded else fallback.channel)
 
         return choose
 
     async def _hold(self, attempt: Callable[[], Awaitable[T]], *, is_read: bool, at_most_s: float = math.inf) -> T:
         clock = asyncio.get_running_loop().time
-        end = clock() + at_most_s
+        deadline = clock() + at_most_s
         while True:
             try:
                 response = await attempt()
             except aio.AioRpcError as error:
                 if not was_not_started(error):
                     if not _is_lost(error):
-                        self._missed_at = -math.inf
+                        self._last_failure_at = -math.inf
                         raise
                     if not is_read:
                         raise self._unknown_outcome() from None
-                if not self._may_wait(clock()) or clock() >= end:
+                if not self._may_wait(clock()) or clock() >= deadline:
                     raise
             else:
-                self._missed_at = -math.inf
+                self._last_failure_at = -math.inf
                 return response
             await asyncio.sleep(RETRY_S)
 
@@ -107,10 +107,10 @@ class HeldChannel:
 
         If no call has failed for a whole hold time, the role may have been back in between, so a new wait starts.
         """
-        if now - self._missed_at > self._hold_s:
-            self._away_since = now
-        self._missed_at = now
-        return now - self._away_since < self._hold_s
+        if now - self._last_failure_at > self._hold_s:
+            self._unavailable_since = now
+        self._last_failure_at = now
+        return now - self._unavailable_since < self._hold_s
 
     def _unknown_outcome(self) -> aio.AioRpcError:
         return rpc_from_error(UnknownOutcome(f"the {self._role} role ended during the request; it may or may not have been applied"))

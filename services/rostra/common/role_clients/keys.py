@@ -16,14 +16,14 @@ from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
 from rostra.common.model.selections import InProcessLists
 from rostra.common.model.small_reads import InProcessReads
-from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
+from rostra.common.role_clients.calls import RetryPolicy, ServerChoice, ServerClient, converted
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.tracing.steps import TRACES, for_each
+from rostra.common.tracing.steps import TRACES, as_step_of_each
 from rostra.errors import PermissionDenied, Unavailable, Unsupported
 from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 
-FEW: Final = 4
+MAX_UNARY_OPERATIONS: Final = 4
 """This many keys of the largest size fit into the response of a unary call, which costs less than a stream."""
 
 
@@ -56,7 +56,7 @@ class KeyValueClient(ServerClient):
         """Reads at most 1024 keys, and returns the protobuf response. It may have fewer results than there are ``keys``; the caller must
         then request the rest."""
         response: keys_pb2.GetKeysResponse = await self._call(
-            "GetKeys", keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys)
+            "GetKeys", keys_pb2.GetKeysRequest(consistency=_consistency_to_proto(consistency), keys=keys)
         )
         return response
 
@@ -68,10 +68,12 @@ class KeyValueClient(ServerClient):
         and must come after the keys in ``wanted``.
         """
         if tokens and (in_process := self._in_process) is not None:
-            call = self._servers.call_with_retries(lambda _, hold_s: in_process.find(wanted, tokens, consistency, hold_s), Repeat.FREELY)
-            return await for_each("catalog", "get keys", TRACES.get(), call)
+            call = self._servers.call_with_retries(
+                lambda _, hold_s: in_process.find(wanted, tokens, consistency, hold_s), RetryPolicy.FREELY
+            )
+            return await as_step_of_each("catalog", "get keys", TRACES.get(), call)
         keys = [each for each in wanted if isinstance(each, bytes)]
-        request = keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys, tokens=tokens, traces=TRACES.get())
+        request = keys_pb2.GetKeysRequest(consistency=_consistency_to_proto(consistency), keys=keys, tokens=tokens, traces=TRACES.get())
         for each in wanted[len(keys) :]:
             assert isinstance(each, KeyPrefix), "prefixes follow the keys"
             request.prefixes.add(prefix=each.prefix, names_only=each.names_only, separator=each.separator)
@@ -110,10 +112,10 @@ class KeyValueClient(ServerClient):
         if (in_process := self._in_process_lists) is not None:
             wanted = KeyPrefix(prefix, names_only, separator)
             return await self._servers.call_with_retries(
-                lambda _, hold_s: in_process.list_keys(wanted, consistency, hold_s, after=after, limit=limit), Repeat.FREELY
+                lambda _, hold_s: in_process.list_keys(wanted, consistency, hold_s, after=after, limit=limit), RetryPolicy.FREELY
             )
         request = keys_pb2.ListKeyValuesRequest(
-            consistency=_level(consistency),
+            consistency=_consistency_to_proto(consistency),
             prefix=prefix,
             names_only=names_only,
             separator=separator,
@@ -134,7 +136,7 @@ class KeyValueClient(ServerClient):
             removal = keys_pb2.DeleteKeysRequest(key=operation.key, with_prefix=operation.verb is KeyVerb.DELETE_TREE)
             if operation.verb is KeyVerb.DELETE_CAS:
                 removal.only_at_index = operation.index
-            removed = await self._call("DeleteKeys", removal, Repeat.WITH_ID, request_id=request_id)
+            removed = await self._call("DeleteKeys", removal, RetryPolicy.WITH_ID, request_id=request_id)
             return Outcome(removed.applied, removed.index)
         change = keys_pb2.PutKeyRequest(key=operation.key, value=operation.value, flags=operation.flags)
         match operation.verb:
@@ -146,30 +148,30 @@ class KeyValueClient(ServerClient):
                 change.release = operation.session
             case _:
                 assert operation.verb is KeyVerb.SET, f"{operation.verb} does not write"
-        written = await self._call("PutKey", change, Repeat.WITH_ID, request_id=request_id)
+        written = await self._call("PutKey", change, RetryPolicy.WITH_ID, request_id=request_id)
         return Outcome(written.applied, written.index, written.reason)
 
     async def versions(self, request: keys_pb2.ListKeyVersionsRequest, consistency: Consistency) -> keys_pb2.ListKeyVersionsResponse:
         """Returns a page of the history of keys."""
-        request.consistency = _level(consistency)
+        request.consistency = _consistency_to_proto(consistency)
         response: keys_pb2.ListKeyVersionsResponse = await self._call("ListKeyVersions", request)
         return response
 
     async def history_prefixes(self, consistency: Consistency) -> keys_pb2.ListHistoryPrefixesResponse:
-        request = keys_pb2.ListHistoryPrefixesRequest(consistency=_level(consistency))
+        request = keys_pb2.ListHistoryPrefixesRequest(consistency=_consistency_to_proto(consistency))
         response: keys_pb2.ListHistoryPrefixesResponse = await self._call("ListHistoryPrefixes", request)
         return response
 
     async def change_history(self, change: keys_pb2.HistoryChange) -> int:
         """Changes the retention of key history, and returns the log index."""
-        return int((await self._call("ChangeHistory", keys_pb2.ChangeHistoryRequest(change=change), Repeat.WITH_ID)).index)
+        return int((await self._call("ChangeHistory", keys_pb2.ChangeHistoryRequest(change=change), RetryPolicy.WITH_ID)).index)
 
     async def transact(
         self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT, *, request_id: bytes = b""
     ) -> tuple[int, TransactionResult]:
         """Applies all operations together, or none. Returns the log index and the result, which has the errors if nothing was changed."""
-        request = keys_pb2.TransactRequest(transaction=transaction_to_proto(transaction), consistency=_level(consistency))
-        response = await self._call("Transact", request, Repeat.WITH_ID, request_id=request_id)
+        request = keys_pb2.TransactRequest(transaction=transaction_to_proto(transaction), consistency=_consistency_to_proto(consistency))
+        response = await self._call("Transact", request, RetryPolicy.WITH_ID, request_id=request_id)
         return response.index, _result(response)
 
     async def read(
@@ -177,8 +179,10 @@ class KeyValueClient(ServerClient):
     ) -> AsyncGenerator[TransactionResult, None]:
         """Runs a read-only transaction, and yields its result in parts, because it may be larger than a message. All parts reflect the same
         point in time. If the transaction fails, the only part contains the errors."""
-        message, level = transaction_to_proto(transaction), _level(consistency)
-        if len(transaction.operations) > FEW or any(operation.verb is KeyVerb.GET_TREE for operation in transaction.operations):
+        message, level = transaction_to_proto(transaction), _consistency_to_proto(consistency)
+        if len(transaction.operations) > MAX_UNARY_OPERATIONS or any(
+            operation.verb is KeyVerb.GET_TREE for operation in transaction.operations
+        ):
             request = keys_pb2.StreamTransactionRequest(transaction=message, consistency=level)
             try:
                 first, others = await self._stream("StreamTransaction", request, is_often_short=True)
@@ -192,7 +196,7 @@ class KeyValueClient(ServerClient):
         yield _result(await self._call("Transact", keys_pb2.TransactRequest(transaction=message, consistency=level)))
 
 
-def _level(consistency: Consistency) -> common_pb2.Consistency.ValueType:
+def _consistency_to_proto(consistency: Consistency) -> common_pb2.Consistency.ValueType:
     return common_pb2.Consistency.ValueType(consistency.value)
 
 

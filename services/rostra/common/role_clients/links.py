@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.v1 import link_pb2
 from rostra.v1.link_pb2_grpc import LinkServiceStub
 
@@ -47,18 +47,18 @@ class LinkClient(ServerClient):
 
     async def invite(self, name: str, policies: Sequence[str], ttl_ns: int) -> LinkOffer:
         request = link_pb2.InviteLinkRequest(name=name, policies=policies, ttl_ns=ttl_ns)
-        response = await self._call("InviteLink", request, Repeat.NEVER)
+        response = await self._call("InviteLink", request, RetryPolicy.NEVER)
         return LinkOffer(response.invitation, response.expires_ns, tuple(response.warnings))
 
     async def add(self, invitation: str, name: str, servers: Sequence[str]) -> LinkSummary:
         request = link_pb2.AddLinkRequest(invitation=invitation, name=name, servers=servers)
-        return _summary((await self._call("AddLink", request, Repeat.NEVER, timeout_s=ADD_TIMEOUT_S)).link)
+        return _summary((await self._call("AddLink", request, RetryPolicy.NEVER, timeout_s=ADD_TIMEOUT_S)).link)
 
     async def revoke(self, name: str) -> None:
-        await self._call("RevokeLink", link_pb2.RevokeLinkRequest(name=name), Repeat.NEVER)
+        await self._call("RevokeLink", link_pb2.RevokeLinkRequest(name=name), RetryPolicy.NEVER)
 
     async def remove(self, name: str) -> None:
-        await self._call("RemoveLink", link_pb2.RemoveLinkRequest(name=name), Repeat.NEVER)
+        await self._call("RemoveLink", link_pb2.RemoveLinkRequest(name=name), RetryPolicy.NEVER)
 
     async def links(self) -> list[LinkSummary]:
         response = await self._call("ListLinks", link_pb2.ListLinksRequest())

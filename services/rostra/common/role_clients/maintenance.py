@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.common.model.maintenance import FETCH_S, REPORT_S, MaintenanceOrder
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.v1 import maintenance_pb2
 from rostra.v1.maintenance_pb2_grpc import MaintenanceServiceStub
 
@@ -23,7 +23,7 @@ class MaintenanceClient(ServerClient):
         agent has not stored it and never will."""
         request = maintenance_pb2.OrderMaintenanceRequest(node=node, service_id=service_id, enable=enable, reason=reason)
         # No retry: a second attempt could report that nothing was changed, although the first one made the change.
-        response = await self._call("OrderMaintenance", request, Repeat.NEVER, wait_s=FETCH_S + REPORT_S)
+        response = await self._call("OrderMaintenance", request, RetryPolicy.NEVER, wait_s=FETCH_S + REPORT_S)
         if not self._datacenter:
             await self._servers.catch_up(response.index)
 

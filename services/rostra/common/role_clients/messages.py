@@ -15,7 +15,7 @@ from rostra.common.model.topics import Entry, Topic
 from rostra.common.role_clients.token_messages import TokenStates
 from rostra.errors import RostraError
 
-UNASKED: Final = 0
+UNSOLICITED: Final = 0
 """The barrier number of a progress message that the server sends unrequested, for the watcher's own writes."""
 ALL_MARKS: Final = 0
 """The mark of a notice that applies to all cached responses. A mark is the number by which the watcher identifies a cached response."""

@@ -12,14 +12,14 @@ from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.proto import instance_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 
-class Asker(Struct, frozen=True):
+class QuerySource(Struct, frozen=True):
     """The origin of a query, used to sort by distance. ``agent`` is the node that received the request, for ``near=_agent``. ``address`` is
     the client's address, for ``near=_ip``."""
 
@@ -27,7 +27,7 @@ class Asker(Struct, frozen=True):
     address: str = ""
 
 
-class Found(Struct, frozen=True):
+class QueryResult(Struct, frozen=True):
     """The instances that a prepared query found.
 
     ``datacenter`` is the last one that responded, and ``failovers`` is the number of other datacenters that were tried. If ``sorted``, the
@@ -50,18 +50,18 @@ class QueryClient(ServerClient):
     async def create(self, query: PreparedQuery, *, request_id: bytes = b"") -> tuple[str, int]:
         """Stores a new query, which has no ID yet. Returns its ID, and the log index."""
         request = queries_pb2.CreateQueryRequest(query=query_to_proto(query))
-        response = await self._call("CreateQuery", request, Repeat.WITH_ID, request_id=request_id)
+        response = await self._call("CreateQuery", request, RetryPolicy.WITH_ID, request_id=request_id)
         return response.id, response.index
 
     async def update(self, query: PreparedQuery) -> int:
         """Replaces the whole definition of the query with that ID. Returns the log index. Raises ``NotFound``."""
         request = queries_pb2.UpdateQueryRequest(query=query_to_proto(query))
-        return int((await self._call("UpdateQuery", request, Repeat.WITH_ID)).index)
+        return int((await self._call("UpdateQuery", request, RetryPolicy.WITH_ID)).index)
 
     async def delete(self, query_id: str) -> int:
         """Removes a query. Returns the log index. Raises ``NotFound``."""
         request = queries_pb2.DeleteQueryRequest(id=query_id)
-        return int((await self._call("DeleteQuery", request, Repeat.WITH_ID)).index)
+        return int((await self._call("DeleteQuery", request, RetryPolicy.WITH_ID)).index)
 
     async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
         """Returns the query with this ID, or else all queries sorted by ID. The list is empty if there is none."""
@@ -80,10 +80,10 @@ class QueryClient(ServerClient):
         *,
         limit: int = 0,
         near: str = "",
-        asker: Asker = Asker(),  # noqa: B008 (frozen)
+        source: QuerySource = QuerySource(),  # noqa: B008 (frozen)
         without_outputs: bool = False,
         timeout_s: float = 0.0,
-    ) -> Result[Found]:
+    ) -> Result[QueryResult]:
         """Executes the query with this ID or name, and returns at most ``limit`` instances, or all if it is 0. ``near`` overrides the
         query's own setting. Raises ``NotFound`` for an unknown query."""
         request = queries_pb2.ExecuteQueryRequest(
@@ -91,14 +91,14 @@ class QueryClient(ServerClient):
             query=query,
             limit=limit,
             near=near,
-            agent=asker.agent,
-            client=asker.address,
+            agent=source.agent,
+            client=source.address,
             without_check_outputs=without_outputs,
         )
         # The timeout in the header also bounds failover to other datacenters, so it must not shrink with a short hold time.
         response = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
         instances = [instance_from_proto(instance) async for instance in in_slices(response.instances)]
-        found = Found(response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted)
+        found = QueryResult(response.service, instances, response.dns_ttl, response.datacenter, response.failovers, response.sorted)
         return result_from(found, response.meta)
 
     async def explain(self, query: str, options: ReadOptions = DEFAULT) -> Result[PreparedQuery]:

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from rostra.common.model.admission import SecretDates
 from rostra.common.model.proto_access import dates_from_proto
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.v1 import gossip_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceStub
@@ -135,23 +135,25 @@ class SecretsClient(ServerClient):
 
     async def replace_token(self, secret: str) -> None:
         """Replaces the secret of the caller's management token."""
-        response = await self._call("ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), Repeat.NEVER)
+        response = await self._call(
+            "ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), RetryPolicy.NEVER
+        )
         await self._servers.catch_up(response.index)
 
     async def export(self) -> str:
         """Returns the text of an up-to-date ``cluster.json``."""
-        return str((await self._call("ExportSecrets", secrets_pb2.ExportSecretsRequest(), Repeat.NEVER)).cluster_file)
+        return str((await self._call("ExportSecrets", secrets_pb2.ExportSecretsRequest(), RetryPolicy.NEVER)).cluster_file)
 
     async def change_key(self, action: KeyAction, key: bytes) -> SecretsStatus:
         """Performs one step of a gossip key rotation. Members without ``has_keys`` in the result have not applied it within
         ``FOLLOW_S``."""
         request = secrets_pb2.ChangeGossipKeyRequest(action=gossip_pb2.KeyAction.ValueType(action.value), key=key)
-        return _status((await self._call("ChangeGossipKey", request, Repeat.FREELY, wait_s=FOLLOW_S)).status)
+        return _status((await self._call("ChangeGossipKey", request, RetryPolicy.FREELY, wait_s=FOLLOW_S)).status)
 
     async def change_backup_key(self, key: str) -> SecretsStatus:
         """Sets the public key that encrypts backups, and returns once it is committed. A server before version 0.5 responds with
         ``Unsupported``."""
-        return _status((await self._call("ChangeBackupKey", secrets_pb2.ChangeBackupKeyRequest(key=key), Repeat.FREELY)).status)
+        return _status((await self._call("ChangeBackupKey", secrets_pb2.ChangeBackupKeyRequest(key=key), RetryPolicy.FREELY)).status)
 
     async def recovery_mark(self) -> RecoveryMark:
         """Returns the digest that a current backup must match, as of every acknowledged write. A server before version 0.5 responds with

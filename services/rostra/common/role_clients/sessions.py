@@ -7,7 +7,7 @@ from typing import Final
 
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
 from rostra.common.model.sessions import Session
-from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient
 from rostra.v1 import common_pb2, sessions_pb2
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 
@@ -24,7 +24,7 @@ class SessionClient(ServerClient):
         """Creates a session. Returns its ID, and the log index. Raises ``BadRequest`` or ``Conflict`` if its node or checks do not permit
         it."""
         request = sessions_pb2.CreateSessionRequest(session=session_to_proto(session))
-        response = await self._call("CreateSession", request, Repeat.WITH_ID, request_id=request_id)
+        response = await self._call("CreateSession", request, RetryPolicy.WITH_ID, request_id=request_id)
         return response.id, response.index
 
     async def destroy(self, session_id: str) -> int:

@@ -15,8 +15,8 @@ from msgspec.structs import asdict
 from rostra.common.backup.records import Finding, Restored, RestoreProgress, TokenChange
 from rostra.common.model.catalog import Revived
 from rostra.common.model.consistency import Consistency
-from rostra.common.role_clients.calls import Repeat, ServerClient, converted, request_header
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.role_clients.calls import RetryPolicy, ServerClient, converted, request_header
+from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.errors import Unavailable, Unsupported
 from rostra.v1 import common_pb2, snapshot_pb2
 from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
@@ -54,8 +54,14 @@ class SnapshotClient(ServerClient):
         if first.WhichOneof("content") != "description":
             await others.aclose()
             raise Unavailable("the server did not send the description of the snapshot")
-        what = first.description
-        return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others), what.is_sealed)
+        description = first.description
+        return SavedSnapshot(
+            description.index,
+            description.known_leader,
+            description.last_contact_ms,
+            converted(attrgetter("data"), others),
+            description.is_sealed,
+        )
 
     async def restore(
         self, chunks: AsyncIterator[bytes], *, revives_tokens: bool = False, revived: Revived | None = None
@@ -69,7 +75,7 @@ class SnapshotClient(ServerClient):
         first = snapshot_pb2.RestoreSnapshotRequest(
             wants_progress=True, revives_tokens=revives_tokens, revived=snapshot_pb2.RevivedRecords(**asdict(revived)) if revived else None
         )
-        call = await self._servers.call_with_retries(partial(self._start_restore, first), Repeat.NEVER)
+        call = await self._servers.call_with_retries(partial(self._start_restore, first), RetryPolicy.NEVER)
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()
@@ -124,7 +130,7 @@ async def _next(call: Any) -> Any:
         message = await call.read()
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
-    return None if message is aio.EOF else readable(message)
+    return None if message is aio.EOF else require_decoded(message)
 
 
 async def _send_all(call: Any, chunks: AsyncIterator[bytes]) -> bool:

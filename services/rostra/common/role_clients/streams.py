@@ -16,7 +16,7 @@ from grpc import aio
 
 from rostra.common.loop.timeouts import timeout_in_steps
 from rostra.common.rpc.hello import check_hello, describe
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.errors import RostraError, Unavailable
 from rostra.v1 import common_pb2
 
@@ -79,7 +79,7 @@ class BidiStream(Generic[Request, Response]):
         except aio.AioRpcError as error:
             raise error_from_rpc(error) from None
         except asyncio.CancelledError as error:
-            raise _unless_own(error) from None
+            raise _translate_cancellation(error) from None
         except (asyncio.InvalidStateError, aio.UsageError):
             raise await self._reason() from None
 
@@ -97,10 +97,10 @@ class BidiStream(Generic[Request, Response]):
         except aio.AioRpcError as error:
             raise error_from_rpc(error) from None
         except asyncio.CancelledError as error:
-            raise _unless_own(error) from None
+            raise _translate_cancellation(error) from None
         if message is aio.EOF:
             raise Unavailable("the server ended the stream")
-        response: Response = readable(message)
+        response: Response = require_decoded(message)
         return response
 
     def _accept(self, message: Any) -> None:
@@ -111,7 +111,7 @@ class BidiStream(Generic[Request, Response]):
         self.cluster_id, self.peer = hello.cluster_id, describe(hello)
 
 
-def _unless_own(error: asyncio.CancelledError) -> BaseException:
+def _translate_cancellation(error: asyncio.CancelledError) -> BaseException:
     """Returns the error unchanged if the current task is being cancelled, and ``Unavailable`` otherwise.
 
     gRPC also raises ``CancelledError`` if only the call was cancelled: by another task that uses it, or because its channel was closed.

@@ -17,9 +17,9 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.packed_instances import LAYOUT, unpack_page
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
-from rostra.common.model.selections import SMALL, InProcessLists, ListedTopic, Page, Selection
+from rostra.common.model.selections import SMALL_TOPIC_ENTRIES, InProcessLists, ListedTopic, Page, Selection
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.role_clients.calls import Repeat, ServerChoice, ServerClient, converted
+from rostra.common.role_clients.calls import RetryPolicy, ServerChoice, ServerClient, converted
 from rostra.common.role_clients.catalog import ReadOptions, options_to_proto
 from rostra.v1.catalog_stream_pb2 import FilterFields, ListTopicRequest, ListTopicResponse, MetaPair
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -66,9 +66,9 @@ class TopicListClient(ServerClient):
         return topic.kind is not TopicKind.SERVICE
 
     def is_very_large(self, selection: Selection) -> bool:
-        """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL`` records. Always True for a catalog in another
-        process, which returns only such selections."""
-        return self._in_process is None or self._in_process.count_records(selection) > SMALL
+        """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL_TOPIC_ENTRIES`` records. Always True for a
+        catalog in another process, which returns only such selections."""
+        return self._in_process is None or self._in_process.count_records(selection) > SMALL_TOPIC_ENTRIES
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
         """Applies the filter of ``options``. With ``only_if_large``, a catalog in another process returns None for a small topic. Raises
@@ -76,7 +76,7 @@ class TopicListClient(ServerClient):
         if (in_process := self._in_process) is not None:
             list_topic = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
             return await self._servers.call_with_retries(
-                lambda _, hold_s: list_topic(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), Repeat.FREELY
+                lambda _, hold_s: list_topic(hold_s, wait_index=options.wait_index, wait_s=options.wait_s), RetryPolicy.FREELY
             )
         conditions = selection.conditions
         request = ListTopicRequest(

@@ -23,7 +23,7 @@ WINDOW_BYTES: Final = 4 << 20
 a ping to every heartbeat that an idle agent receives."""
 HAS_FIXED_WINDOW: Final = tuple(map(int, grpc.__version__.split(".")[:2])) >= (1, 86)
 """Whether ``WINDOW_BYTES`` is used. An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
-VANISHED_S: Final = 4.0
+DEAD_PEER_TIMEOUT_S: Final = 4.0
 """A connection between roles is closed if the other host acknowledges nothing for this long. The role may have moved."""
 
 OPTIONS: Final = (
@@ -54,7 +54,7 @@ OPTIONS: Final = (
     ("grpc.use_local_subchannel_pool", 1),
 )
 _OWN_OPTIONS: Final = (*OPTIONS, ("grpc.primary_user_agent", OWN_USER_AGENT), ("grpc.max_metadata_size", 2 * MAX_OWN_TEXT_BYTES))
-_FOR_NAMES: Final = {"grpc.keepalive_time_ms": 5500, "grpc.keepalive_timeout_ms": int(VANISHED_S * 1000)}
+_HOST_NAME_OPTIONS: Final = {"grpc.keepalive_time_ms": 5500, "grpc.keepalive_timeout_ms": int(DEAD_PEER_TIMEOUT_S * 1000)}
 """Options for a target that is a host name. gRPC resolves a name again only after its connection has failed; with these options, that takes
 less than 10 s."""
 
@@ -72,7 +72,7 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
     server's certificate must have."""
     if not target.startswith("unix:") and ":" not in target:
         raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
-    options = [*(dict(_OWN_OPTIONS) | (_FOR_NAMES if host_name(target) else {})).items()]
+    options = [*(dict(_OWN_OPTIONS) | (_HOST_NAME_OPTIONS if host_name(target) else {})).items()]
     if credentials is None:
         return TokenChannel(aio.insecure_channel(to_target(target), options=options))
     if name:
@@ -85,7 +85,7 @@ def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name
 
     That cluster chooses the address, so the scheme is fixed to ``dns``: gRPC would otherwise take a host named ``unix`` for a scheme.
     """
-    options = dict(_OWN_OPTIONS) | (_FOR_NAMES if host_name(address) else {}) | {"grpc.ssl_target_name_override": name}
+    options = dict(_OWN_OPTIONS) | (_HOST_NAME_OPTIONS if host_name(address) else {}) | {"grpc.ssl_target_name_override": name}
     return _AnonymousChannel(aio.secure_channel(f"dns:///{address}", credentials, options=[*options.items()]))
 
 
@@ -116,7 +116,7 @@ class TokenChannel(Channel):
         return self._with_metadata(self._channel.stream_unary(*method, **options))
 
     def stream_stream(self, *method: Any, **options: Any) -> Any:
-        return _keeping_reason(self._with_metadata(self._channel.stream_stream(*method, **options)))
+        return _preserving_status(self._with_metadata(self._channel.stream_stream(*method, **options)))
 
     async def close(self, grace: float | None = None) -> None:
         await self._channel.close(grace)
@@ -137,8 +137,8 @@ class TokenChannel(Channel):
             if client := CLIENT.get():
                 metadata = (*(metadata or ()), (CLIENT_KEY, client))
             if trace := STEP.get().trace:
-                followed = zip((ID_KEY, PARENT_KEY, STATE_KEY), parts(trace), strict=True)
-                metadata = (*(metadata or ()), *(item for item in followed if item[1]))
+                trace_items = zip((ID_KEY, PARENT_KEY, STATE_KEY), parts(trace), strict=True)
+                metadata = (*(metadata or ()), *(item for item in trace_items if item[1]))
             return method(*request, metadata=metadata, **options)
 
         return call
@@ -165,7 +165,7 @@ class _AnonymousChannel(TokenChannel):
         return method
 
 
-class _KeptStatus:
+class _StatusPreservingCall:
     """A proxy for the inner call of a stream that preserves the server's status. If a write fails because the server has closed the stream,
     grpc.aio would replace the server's status with "Internal error from Core". It has no public way to prevent that."""
 
@@ -182,11 +182,11 @@ class _KeptStatus:
         """Does nothing, so the write waits for the server's status."""
 
 
-def _keeping_reason(method: Any) -> Any:
+def _preserving_status(method: Any) -> Any:
     def call(*requests: Any, **options: Any) -> Any:
         stream = method(*requests, **options)
         if type(inner := getattr(stream, "_cython_call", None)).__name__ == "_AioCall":
-            stream._cython_call = _KeptStatus(inner)
+            stream._cython_call = _StatusPreservingCall(inner)
         return stream
 
     return call

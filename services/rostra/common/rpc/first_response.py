@@ -18,17 +18,17 @@ async def first_response(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], 
     error or ``Timeout``.
     """
     clock = asyncio.get_running_loop().time
-    end = clock() + within_s
-    coming = list(calls)
+    deadline = clock() + within_s
+    not_started = list(calls)
     running: set[asyncio.Task[T]] = set()
     error: RostraError = Timeout("no server answered in time")
     try:
-        while (coming or running) and clock() < end:
-            if coming:
-                running.add(asyncio.create_task(coming.pop(0)(), name="rpc: one of several calls"))
-            patience_s = end - clock()
+        while (not_started or running) and clock() < deadline:
+            if not_started:
+                running.add(asyncio.create_task(not_started.pop(0)(), name="rpc: one of several calls"))
+            remaining_s = deadline - clock()
             done, running = await asyncio.wait(
-                running, timeout=min(next_after_s, patience_s) if coming else patience_s, return_when=asyncio.FIRST_COMPLETED
+                running, timeout=min(next_after_s, remaining_s) if not_started else remaining_s, return_when=asyncio.FIRST_COMPLETED
             )
             for task in done:
                 if task.cancelled():  # its channel was closed

@@ -14,7 +14,7 @@ FIRST_FIELD: Final = 0x0A
 """The tag of a length-delimited field 1: the list of a response, and ``TopicEntry.key``."""
 ENTRY_INDEX: Final = 0x10
 """The tag of ``TopicEntry.index``."""
-CONTINUES: Final = 0x80
+CONTINUATION_BIT: Final = 0x80
 """The bit that is set in all bytes of a varint except the last."""
 
 
@@ -22,8 +22,8 @@ def fragment_of(message: Message) -> bytes:
     """Encodes one record of a list."""
     data = message.SerializeToString()
     head, length = [FIRST_FIELD], len(data)
-    while length >= CONTINUES:
-        head.append(length % CONTINUES | CONTINUES)
+    while length >= CONTINUATION_BIT:
+        head.append(length % CONTINUATION_BIT | CONTINUATION_BIT)
         length >>= 7
     head.append(length)
     return bytes(head) + data
@@ -43,8 +43,8 @@ def fragment_in_entry(data: bytes) -> bytes:
 def _varint(data: bytes, offset: int) -> tuple[int, int]:
     """Returns the number at ``offset``, and the offset after it."""
     number = shift = 0
-    while (byte := data[offset]) >= CONTINUES:
-        number |= (byte - CONTINUES) << shift
+    while (byte := data[offset]) >= CONTINUATION_BIT:
+        number |= (byte - CONTINUATION_BIT) << shift
         shift += 7
         offset += 1
     return number | byte << shift, offset + 1

@@ -32,7 +32,7 @@ log = logging.getLogger("rostra.rpc")
 SHORT_BYTES: Final = 1024
 """A longer request with lists may be slow to convert, so it waits for a time slice of the event loop (``time_slices``)."""
 SMALL_REQUEST_BYTES: Final = 1 << 20
-CARRY_VALUES: Final = (
+LARGE_REQUEST_METHODS: Final = (
     "rostra.v1.KeyValueService.PutKey",
     "rostra.v1.KeyValueService.Transact",
     "rostra.v1.CatalogStreamService.Write",
@@ -100,17 +100,17 @@ def _wrap(service: str, method: str, handler: grpc.RpcMethodHandler[Any, Any]) -
     read: Any = handler.request_deserializer
     is_counted = read is not None and has_counted_lists(f"{service}.{method}", read(b""))
     if is_counted:
-        read = _counting(read)
-    if read is not None and f"{service}.{method}" not in CARRY_VALUES:
-        read = _small(read)
+        read = _with_list_limits(read)
+    if read is not None and f"{service}.{method}" not in LARGE_REQUEST_METHODS:
+        read = _with_size_limit(read)
     serde = {"request_deserializer": read, "response_serializer": _unless_encoded(handler.response_serializer)}
-    can_last = read is not None and bool(handler.unary_stream or can_block(read(b"")))
-    most_bytes = SHORT_BYTES if is_counted else USUAL_BYTES if can_last else math.inf
-    single = {**serde, "request_deserializer": _deferring(read, most_bytes)}
+    may_run_long = read is not None and bool(handler.unary_stream or can_block(read(b"")))
+    max_eager_bytes = SHORT_BYTES if is_counted else USUAL_BYTES if may_run_long else math.inf
+    single_request_serde = {**serde, "request_deserializer": _deferring(read, max_eager_bytes)}
     if handler.unary_unary:
-        return grpc.unary_unary_rpc_method_handler(_unary(service, method, handler.unary_unary), **single)
+        return grpc.unary_unary_rpc_method_handler(_unary(service, method, handler.unary_unary), **single_request_serde)
     if handler.unary_stream:
-        return grpc.unary_stream_rpc_method_handler(_stream(service, method, handler.unary_stream), **single)
+        return grpc.unary_stream_rpc_method_handler(_stream(service, method, handler.unary_stream), **single_request_serde)
     return grpc.stream_stream_rpc_method_handler(_stream(service, method, handler.stream_stream), **serde)
 
 
@@ -118,7 +118,7 @@ def _unless_encoded(serialize: Any) -> Callable[[Any], bytes]:
     return lambda response: bytes(response) if type(response) in (bytes, Encoded) else serialize(response)
 
 
-def _small(deserialize: Any) -> Callable[[bytes], Any]:
+def _with_size_limit(deserialize: Any) -> Callable[[bytes], Any]:
     def read(data: bytes) -> Any:
         if len(data) > SMALL_REQUEST_BYTES:
             raise BadRequest(f"the request has {len(data)} bytes; at most {SMALL_REQUEST_BYTES} are allowed")
@@ -127,7 +127,7 @@ def _small(deserialize: Any) -> Callable[[bytes], Any]:
     return read
 
 
-def _counting(deserialize: Any) -> Callable[[bytes], Any]:
+def _with_list_limits(deserialize: Any) -> Callable[[bytes], Any]:
     """Wraps a deserializer to raise ``BadRequest`` for a request with too many list items. Requests within the process are not counted
     again."""
 
@@ -139,7 +139,7 @@ def _counting(deserialize: Any) -> Callable[[bytes], Any]:
     return read
 
 
-class _Unread(Struct):
+class _DeferredRequest(Struct):
     """A request that gRPC has not decoded. The method's wrapper decodes it."""
 
     data: bytes
@@ -154,34 +154,34 @@ class _Unread(Struct):
 
 def undecoded(request: Any) -> bytes | None:
     """Returns the bytes of a request that is being forwarded or whose decoding was deferred. Returns None for a decoded message."""
-    if type(request) is _Unread:
+    if type(request) is _DeferredRequest:
         return request.data
     return request if isinstance(request, bytes) else None
 
 
 def changed_request(request: Any, change: Callable[[Any], Any]) -> Any:
     """Returns the request with ``change`` applied. If decoding was deferred, the change is applied after decoding."""
-    if type(request) is _Unread:
+    if type(request) is _DeferredRequest:
         deserialize = request.deserialize
         request.deserialize = lambda data: change(deserialize(data))
         return request
     return change(request)
 
 
-def _deferring(deserialize: Any, most_bytes: float) -> Callable[[bytes], Any]:
+def _deferring(deserialize: Any, max_eager_bytes: float) -> Callable[[bytes], Any]:
     """Wraps a deserializer to defer decoding to the method's wrapper for two kinds of requests.
 
-    A request over ``most_bytes`` must wait for a time slice, and may count against ``LONG_CALLS``. For an invalid request, gRPC itself
+    A request over ``max_eager_bytes`` must wait for a time slice, and may count against ``LONG_CALLS``. For an invalid request, gRPC itself
     would report an unexpected server error, and would fail if the caller has disconnected.
     """
 
     def read(data: bytes) -> Any:
-        if len(data) > most_bytes:
-            return _Unread(data, deserialize)
+        if len(data) > max_eager_bytes:
+            return _DeferredRequest(data, deserialize)
         try:
             return deserialize(data)
         except (DecodeError, BadRequest):
-            return _Unread(data, deserialize)
+            return _DeferredRequest(data, deserialize)
 
     return read
 
@@ -199,7 +199,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
         if step := outer.trace and start_step(role, name, outer.trace):
             STEP.set(step)
         try:
-            if type(request) is _Unread:
+            if type(request) is _DeferredRequest:
                 size, request = len(request.data), await request.read()
                 with LONG_CALLS.counted(size if is_blocking(request) else 0):
                     return await behaviour(request, context)
@@ -230,7 +230,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
         step = trace and start_step(role, name, trace)  # not stored in STEP, because this may run in the task of the stream's reader
         try:
             size = 0
-            if type(request) is _Unread:
+            if type(request) is _DeferredRequest:
                 size, request = len(request.data), await request.read()
             with LONG_CALLS.counted(size):
                 async with contextlib.aclosing(behaviour(request, context)) as messages:

@@ -8,7 +8,7 @@ from typing import Final
 HOLD_S: Final = 7.0
 """The default, the same as Consul's."""
 
-RESPONSE_S: Final = 3.0
+RESPONSE_MARGIN_S: Final = 3.0
 
 
 def call_limit_s(hold_s: float) -> float:
@@ -17,4 +17,4 @@ def call_limit_s(hold_s: float) -> float:
     The timeout is longer than the hold time, so that the server's own error can arrive. A short hold time does not shorten it, because the
     server also needs time for the work itself.
     """
-    return max(hold_s, HOLD_S) + RESPONSE_S
+    return max(hold_s, HOLD_S) + RESPONSE_MARGIN_S

@@ -130,9 +130,9 @@ class InProcessChannel(Channel):
         """
         behaviour = self._find(method).unary_stream
         try:
-            async with contextlib.aclosing(behaviour(self._received(self._sent(request)), _NO_DEADLINE)) as messages:
+            async with contextlib.aclosing(behaviour(self._unwrap(self._prepare_request(request)), _NO_DEADLINE)) as messages:
                 async for message in messages:
-                    yield self._received(self._prepare_response(method, message))
+                    yield self._unwrap(self._prepare_response(method, message))
         except _Aborted as aborted:
             raise aborted.error from None
 
@@ -161,21 +161,21 @@ class InProcessChannel(Channel):
             raise aio.UsageError("Channel is closed.")
         return self._handlers.methods.get(method)
 
-    def _sent(self, message: Any) -> Any:
-        return self._within(message, MAX_MESSAGE_BYTES)
+    def _prepare_request(self, message: Any) -> Any:
+        return self._prepare(message, MAX_MESSAGE_BYTES)
 
     def _prepare_response(self, method: str, message: Any) -> Any:
         if type(message) in (bytes, Encoded):
             message = _response_class(method).FromString(bytes(message))
-        return self._within(message, MAX_RESPONSE_BYTES)
+        return self._prepare(message, MAX_RESPONSE_BYTES)
 
-    def _within(self, message: Any, limit: int) -> Any:
+    def _prepare(self, message: Any, limit: int) -> Any:
         if message.ByteSize() > limit:
             text = f"message of {message.ByteSize()} bytes is over the limit of {limit}"
             raise _rpc_error(grpc.StatusCode.RESOURCE_EXHAUSTED, text)
         return (message, message.SerializeToString(deterministic=True)) if self._verify else message
 
-    def _received(self, sent: Any) -> Any:
+    def _unwrap(self, sent: Any) -> Any:
         if not self._verify:
             return sent
         message, when_sent = sent
@@ -189,7 +189,7 @@ class EncodedChannel(InProcessChannel):
     def __init__(self, handlers: Handlers) -> None:
         super().__init__(Handlers({path: _decoding(handler) for path, handler in handlers.methods.items()}))
 
-    def _sent(self, message: Any) -> Any:
+    def _prepare_request(self, message: Any) -> Any:
         return message
 
     def _prepare_response(self, method: str, message: Any) -> Any:
@@ -224,15 +224,15 @@ class _UnaryCallable:
         channel = self._channel
         behaviour = channel._find(self._method).unary_unary
         context = _Context(_deadline(timeout), tuple(metadata))
-        sent = channel._sent(request)
+        sent = channel._prepare_request(request)
         try:
             async with asyncio.timeout(timeout):
-                response = await behaviour(channel._received(sent), context)
+                response = await behaviour(channel._unwrap(sent), context)
         except TimeoutError:
             raise _rpc_error(grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded") from None
         except _Aborted as aborted:
             raise aborted.error from None
-        return channel._received(channel._prepare_response(self._method, response))
+        return channel._unwrap(channel._prepare_response(self._method, response))
 
     def call_synchronously(self, request: Any) -> Any:
         """Calls a method synchronously, without a task, a timer or an iteration of the event loop.
@@ -277,7 +277,7 @@ class _StreamCall:
         self._responses: Pipe[Any] = Pipe(channel._stream_limit or STREAM_LIMIT)
         self._outcome = _Outcome()
         self._feeder: asyncio.Task[None] | None = None
-        incoming = channel._received(channel._sent(request)) if request is not None else _Requests(channel, self._requests)
+        incoming = channel._unwrap(channel._prepare_request(request)) if request is not None else _Requests(channel, self._requests)
         serving = _serve(channel, method, behaviour, incoming, timeout, metadata, self._requests, self._responses, self._outcome)
         self._task = asyncio.get_running_loop().create_task(serving, name="in-process stream")
 
@@ -288,7 +288,7 @@ class _StreamCall:
     async def write(self, message: Any) -> None:
         """Sends a message. Waits while the other side is slow."""
         try:
-            await self._requests.send(self._channel._sent(message))
+            await self._requests.send(self._channel._prepare_request(message))
         except PipeClosed:
             if self._outcome.error is not None:
                 raise self._outcome.error from None
@@ -300,7 +300,7 @@ class _StreamCall:
     async def read(self) -> Any:
         """Returns the next message, or ``grpc.aio.EOF``. If the reader is cancelled, the call is cancelled too, as with grpc.aio."""
         try:
-            return self._channel._received(await self._responses.receive())
+            return self._channel._unwrap(await self._responses.receive())
         except PipeClosed:
             if self._outcome.cancelled:
                 raise asyncio.CancelledError from None
@@ -349,7 +349,7 @@ class _Requests:
         return self
 
     async def __anext__(self) -> Any:
-        return self._channel._received(await self._pipe.__anext__())
+        return self._channel._unwrap(await self._pipe.__anext__())
 
 
 async def _serve(

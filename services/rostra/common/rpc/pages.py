@@ -163,10 +163,10 @@ def size_in_list(message: Message) -> int:
     return 2 + size.bit_length() // 7 + size
 
 
-def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
-    """Yields all keys and records after the key ``after``. ``behind`` returns a few at a time, so the table may change between its
+def entries_after(next_chunk: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
+    """Yields all keys and records after the key ``after``. ``next_chunk`` returns a few at a time, so the table may change between its
     calls."""
-    while chunk := behind(after):
+    while chunk := next_chunk(after):
         yield from chunk
         after = chunk[-1][0]
 

@@ -39,7 +39,7 @@ def reason_of(code: grpc.StatusCode, text: str, kind: str) -> str:
         return "TOKEN_NOT_FOUND"
     if kind == "NoLeader" and text.startswith(errors.FOR_CLIENTS):  # ``NotServed``: there may be a leader
         return "NOT_SERVED"
-    for its_code, prefix, reason in BY_PREFIX:
-        if code is its_code and text.startswith(prefix):
+    for prefix_code, prefix, reason in BY_PREFIX:
+        if code is prefix_code and text.startswith(prefix):
             return reason
     return BY_KIND.get(kind, code.name)

@@ -70,7 +70,7 @@ def _matches(request: Any, name: str) -> Iterator[tuple[tuple[int, int], str]]:
 
     The best match has the lowest rank: it passes through the fewest absent messages, and then has the fewest other fields.
     """
-    parts = [(_plain(found[1]), found[2]) for part in name.split(".") if (found := _PART.match(part))]
+    parts = [(_normalized(found[1]), found[2]) for part in name.split(".") if (found := _PART.match(part))]
     for names, path in _paths(request.DESCRIPTOR):
         outer = iter(names[:-1])
         if names[-1] == parts[-1][0] and all(part in outer for part, _ in parts[:-1]):
@@ -108,13 +108,13 @@ def _paths(kind: Any) -> Sequence[tuple[tuple[str, ...], _Path]]:
     for path in paths:  # the list grows meanwhile
         if path[-1].message_type is not None and not _is_map(path[-1]):
             paths.extend((*path, field) for field in path[-1].message_type.fields if field not in path)
-    return [(tuple(_plain(field.name) for field in path), path) for path in paths]
+    return [(tuple(_normalized(field.name) for field in path), path) for path in paths]
 
 
 def _is_map(field: Any) -> bool:
     return field.message_type is not None and bool(field.message_type.GetOptions().map_entry)
 
 
-def _plain(name: str) -> str:
+def _normalized(name: str) -> str:
     """Returns the name in lower case, without underscores and unit suffix. HTTP's ``Check`` is an item of ``checks``."""
     return _SPELLING.sub("", name.lower())

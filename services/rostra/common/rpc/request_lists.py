@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import Message
 
-from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, MAX_LOCAL_CHECKS, Count
+from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, MAX_LOCAL_CHECKS, ItemCounter
 from rostra.common.rpc.fields import is_repeated
 
 NOT_COUNTED: Final = (
@@ -50,7 +50,7 @@ def has_counted_lists(method: str, example: Message) -> bool:
 def count_lists(request: Message) -> None:
     """Raises ``BadRequest``, which names the field, if the request has too many items."""
     if request.ByteSize() > LOWEST_LIMIT:
-        _count(request, "", Count())
+        _count(request, "", ItemCounter())
 
 
 def is_long_write(write: Any) -> bool:
@@ -59,7 +59,7 @@ def is_long_write(write: Any) -> bool:
     return not write.command.HasField("key") and write.ByteSize() > LONG_WRITE_BYTES
 
 
-def _count(message: Any, path: str, count: Count) -> None:
+def _count(message: Any, path: str, count: ItemCounter) -> None:
     for name, limit, has_lists, is_map in _fields(message.DESCRIPTOR):
         if not limit:
             if message.HasField(name):

@@ -122,7 +122,7 @@ async def end_call(context: Any, code: grpc.StatusCode, text: str, trailers: Ite
         key == "user-agent" and value.startswith(OWN_USER_AGENT) for key, value in context.invocation_metadata() or ()
     )
     text = _shortened(text, MAX_TEXT_BYTES)
-    trailers = with_standard_details(code, text, (_fitted(*each, is_own=is_own) for each in trailers))
+    trailers = with_standard_details(code, text, (_shortened_trailer(*each, is_own=is_own) for each in trailers))
     try:
         await context.abort(code, text, _with_reason(code, text, trailers))
     except aio.AbortError as error:
@@ -225,7 +225,7 @@ def error_from_failure(failure: BaseException) -> BaseException:
     return errors.Unavailable("the channel to the server was closed during the call: connection reset")
 
 
-def readable(response: T | None) -> T:
+def require_decoded(response: T | None) -> T:
     """Returns the response of a call. Raises ``Unavailable`` for None, which gRPC returns if it cannot decode the bytes."""
     if response is None:
         raise errors.Unavailable("the answer cannot be read: the program at that address is not rostra, or is defective")
@@ -257,7 +257,7 @@ def _kind_of(error: errors.RostraError) -> str:
     return next(kind.__name__ for kind in type(error).__mro__ if kind in _KINDS or kind.__name__ == "BadSnapshot")
 
 
-def _fitted(key: str, value: Any, *, is_own: bool) -> tuple[str, Any]:
+def _shortened_trailer(key: str, value: Any, *, is_own: bool) -> tuple[str, Any]:
     """Returns the trailer, with shorter texts if it is an ``ErrorDetail``."""
     if key != DETAIL_KEY:
         return key, value
@@ -277,8 +277,8 @@ def _shortened(text: str, max_bytes: int) -> str:
     data, gap = text.encode(), b"[...]"
     if len(data) <= max_bytes:
         return text
-    kept = (max_bytes - len(gap)) // 2
-    return (data[:kept] + gap + data[-kept:]).decode(errors="ignore")
+    half = (max_bytes - len(gap)) // 2
+    return (data[:half] + gap + data[-half:]).decode(errors="ignore")
 
 
 def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraError:

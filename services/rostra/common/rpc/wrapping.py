@@ -47,21 +47,21 @@ async def until_refused(
     The generator runs in its own task, so that it can be closed even while the client does not read. That task does not run ahead, because
     an error of the method must not overtake its last message.
     """
-    handed: asyncio.Queue[Any] = asyncio.Queue(2)
+    queue: asyncio.Queue[Any] = asyncio.Queue(2)
 
-    async def hand_over() -> None:
+    async def produce() -> None:
         async with aclosing(messages):
             async for message in messages:
-                handed.put_nowait(message)
-                await handed.join()
+                queue.put_nowait(message)
+                await queue.join()
 
     async with StreamTasks() as tasks:
-        task = tasks.start(hand_over(), f"messages of {path}")
-        task.add_done_callback(lambda _: handed.put_nowait(_END))
+        task = tasks.start(produce(), f"messages of {path}")
+        task.add_done_callback(lambda _: queue.put_nowait(_END))
         refusal.add_done_callback(lambda _: task.cancel())
-        while (message := await handed.get()) is not _END:
+        while (message := await queue.get()) is not _END:
             if not refusal.done():
                 yield message
-                handed.task_done()
+                queue.task_done()
     if refusal.done():
         await refuse(path, refusal.result(), context)

@@ -20,21 +20,21 @@ _VALUE: Final = re.compile(r"([0-9]{1,12}):([a-z_]+)")
 _WITHOUT_TAGS: Final = ("0.1.", "0.2.")
 
 
-class Ending(NamedTuple):
+class ExpiringCertificate(NamedTuple):
     """A certificate that expires soon, or has expired. ``use`` is ``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
 
-    ends_s: int
+    expires_s: int
     use: str
 
     @property
     def tag_value(self) -> str:
-        return f"{self.ends_s}:{self.use}"
+        return f"{self.expires_s}:{self.use}"
 
 
-def endings_in(tags: Mapping[str, str]) -> list[Ending]:
+def expiring_certificates(tags: Mapping[str, str]) -> list[ExpiringCertificate]:
     """Returns the certificates that a member's tags report, earliest expiry first. Ignores malformed values."""
     values = (_VALUE.fullmatch(value) for name, value in tags.items() if name.startswith(PREFIX))
-    return sorted({Ending(int(value[1]), value[2]) for value in values if value})
+    return sorted({ExpiringCertificate(int(value[1]), value[2]) for value in values if value})
 
 
 def reports_certificates(tags: Mapping[str, str]) -> bool:

@@ -16,17 +16,17 @@ from rostra.common.text.durations import format_duration
 KIND: Final = "clock_off"
 BOUND_S: Final = 10.0
 """The largest clock difference that is not reported."""
-SERVER_PATIENCE_S: Final = 5.0
-CLIENT_PATIENCE_S: Final = 10.0
+SERVER_GRACE_S: Final = 5.0
+CLIENT_GRACE_S: Final = 10.0
 """How long a difference must last to be reported, because a late message resembles a wrong clock. The time is shorter for a server, so that
 it finds its own fault before its clients do."""
 
 
 class ClockCheck:
-    """Reports the trouble once the difference has lasted ``patience_s``, and clears it when the clock is correct again."""
+    """Reports the trouble once the difference has lasted ``grace_s``, and clears it when the clock is correct again."""
 
-    def __init__(self, patience_s: float) -> None:
-        self._patience_s = patience_s
+    def __init__(self, grace_s: float) -> None:
+        self._grace_s = grace_s
         self._differs_since = math.inf
 
     def compare(self, lead_s: float | None, now: float) -> None:
@@ -34,14 +34,14 @@ class ClockCheck:
         if lead_s is None:
             return
         if abs(lead_s) <= BOUND_S:
-            self.end()
+            self.clear()
         elif now < self._differs_since:
             self._differs_since = now
-        elif now - self._differs_since >= self._patience_s:
+        elif now - self._differs_since >= self._grace_s:
             amount = f"{format_duration(round(abs(lead_s)))} {'ahead' if lead_s > 0 else 'behind'}"
             troubles.report(KIND, f"This node's clock is {amount}; the limit is {BOUND_S:g}s.", source=self)
 
-    def end(self) -> None:
+    def clear(self) -> None:
         """Forgets the difference, and clears the trouble."""
         if self._differs_since != math.inf:
             self._differs_since = math.inf
@@ -50,4 +50,4 @@ class ClockCheck:
 
 def clock_for_clients_ms() -> int:
     """Returns this server's wall clock, or 0 while it is known to be wrong, so that its clients do not report their own clocks as wrong."""
-    return 0 if any(each.kind == KIND for each in troubles.present()) else time.time_ns() // 10**6
+    return 0 if any(each.kind == KIND for each in troubles.active()) else time.time_ns() // 10**6

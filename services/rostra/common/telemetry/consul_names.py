@@ -21,9 +21,9 @@ from rostra.common.telemetry.text_format import as_text
 
 PREFIX: Final = "consul"
 QUANTILES: Final = (0.5, 0.9, 0.99)
-KEPT: Final = 512
-KEPT_S: Final = 60.0
-"""Quantiles are calculated from the last ``KEPT`` durations, but not from any that is older than ``KEPT_S``."""
+MAX_SAMPLES: Final = 512
+MAX_SAMPLE_AGE_S: Final = 60.0
+"""Quantiles are calculated from the last ``MAX_SAMPLES`` durations, but not from any that is older than ``MAX_SAMPLE_AGE_S``."""
 
 Labels: TypeAlias = tuple[tuple[str, str], ...]
 
@@ -59,7 +59,7 @@ class _Samples:
     def __init__(self) -> None:
         self.count = 0
         self.sum = 0.0
-        self.latest: deque[tuple[float, float]] = deque(maxlen=KEPT)
+        self.latest: deque[tuple[float, float]] = deque(maxlen=MAX_SAMPLES)
 
 
 class ConsulMetrics:
@@ -107,7 +107,7 @@ class ConsulMetrics:
         samples.latest.append((time.monotonic(), value))
 
     def readings(self) -> Iterator[Reading]:
-        since = time.monotonic() - KEPT_S
+        since = time.monotonic() - MAX_SAMPLE_AGE_S
         for name, (kind, what) in self.described.items():
             for labels, samples in tuple(self._samples.get(name, {}).items()):
                 latest = [value for at, value in tuple(samples.latest) if at >= since]
@@ -136,9 +136,9 @@ def readings() -> list[Reading]:
     return [reading for group in tuple(GROUPS) for reading in group.readings()]
 
 
-def named(some: Sequence[Reading]) -> Iterator[tuple[str, Reading]]:
+def named(series: Sequence[Reading]) -> Iterator[tuple[str, Reading]]:
     """Yields each series once for each of its full names, such as ``consul.raft.commitTime``."""
-    return ((f"{prefix}.{each.name}".removeprefix("."), each) for prefix in _prefixes for each in some)
+    return ((f"{prefix}.{each.name}".removeprefix("."), each) for prefix in _prefixes for each in series)
 
 
 def prometheus_name(dotted: str) -> str:
@@ -177,9 +177,9 @@ def exposition(others: OtherMetrics) -> bytes:
     return as_text(merged.values())
 
 
-def _families(some: Sequence[Reading]) -> Iterable[Metric]:
+def _families(series: Sequence[Reading]) -> Iterable[Metric]:
     families: dict[str, Metric] = {}
-    for dotted, reading in named(some):
+    for dotted, reading in named(series):
         name, labels = prometheus_name(dotted), dict(reading.labels)
         family = families.get(name) or families.setdefault(name, Metric(name, reading.what, _TYPES[reading.kind]))
         if reading.kind is not MetricKind.SAMPLE:

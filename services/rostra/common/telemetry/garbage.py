@@ -13,10 +13,10 @@ import gc
 import time
 from typing import Final
 
-YOUNG_S: Final = 10.0
-OLD_S: Final = 60.0
-ALL_S: Final = 3600.0
-PATIENCE: Final = 10
+YOUNG_INTERVAL_S: Final = 10.0
+FULL_INTERVAL_S: Final = 60.0
+UNFREEZE_INTERVAL_S: Final = 3600.0
+BUSY_FACTOR: Final = 10
 """The factor by which the intervals of full collections are longer in a busy process."""
 IDLE: Final = 0.25
 """A process that uses less than this fraction of one CPU is idle."""
@@ -27,33 +27,33 @@ LONG_S: Final = 0.01
 """After a longer collection, the surviving objects are frozen."""
 
 
-class Garbage:
+class CollectionScheduler:
     """Runs the collections. Call ``collect_due`` about every 0.5 s while the process is busy.
     The interpreter itself collects only the young generations."""
 
     def __init__(self, now: float) -> None:
         self._young_at = self._old_at = self._all_at = now
-        self._own = gc.get_count()[2]
+        self._scheduled_collections = gc.get_count()[2]
         """The number of middle generation collections since the last full one that were not caused by new objects."""
 
     def collect_due(self, now: float, busy: float) -> None:
         """Runs the collection that is due, if any. ``busy`` is the fraction of one CPU that this process used recently."""
-        patience = 1 if busy < IDLE else PATIENCE
-        if now - self._all_at >= ALL_S * patience:
+        factor = 1 if busy < IDLE else BUSY_FACTOR
+        if now - self._all_at >= UNFREEZE_INTERVAL_S * factor:
             gc.unfreeze()
             self._collect_old()
             self._all_at = self._old_at = now
-        elif now - self._old_at >= OLD_S * patience or gc.get_count()[2] - self._own >= GROWTH:
+        elif now - self._old_at >= FULL_INTERVAL_S * factor or gc.get_count()[2] - self._scheduled_collections >= GROWTH:
             self._collect_old()
             self._old_at = now
-        elif now - self._young_at >= YOUNG_S:
+        elif now - self._young_at >= YOUNG_INTERVAL_S:
             gc.collect(1)
-            self._young_at, self._own = now, self._own + 1
+            self._young_at, self._scheduled_collections = now, self._scheduled_collections + 1
 
     def _collect_old(self) -> None:
         started = time.perf_counter()
         gc.collect()
-        self._own = 0
+        self._scheduled_collections = 0
         if time.perf_counter() - started > LONG_S:
             gc.freeze()
 

@@ -105,7 +105,7 @@ class Sink:
         """Writes all lines, however long that takes. Raises ``OSError``."""
         raise NotImplementedError
 
-    def offer(self, lines: bytes) -> int:
+    def try_write(self, lines: bytes) -> int:
         """Writes as much as is possible without blocking, and returns the number of bytes written."""
         return 0
 
@@ -120,7 +120,7 @@ class Writer(Backlog):
         super().__init__(name, queue)
         self._sink = sink
         self._notice = notice
-        self._news = threading.Condition(queue.lock)
+        self._has_entries = threading.Condition(queue.lock)
         self._has_thread = False
         self._rest = b""
         """The remainder of an entry that was partly written. It is never dropped."""
@@ -130,7 +130,7 @@ class Writer(Backlog):
             self._write(level, lines, self._lost)
             return
         with self._queue.lock:
-            written = 0 if self.is_writing or self._lost else self._sink.offer(lines)
+            written = 0 if self.is_writing or self._lost else self._sink.try_write(lines)
             if written == len(lines):
                 return
             if written:
@@ -138,7 +138,7 @@ class Writer(Backlog):
             else:
                 super().put(level, lines)
             self.is_writing = True
-            self._news.notify()
+            self._has_entries.notify()
             if not self._has_thread:
                 with suppress(RuntimeError):  # the process cannot start another thread; the next line tries again
                     threading.Thread(target=self._run, name=f"log to {self._name}", daemon=True).start()
@@ -160,7 +160,7 @@ class Writer(Backlog):
             while not entries and not self._rest:
                 self.is_writing = False
                 self._queue.progress.notify_all()
-                self._news.wait()
+                self._has_entries.wait()
             if self._rest:
                 rest, self._rest = self._rest, b""
                 return logging.INFO, rest, 0
@@ -186,21 +186,21 @@ class StreamSink(Sink):
     def __init__(self, stream: TextIO | None) -> None:
         self._stream = stream
         self._descriptor: int | None = None
-        self._takes_offers = False
+        self._can_try_write = False
         if stream is not None:
             with suppress(OSError):
                 self._descriptor = stream.fileno()
                 mode = os.fstat(self._descriptor).st_mode
                 # A write to a file on a frozen disk blocks in spite of RWF_NOWAIT.
-                self._takes_offers = _HAS_NOWAIT and (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode))
+                self._can_try_write = _HAS_NOWAIT and (stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode))
 
-    def offer(self, lines: bytes) -> int:
+    def try_write(self, lines: bytes) -> int:
         """Writes to a pipe or a socket that has room. This needs no thread, and a process that is killed loses no line."""
-        if self._takes_offers and self._descriptor is not None:
+        if self._can_try_write and self._descriptor is not None:
             try:
                 return os.pwritev(self._descriptor, [lines], -1, os.RWF_NOWAIT)
             except (OSError, NotImplementedError) as error:
-                self._takes_offers = isinstance(error, BlockingIOError)  # older kernels refuse the flag
+                self._can_try_write = isinstance(error, BlockingIOError)  # older kernels refuse the flag
         return 0
 
     def write(self, level: int, lines: bytes) -> None:

@@ -56,7 +56,7 @@ def _second(unix_time_s: int) -> str:
     return f"{datetime.fromtimestamp(unix_time_s, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
-def _stamp(unix_time_s: float) -> str:
+def _timestamp(unix_time_s: float) -> str:
     second = int(unix_time_s)
     return f"{_second(second)}.{int((unix_time_s - second) * 1000):03d}Z"
 
@@ -78,9 +78,9 @@ def _quoted(value: object) -> str:
 
 def text_line(unix_time_s: float, level: int, logger: str, message: str, fields: Iterable[tuple[str, object]]) -> str:
     """Formats one line of the text format."""
-    about = " ".join([f"{name}={_quoted(value)}" for name, value in fields])
-    start = f"{_stamp(unix_time_s)} {_NAMES.get(level, '[INFO]'):7} {logger.removeprefix('rostra.')}: {message}"
-    line = f"{start}: {about}" if about else start
+    field_text = " ".join([f"{name}={_quoted(value)}" for name, value in fields])
+    start = f"{_timestamp(unix_time_s)} {_NAMES.get(level, '[INFO]'):7} {logger.removeprefix('rostra.')}: {message}"
+    line = f"{start}: {field_text}" if field_text else start
     if line.isprintable():
         return line
     # Field values may come from other applications, and must not add lines to the log.
@@ -121,7 +121,7 @@ class JsonFormatter(logging.Formatter):
             "@level": level,
             "@message": record.getMessage(),
             "@module": record.name.removeprefix("rostra."),
-            "@timestamp": _stamp(record.created),
+            "@timestamp": _timestamp(record.created),
         }
         if record.exc_info:
             entry["@exception"] = _traceback(self, record)
@@ -180,7 +180,7 @@ class Output(logging.Handler):
 
 
 @contextmanager
-def never_waiting() -> Iterator[None]:
+def non_blocking_log() -> Iterator[None]:
     """Writes the log from background threads within the block, and flushes it at the end. This includes standard error, which Python and
     libraries use."""
     errors = Writer("stderr", StreamSink(sys.stderr), plain_notice)

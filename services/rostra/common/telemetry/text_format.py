@@ -14,7 +14,7 @@ from typing import Final
 from prometheus_client import Metric
 from prometheus_client.utils import floatToGoString
 
-KEPT_TEXTS: Final = 8192
+CACHE_SIZE: Final = 8192
 """The size of each text cache. It exceeds the number of series of a node with six processes."""
 _NOT_IN_NAME: Final = re.compile(r"^[0-9]|[^a-zA-Z0-9_:]")
 
@@ -34,13 +34,13 @@ def as_text(families: Iterable[Metric]) -> bytes:
     return "".join(lines).encode()
 
 
-@lru_cache(KEPT_TEXTS)
+@lru_cache(CACHE_SIZE)
 def _heading(name: str, kind: str, description: str) -> str:
     name = _NOT_IN_NAME.sub("_", f"{name}_total" if kind == "counter" else name)
     return f"# HELP {name} {_escaped(description)}\n# TYPE {name} {'untyped' if kind == 'unknown' else kind}\n"
 
 
-@lru_cache(KEPT_TEXTS)
+@lru_cache(CACHE_SIZE)
 def _series(name: str, *labels: tuple[str, str]) -> str:
     name = _NOT_IN_NAME.sub("_", name)
     pairs = ",".join(f"{key}={_quoted(value)}" for key, value in sorted(labels))

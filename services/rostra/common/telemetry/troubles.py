@@ -16,8 +16,8 @@ log = logging.getLogger("rostra.agent")
 
 MAX_DETAILS_CHARACTERS: Final = 250
 
-_PRESENT = Gauge("rostra_trouble", "Whether the process has this problem, which rostra status explains", ["kind"])
-_present: dict[tuple[str, object], Trouble] = {}
+_ACTIVE_GAUGE = Gauge("rostra_trouble", "Whether the process has this problem, which rostra status explains", ["kind"])
+_active: dict[tuple[str, object], Trouble] = {}
 
 
 def report(kind: str, details: str, *, about: str = "", source: object = None) -> None:
@@ -25,29 +25,29 @@ def report(kind: str, details: str, *, about: str = "", source: object = None) -
 
     ``source`` distinguishes two parts of a process that can have the same kind of trouble, such as two gossip pools.
     """
-    if (kind, source) not in _present:
+    if (kind, source) not in _active:
         known = KINDS[kind]
         fields = {"kind": kind, "reason": f"{known.text} {details}".strip(), "advice": known.advice}
         log.log(logging.ERROR if known.is_critical else logging.WARNING, "trouble begins", extra=fields)
-        _PRESENT.labels(kind).set(1)
-    _present[kind, source] = Trouble(kind, _short(about), _short(details))
+        _ACTIVE_GAUGE.labels(kind).set(1)
+    _active[kind, source] = Trouble(kind, _short(about), _short(details))
 
 
 def clear(kind: str, *, source: object = None) -> None:
     """Marks a trouble as resolved. Does nothing if it was not reported."""
-    if _present.pop((kind, source), None) is not None:
+    if _active.pop((kind, source), None) is not None:
         log.info("trouble ends", extra={"kind": kind})
-        _PRESENT.labels(kind).set(any(each.kind == kind for each in _present.values()))
+        _ACTIVE_GAUGE.labels(kind).set(any(each.kind == kind for each in _active.values()))
 
 
-def present() -> list[Trouble]:
+def active() -> list[Trouble]:
     """Returns the active troubles, sorted."""
-    return sorted(set(_present.values()))
+    return sorted(set(_active.values()))
 
 
 def forget_all() -> None:
     """Clears all troubles, for a process that runs one agent after another."""
-    for kind, source in tuple(_present):
+    for kind, source in tuple(_active):
         clear(kind, source=source)
 
 

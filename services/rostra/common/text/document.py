@@ -99,7 +99,7 @@ def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name
         if not isinstance(json.loads(text, parse_constant=refuse, parse_int=float), dict):
             raise SyntaxProblem("expected an object", 1, 1)
     except json.JSONDecodeError as error:
-        offset, message = _what_json_lacks(text, error, about_comments=about_comments)
+        offset, message = _explain_json_error(text, error, about_comments=about_comments)
         raise SyntaxProblem(message, text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)) from None
     except RecursionError:
         raise SyntaxProblem(f"nested deeper than {DEPTH_MAX} levels", 1, 1) from None
@@ -113,14 +113,14 @@ def plain_json(text: str) -> Any:
     try:
         return json.loads(text)
     except json.JSONDecodeError as error:
-        offset, message = _what_json_lacks(text, error, about_comments=NO_COMMENTS)
+        offset, message = _explain_json_error(text, error, about_comments=NO_COMMENTS)
         line, column = text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)
         raise ValueError(f"line {line}, column {column}: {message}") from None
     except RecursionError:
         raise ValueError("it is nested too deeply") from None
 
 
-def _what_json_lacks(text: str, error: json.JSONDecodeError, *, about_comments: str) -> tuple[int, str]:
+def _explain_json_error(text: str, error: json.JSONDecodeError, *, about_comments: str) -> tuple[int, str]:
     """Returns the offset and the reason of a JSON syntax error. Common mistakes have their own messages; others have that of the ``json``
     module."""
     before = text[: error.pos + 1].rstrip("}] \t\r\n")
@@ -156,7 +156,7 @@ class _Reader:
     def __init__(self, text: str, *, is_json: bool) -> None:
         self._text, self._is_json = text, is_json
         self._offset = 0
-        self._counted = (0, 1, 0)
+        self._last_position = (0, 1, 0)
         self._may_be_secret = False
         """Whether the current entry, or the one before it, may contain a secret. Messages then quote nothing."""
         self._next = self._token()
@@ -238,7 +238,7 @@ class _Reader:
         if found is None:
             if start >= len(self._text):
                 return _Token("end", "", None, start)
-            self._fail_at(start, self._what_is_wrong(start))
+            self._fail_at(start, self._explain_bad_token(start))
         self._offset = found.end()
         if found["heredoc"]:
             return _Token("heredoc", found[0], self._heredoc(found, start), start)
@@ -276,7 +276,7 @@ class _Reader:
         lines = body.splitlines(keepends=True)
         return "".join(line.removeprefix(end[1]) for line in lines) if all(line.startswith(end[1]) for line in lines) else body
 
-    def _what_is_wrong(self, offset: int) -> str:
+    def _explain_bad_token(self, offset: int) -> str:
         rest = self._text[offset : offset + 2]
         if rest[0] == '"':
             return "this string has no end: expected a closing quote on its line"
@@ -288,18 +288,18 @@ class _Reader:
 
     def _position(self, token: _Token) -> tuple[int, int]:
         """Returns line and column of a token. Counts from the last requested position, so that a large file is scanned only once."""
-        offset, line, line_start = self._counted if self._counted[0] <= token.offset else (0, 1, 0)
+        offset, line, line_start = self._last_position if self._last_position[0] <= token.offset else (0, 1, 0)
         if line_count := self._text.count("\n", offset, token.offset):
             line += line_count
             line_start = self._text.rfind("\n", offset, token.offset) + 1
-        self._counted = (token.offset, line, line_start)
+        self._last_position = (token.offset, line, line_start)
         return line, token.offset - line_start + 1
 
     def _fail(self, expected: str) -> NoReturn:
         token = self._next
-        there = "the file ends" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
+        found = "the file ends" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
         is_quoted = not self._may_be_secret or token.kind in ("end", "mark")
-        self._fail_at(token.offset, f"{expected}, {there}" if is_quoted else expected)
+        self._fail_at(token.offset, f"{expected}, {found}" if is_quoted else expected)
 
     def _fail_at(self, offset: int, message: str) -> NoReturn:
         line_start = self._text.rfind("\n", 0, offset) + 1

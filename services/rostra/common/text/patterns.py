@@ -90,7 +90,7 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
     options.max_mem, options.log_errors = MAX_MEMORY, False
     options.case_sensitive, options.never_capture = not ignore_case, not has_groups
     try:
-        program = re2.compile(_PART.sub(_strict, pattern).encode(errors="surrogatepass"), options)
+        program = re2.compile(_PART.sub(_to_re2_syntax, pattern).encode(errors="surrogatepass"), options)
     except re2.error as error:
         reason = error.args[0].partition(b":")[0].decode()
         problem = "the pattern is too large" if "too large" in reason else f"{_REASONS.get(reason, reason)} in the pattern"
@@ -99,7 +99,7 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
     return Pattern(program, max(program.programsize, least_size))
 
 
-def _strict(found: re.Match[str]) -> str:
+def _to_re2_syntax(found: re.Match[str]) -> str:
     """Rewrites one part of a pattern in RE2's syntax. Templates and binding rules that rostra 0.2 has stored can have five spellings that
     RE2 refuses or reads differently: ``(?P<any name>a)``, ``{2}`` after nothing, ``a{02}``, ``\\é`` and ``[[:no class:]]``."""
     part = found[0]
@@ -108,7 +108,7 @@ def _strict(found: re.Match[str]) -> str:
     if part.startswith("{"):
         return re.sub(r"\b0+(?=[0-9])", "", part)
     if part.startswith("[") and found.re is _PART:
-        return _PART_OF_CLASS.sub(_strict, part)
+        return _PART_OF_CLASS.sub(_to_re2_syntax, part)
     if part == "[":
         return "\\["
     return part[1] if len(part) == 2 and not part.isascii() else part

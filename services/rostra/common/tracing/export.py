@@ -22,9 +22,9 @@ log = logging.getLogger("rostra.tracing")
 NO_EXTRA: Final = "spans are not exported: %s needs the extra rostra[otel], which is not installed: pip install 'rostra[otel]'"
 SDK_FAILED: Final = "spans are not exported: the OpenTelemetry SDK failed to start; check its version and the OTEL_ variables"
 ENDPOINTS: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
-LAST_SPANS_S: Final = 2.0
+SHUTDOWN_TIMEOUT_S: Final = 2.0
 """How long an exiting process waits for the collector."""
-QUIET_S: Final = 60.0
+WARNING_INTERVAL_S: Final = 60.0
 """The minimum time between two log lines about problems of the SDK."""
 
 
@@ -42,8 +42,8 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
     if not (variable := enabling_variable(os.environ)):
         yield
         return
-    of_sdk, problems = logging.getLogger("opentelemetry"), _Problems(asyncio.get_running_loop())
-    of_sdk.addHandler(problems)
+    sdk_logger, problems = logging.getLogger("opentelemetry"), _SdkWarnings(asyncio.get_running_loop())
+    sdk_logger.addHandler(problems)
     tracer = None
     try:
         from rostra.common.tracing.sdk import Tracer
@@ -65,11 +65,11 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
         if tracer is not None:
             last = threading.Thread(target=tracer.shutdown, name="last spans", daemon=True)
             last.start()
-            last.join(LAST_SPANS_S)
+            last.join(SHUTDOWN_TIMEOUT_S)
 
 
-class _Problems(logging.Handler):
-    """Forwards the SDK's warnings from its threads to the agent log, at most one per ``QUIET_S``."""
+class _SdkWarnings(logging.Handler):
+    """Forwards the SDK's warnings from its threads to the agent log, at most one per ``WARNING_INTERVAL_S``."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(logging.WARNING)
@@ -77,7 +77,7 @@ class _Problems(logging.Handler):
         self._logged_at = -math.inf
 
     def emit(self, record: logging.LogRecord) -> None:
-        if abs(record.created - self._logged_at) < QUIET_S:
+        if abs(record.created - self._logged_at) < WARNING_INTERVAL_S:
             return
         self._logged_at = record.created
         # The parser of OTEL_EXPORTER_OTLP_HEADERS quotes a header that it cannot read, which may be a secret.

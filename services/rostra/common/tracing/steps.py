@@ -91,7 +91,7 @@ def start_step(service: str, name: str, trace: str) -> Step:
     return Step(trace if span is None else span.trace, span, service, name, time.perf_counter())
 
 
-async def for_each(service: str, name: str, traces: Sequence[str], work: Awaitable[T]) -> T:
+async def as_step_of_each(service: str, name: str, traces: Sequence[str], work: Awaitable[T]) -> T:
     """Awaits work that serves many requests together, and records it as a step of each."""
     if not is_recording():
         return await work

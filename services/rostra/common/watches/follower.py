@@ -8,7 +8,7 @@ from collections.abc import Container
 from hashlib import sha256
 from typing import Any, Final
 
-from rostra.common.watches.types import EVENT, TYPES, Watched, view_of
+from rostra.common.watches.types import EVENT, TYPES, Watched, query_of
 
 INDEX_VARIABLE: Final = "CONSUL_INDEX"
 NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a header)
@@ -20,7 +20,7 @@ SEEN_MAX: Final = 4096
 _encode: Final = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False).encode
 
 
-def is_emptied(headers: Container[str], body: bytes) -> bool:
+def is_empty_for_lack_of_token(headers: Container[str], body: bytes) -> bool:
     """Whether the response is empty, and a token could change that. A handler would take such a response as real, and could for example
     empty a proxy's list of backends."""
     return NEEDS_TOKEN_HEADER in headers and body.strip() in (b"", b"null", b"[]", b"{}")
@@ -35,7 +35,7 @@ class Follower:
     """
 
     def __init__(self, watched: Watched, retry_s: float, retry_max_s: float) -> None:
-        self.path, self.query = view_of(watched)
+        self.path, self.query = query_of(watched)
         self.index = 0
         """The index for the next blocking query, or 0 if the query must not block."""
         self._type = watched.type

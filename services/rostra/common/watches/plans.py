@@ -13,13 +13,13 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec import Struct
 
-from rostra.common.model.secret import SECRET, is_secret
+from rostra.common.model.secret import SECRET_REQUIREMENT, is_secret
 from rostra.common.text.durations import parse_duration
-from rostra.common.watches.types import Watched, view_of
+from rostra.common.watches.types import Watched, query_of
 from rostra.errors import BadRequest
 from rostra.hidden import shown_url
 
-OF_THE_MESH: Final = ("connect_roots", "connect_leaf", "agent_service")
+MESH_WATCH_TYPES: Final = ("connect_roots", "connect_leaf", "agent_service")
 """The watch types for proxies of Consul's service mesh."""
 HTTP_TIMEOUT_S: Final = 10.0
 _HTTP_WORD: Final = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
@@ -56,7 +56,7 @@ class Plan(Struct, frozen=True):
         return f"Plan({self.watched.type}, {self.shown_handler})"
 
 
-class _WrittenHttp(Struct, forbid_unknown_fields=True):
+class _HttpConfig(Struct, forbid_unknown_fields=True):
     path: str = ""
     method: str = ""
     header: dict[str, tuple[str, ...]] = {}
@@ -64,7 +64,7 @@ class _WrittenHttp(Struct, forbid_unknown_fields=True):
     tls_skip_verify: bool = False
 
 
-class _Written(Struct, forbid_unknown_fields=True):
+class _WatchConfig(Struct, forbid_unknown_fields=True):
     type: str = ""
     service: str = ""
     tag: str | tuple[str, ...] = ()
@@ -80,63 +80,63 @@ class _Written(Struct, forbid_unknown_fields=True):
     handler_type: Literal["", "script", "http"] = ""
     handler: str = ""
     args: str | tuple[str, ...] = ()
-    http_handler_config: _WrittenHttp | None = None
+    http_handler_config: _HttpConfig | None = None
 
 
 def read_plan(table: object) -> Plan:
     """Converts one table of the ``watches`` setting. Raises ``ValueError`` with the reason if it is invalid."""
     try:
-        written = msgspec.convert(_plain(table), _Written)
-        msgspec.json.encode(written)  # raises ValueError for a text that is not Unicode
+        config = msgspec.convert(_normalized(table), _WatchConfig)
+        msgspec.json.encode(config)  # raises ValueError for a text that is not Unicode
     except msgspec.ValidationError as error:
         raise ValueError(str(error).replace("`$.", "`").replace("Object contains unknown field", "unknown key")) from None
-    tags = (written.tag,) if isinstance(written.tag, str) else written.tag
-    watched = Watched(*(getattr(written, name) for name in Watched._fields))._replace(tag=tuple(filter(None, tags)))
+    tags = (config.tag,) if isinstance(config.tag, str) else config.tag
+    watched = Watched(*(getattr(config, name) for name in Watched._fields))._replace(tag=tuple(filter(None, tags)))
     try:
-        view_of(watched)
+        query_of(watched)
     except BadRequest as error:
         raise ValueError(str(error)) from None
-    if written.token and not is_secret(written.token):
-        raise ValueError(f"token: not a {SECRET}")
-    return Plan(watched, _handler(written), written.token, written.datacenter, written.stale)
+    if config.token and not is_secret(config.token):
+        raise ValueError(f"token: not a {SECRET_REQUIREMENT}")
+    return Plan(watched, _handler(config), config.token, config.datacenter, config.stale)
 
 
-def _plain(value: Any, name: str = "") -> Any:
+def _normalized(value: Any, name: str = "") -> Any:
     """Removes nulls, and unwraps a single block from the list in which HCL-to-JSON converters put it."""
     if name in ("http_handler_config", "header") and isinstance(value, list) and len(value) == 1:
         value = value[0]
-    return {key: _plain(inner, key) for key, inner in value.items() if inner is not None} if isinstance(value, Mapping) else value
+    return {key: _normalized(inner, key) for key, inner in value.items() if inner is not None} if isinstance(value, Mapping) else value
 
 
-def _handler(written: _Written) -> tuple[str, ...] | str | HttpHandler:
-    is_http = written.handler_type == "http"
-    if sum(map(bool, (written.handler, written.args, is_http))) != 1:
+def _handler(config: _WatchConfig) -> tuple[str, ...] | str | HttpHandler:
+    is_http = config.handler_type == "http"
+    if sum(map(bool, (config.handler, config.args, is_http))) != 1:
         raise ValueError('needs exactly one of args, handler, and handler_type = "http"')
     if is_http:
-        return _http(written.http_handler_config or _WrittenHttp())
-    if written.http_handler_config is not None:
+        return _http(config.http_handler_config or _HttpConfig())
+    if config.http_handler_config is not None:
         raise ValueError('http_handler_config needs handler_type = "http"')
-    program = written.handler or written.args
+    program = config.handler or config.args
     if not (program if isinstance(program, str) else program[0]).strip() or "\0" in "".join(program):
         raise ValueError("args or handler must name a program")
     return program
 
 
-def _http(written: _WrittenHttp) -> HttpHandler:
+def _http(config: _HttpConfig) -> HttpHandler:
     try:
-        parts = urlsplit(written.path)
+        parts = urlsplit(config.path)
         is_url = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
     except ValueError:
         is_url = False
     if not is_url:
         raise ValueError("http_handler_config.path must be a URL that begins with http:// or https://")
-    method = written.method or "POST"
-    if not all(map(_HTTP_WORD.fullmatch, (method, *written.header))) or re.search("[\r\n]", "".join(map("".join, written.header.values()))):
+    method = config.method or "POST"
+    if not all(map(_HTTP_WORD.fullmatch, (method, *config.header))) or re.search("[\r\n]", "".join(map("".join, config.header.values()))):
         raise ValueError("http_handler_config: method or header has a character that HTTP does not allow there")
     try:
-        timeout_s = parse_duration(written.timeout) if written.timeout else HTTP_TIMEOUT_S
+        timeout_s = parse_duration(config.timeout) if config.timeout else HTTP_TIMEOUT_S
     except ValueError:
         timeout_s = 0.0
     if timeout_s <= 0:
         raise ValueError('http_handler_config.timeout must be a duration such as "10s"')
-    return HttpHandler(written.path, method, tuple(written.header.items()), timeout_s, written.tls_skip_verify)
+    return HttpHandler(config.path, method, tuple(config.header.items()), timeout_s, config.tls_skip_verify)

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from rostra.common.text.typed_text import as_written
 from rostra.errors import BadRequest
 
-View: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]
+Query: TypeAlias = tuple[str, Mapping[str, str | Sequence[str]]]
 """The path and the parameters of a blocking query."""
 
 
@@ -33,12 +33,12 @@ class Watched(NamedTuple):
 class WatchType(NamedTuple):
     """One type of watch.
 
-    ``parameters`` names the fields of ``Watched`` that apply to it. ``view`` builds the query from them, and raises ``BadRequest`` for
-    invalid ones. ``document`` converts the agent's response to the handler's input.
+    ``parameters`` names the fields of ``Watched`` that apply to it. ``build_query`` builds the query from them, and raises ``BadRequest``
+    for invalid ones. ``document`` converts the agent's response to the handler's input.
     """
 
     parameters: tuple[str, ...]
-    view: Callable[[Watched], View]
+    build_query: Callable[[Watched], Query]
     document: Callable[[Any], Any] = lambda response: response
 
 
@@ -64,19 +64,19 @@ def _path_of_key(watched: Watched, parameter: str) -> str:
     return "/v1/kv/" + quote(key.removeprefix(b"/"))
 
 
-def _health(what: str, name: str) -> str:
+def _health_path(what: str, name: str) -> str:
     """Returns the path of a health endpoint. Dots are escaped in a name such as ``..``, which is a valid service name."""
     return f"/v1/health/{what}/{quote(name, safe='') if name.strip('.') else name.replace('.', '%2E')}"
 
 
-def _service(watched: Watched) -> View:
-    return _health("service", _required(watched, "service")), {"tag": watched.tag, **({"passing": "1"} if watched.passingonly else {})}
+def _service(watched: Watched) -> Query:
+    return _health_path("service", _required(watched, "service")), {"tag": watched.tag, **({"passing": "1"} if watched.passingonly else {})}
 
 
-def _checks(watched: Watched) -> View:
+def _checks(watched: Watched) -> Query:
     if watched.service and watched.state:
         raise BadRequest("Cannot specify service and state", field="state")
-    return _health("checks", watched.service) if watched.service else _health("state", watched.state or "any"), {}
+    return _health_path("checks", watched.service) if watched.service else _health_path("state", watched.state or "any"), {}
 
 
 EVENT: Final = "event"
@@ -91,7 +91,7 @@ TYPES: Final[Mapping[str, WatchType]] = {
 }
 
 
-def view_of(watched: Watched) -> View:
+def query_of(watched: Watched) -> Query:
     """Returns the blocking query for a watch. Raises ``BadRequest`` for an unknown type, a missing parameter, or a parameter of another
     type."""
     if not watched.type:
@@ -99,7 +99,7 @@ def view_of(watched: Watched) -> View:
     found = TYPES.get(watched.type)
     if found is None:
         raise BadRequest(f"Unsupported watch type: {watched.type}", field="type")
-    if odd := sorted(name for name, value in watched._asdict().items() if value and name not in ("type", *found.parameters)):
-        raise BadRequest(f"Invalid parameters: [{' '.join(odd)}]", field=odd[0])
-    path, query = found.view(watched)
+    if unexpected := sorted(name for name, value in watched._asdict().items() if value and name not in ("type", *found.parameters)):
+        raise BadRequest(f"Invalid parameters: [{' '.join(unexpected)}]", field=unexpected[0])
+    path, query = found.build_query(watched)
     return path, {**query, "filter": watched.filter} if watched.filter else query

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 
-from rostra.common.telemetry.clock_check import BOUND_S, SERVER_PATIENCE_S, ClockCheck
+from rostra.common.telemetry.clock_check import BOUND_S, SERVER_GRACE_S, ClockCheck
 from rostra.consensus.core.clock import LogClock
 from rostra.consensus.etcd.state import State
 
@@ -21,7 +21,7 @@ class Clocks:
         self._state = state
         self._clock = LogClock(0, time.monotonic())
         self._own_nonce = self._seen_nonce = b""
-        self._check = ClockCheck(SERVER_PATIENCE_S)
+        self._check = ClockCheck(SERVER_GRACE_S)
         self._other_s: float | None = None
         """The wall clock in the last batch from another server, minus this server's monotonic clock at that moment."""
 
@@ -61,8 +61,8 @@ class Clocks:
         """Clears ``clock_off`` if this server is the leader or the clocks agree again, without waiting for a new batch. It never raises the
         problem: the last batch may just have arrived late, so only new batches do that."""
         if leads or self._other_s is None or abs(time.time() - time.monotonic() - self._other_s) <= BOUND_S:
-            self._check.end()
+            self._check.clear()
 
     def close(self) -> None:
         """Clears the problem ``clock_off``."""
-        self._check.end()
+        self._check.clear()

@@ -20,7 +20,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import Connector, MetadataChannel
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import PeerId, SnapshotMeta
@@ -270,7 +270,7 @@ class Peers:
 
 async def _await_rpc(call: Awaitable[T]) -> T:
     try:
-        return readable(await call)
+        return require_decoded(await call)
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
     except asyncio.CancelledError:  # gRPC also raises this if only the channel was closed

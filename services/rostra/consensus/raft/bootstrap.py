@@ -31,7 +31,7 @@ from grpc import aio
 
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.durable import replace_file
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.rpc.status import error_from_rpc, require_decoded
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, Suffrage
 from rostra.consensus.peers.peers import Peers
@@ -393,7 +393,7 @@ class Bootstrapper:
         )
         async with self._peers.with_ticket(self._peers.connector.connect(address), node_id) as channel:
             try:
-                return readable(await RaftServiceStub(channel).PromiseBootstrap(request, timeout=CALL_TIMEOUT_S))
+                return require_decoded(await RaftServiceStub(channel).PromiseBootstrap(request, timeout=CALL_TIMEOUT_S))
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
 

@@ -22,13 +22,13 @@ from random import Random
 from typing import Final
 
 from rostra.common.hints import Hint, read_scope
-from rostra.common.model.consensus import Committed, TakeEntries
+from rostra.common.model.consensus import ApplyEntries, Committed
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.model.troubles import DIVERGED
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.system import uptime_s
 from rostra.common.telemetry import troubles
-from rostra.common.telemetry.clock_check import SERVER_PATIENCE_S, ClockCheck
+from rostra.common.telemetry.clock_check import SERVER_GRACE_S, ClockCheck
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.messages import Contradiction, Message
 from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
@@ -84,7 +84,7 @@ class Consensus:
         self._limits = limits or Limits()
         self._clock = clock
         self._wall_ns = wall_ns
-        self._clock_check = ClockCheck(SERVER_PATIENCE_S)
+        self._clock_check = ClockCheck(SERVER_GRACE_S)
         self.core = Core(
             recovered=store.recover(),
             node_id=node_id,
@@ -155,7 +155,7 @@ class Consensus:
     def _stop(self) -> None:
         self._stopped = True
         self.publish_hint()
-        self._clock_check.end()
+        self._clock_check.clear()
         troubles.clear(DIVERGED, source=self)
         if self._timer is not None:
             self._timer.cancel()
@@ -356,10 +356,10 @@ class Consensus:
         self.wake()
         return future
 
-    def deliver_by(self, take: TakeEntries) -> None:
+    def deliver_directly(self, apply: ApplyEntries) -> None:
         """Registers a callback through which the in-process catalog receives committed entries directly (implements ``InProcessLog``)."""
         if self.state_machines.in_process is not None:
-            self.state_machines.in_process.take = take
+            self.state_machines.in_process.take = apply
 
     def _require_service(self) -> None:
         if self._stopped:

@@ -17,7 +17,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from rostra.common.model.consensus import TakeEntries
+from rostra.common.model.consensus import ApplyEntries
 from rostra.consensus.core.log import size_of
 from rostra.consensus.core.model import Entry, SnapshotMeta
 from rostra.consensus.service import stalls
@@ -100,7 +100,7 @@ class Attachment:
         """The state machine recommends a snapshot, unless one already covers this index."""
         self._goal = 0
         """The index that the state machine is catching up to. When it is reached, it moves to the current end of the log."""
-        self.take: TakeEntries | None = None
+        self.take: ApplyEntries | None = None
         """The callback for direct deliveries, if the state machine is in this process."""
 
     def __aiter__(self) -> AsyncIterator[Delivery]:

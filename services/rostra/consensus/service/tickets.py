@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from grpc import aio
 
-from rostra.common.listener.gate import Standing
+from rostra.common.listener.gate import PeerStatus
 from rostra.consensus.core.model import PeerId
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2
@@ -68,26 +68,26 @@ class TicketCheck:
         self._old_at = -math.inf
         self._warned_at = -math.inf
 
-    async def standing(self, context: Any, *, needs_ticket: bool = False) -> Standing:
+    async def standing(self, context: Any, *, needs_ticket: bool = False) -> PeerStatus:
         """Returns whether the caller is a server. The result is ``FOR_NOW`` if the caller has no valid ticket, but may be a server of an
         old version without tickets."""
         ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
         if needs_ticket and not ticket:  # otherwise each call of a replica would wait for every dead server
-            return Standing.NO
+            return PeerStatus.NO
         digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
-        if (standing := self._check_known_digests(digest)) is not Standing.NO:
+        if (standing := self._check_known_digests(digest)) is not PeerStatus.NO:
             return standing
         waiting = {self._request_digest(server) for server in servers.values()}
-        while waiting and standing is Standing.NO:
+        while waiting and standing is PeerStatus.NO:
             _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             standing = self._check_known_digests(digest)
         return standing
 
-    def _check_known_digests(self, digest: bytes) -> Standing:
+    def _check_known_digests(self, digest: bytes) -> PeerStatus:
         if digest in self._digests.values():
-            return Standing.YES
-        return Standing.FOR_NOW if self._clock() - self._old_at < OLD_S else Standing.NO
+            return PeerStatus.YES
+        return PeerStatus.FOR_NOW if self._clock() - self._old_at < OLD_S else PeerStatus.NO
 
     def _request_digest(self, server: PeerId) -> asyncio.Task[None]:
         """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is

@@ -22,7 +22,7 @@ from typing import Final
 import lmdb
 import msgspec
 
-from rostra.common.lmdb_check import CORRUPTION, EXIT_CORRUPT, extent_of, finding_of, start_check
+from rostra.common.lmdb_check import CORRUPTION, EXIT_CORRUPT, extent_of, start_check, wait_for_result
 from rostra.consensus.core.configuration import decode_configuration
 from rostra.consensus.storage.disk_store import JOURNAL_FILE
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
@@ -81,7 +81,7 @@ class StoreCheck:
     def _conclude(self) -> None:
         if self._child is None or self._child.returncode is not None:
             return
-        found = finding_of(self._child)
+        found = wait_for_result(self._child)
         if found.corruption:
             raise refusal(self._directory, found.corruption)
         if found.interruption and not self._is_stopped:
@@ -160,7 +160,7 @@ def _is_unused(directory: Path) -> bool:
 def _check_length(path: Path) -> None:
     """Raises ``StorageDamaged`` for a truncated file. Called before any page beyond the first two is read."""
     extent = extent_of(path)
-    if extent.size < extent.announced:
+    if extent.size < extent.declared_size:
         raise StorageDamaged(f"{path} is {extent}")
 
 

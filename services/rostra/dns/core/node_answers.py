@@ -5,8 +5,8 @@ from __future__ import annotations
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final
 
+from rostra.common.model.address_parsing import canonical_address
 from rostra.common.model.catalog import Node, Service, ServiceInstance, ServiceSummary
-from rostra.common.model.plain import canonical_address
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind, node_key
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
 from rostra.dns.core.choices import Choice, Choices

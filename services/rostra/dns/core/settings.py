@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 
 from rostra.common.dns_config import DnsConfig
-from rostra.common.net.listening import AS_MADE, Ownership
+from rostra.common.net.listening import DEFAULT_OWNERSHIP, Ownership
 
 
 class DnsSettings(DnsConfig, frozen=True):
@@ -15,7 +15,7 @@ class DnsSettings(DnsConfig, frozen=True):
     """0 selects any free port, as does a ``tls_port`` of 0."""
     is_port_optional: bool = False
     """Whether to start without the port if another process has it."""
-    unix_sockets: Ownership = AS_MADE
+    unix_sockets: Ownership = DEFAULT_OWNERSHIP
     tls: ssl.SSLContext | None = None
     """If set, the role also serves DNS over TLS (RFC 7858) on ``tls_port``."""
     tls_port: int = 0

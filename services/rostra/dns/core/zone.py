@@ -15,9 +15,9 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.model.address_parsing import endpoint_of, plain_address
 from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
 from rostra.common.model.conditions import Conditions
-from rostra.common.model.plain import endpoint_of, plain_address
 from rostra.common.model.topics import Entry
 from rostra.dns.core.choices import Choice
 from rostra.dns.core.names import datacenter_labels

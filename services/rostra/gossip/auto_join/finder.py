@@ -13,7 +13,7 @@ from typing import Final
 from prometheus_client import Counter
 
 from rostra.common.net.http_exchange import Tail
-from rostra.common.programs.command import Command, ending
+from rostra.common.programs.command import Command, describe_exit
 from rostra.common.programs.look_ups import LookUp
 from rostra.common.text.typed_text import as_written
 from rostra.errors import Unavailable
@@ -65,7 +65,7 @@ class Finder:
             raise Unavailable(f"cannot be started: {error.strerror}") from None
         if code:
             reason = " ".join(without_credentials(look_up.without_secrets(errors.text)).split())[-SHOWN_CHARACTERS:]
-            raise Unavailable(f"{ending(code)}: {reason}" if reason else ending(code))
+            raise Unavailable(f"{describe_exit(code)}: {reason}" if reason else describe_exit(code))
         if output.total > OUTPUT_BYTES:
             raise Unavailable(f"printed more than {OUTPUT_BYTES} bytes")
         words = list(dict.fromkeys(output.text.split()))

@@ -94,9 +94,9 @@ class Lines(Tail):
         self.total += len(data)
         *ends, rest = data.split(b"\n")
         for end in ends:
-            self._take(bytes(self._kept + end)[: self._limit])
-            self._kept.clear()
-        self._kept += rest[: self._limit - len(self._kept)]
+            self._take(bytes(self._buffer + end)[: self._limit])
+            self._buffer.clear()
+        self._buffer += rest[: self._limit - len(self._buffer)]
 
 
 def _client_tls(directory: Path) -> Tls:

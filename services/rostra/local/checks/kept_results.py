@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from rostra.common.files.late_writes import Schedule, write_now
+from rostra.common.files.write_behind import Schedule, write_now
 from rostra.common.model.catalog import Check, HealthStatus
 from rostra.local.ttl_states import TtlStates
 

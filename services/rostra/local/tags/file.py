@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from rostra.common.files.late_writes import Schedule, write_now
+from rostra.common.files.write_behind import Schedule, write_now
 from rostra.local.tags.overrides import Deliveries
 
 log = logging.getLogger("rostra.local")

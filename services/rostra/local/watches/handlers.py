@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.common.net.http_exchange import Tail
-from rostra.common.programs.command import Command, ending
+from rostra.common.programs.command import Command, describe_exit
 from rostra.common.text.typed_text import as_written
 from rostra.common.watches.follower import INDEX_VARIABLE
 from rostra.common.watches.plans import HttpHandler, Plan
@@ -39,10 +39,12 @@ async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Han
         args = [*as_written(*plan.handler)]
     tail = Tail(OUTPUT_BYTES)
     try:
-        code = await Command(args, grace_s=GRACE_S, may_leave=True).run(tail, None, stdin=document, variables={INDEX_VARIABLE: str(index)})
+        code = await Command(args, grace_s=GRACE_S, keep_children=True).run(
+            tail, None, stdin=document, variables={INDEX_VARIABLE: str(index)}
+        )
     except OSError as error:
         return Handled(f"cannot be started: {error.strerror}")
-    return Handled(ending(code) if code else "", captured(tail, OUTPUT_BYTES).strip())
+    return Handled(describe_exit(code) if code else "", captured(tail, OUTPUT_BYTES).strip())
 
 
 async def _send(handler: HttpHandler, index: int, document: bytes, dialer: Dialer) -> Handled:

@@ -18,7 +18,7 @@ from prometheus_client import Counter, Gauge
 from rostra.common.net.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.common.part import Part
 from rostra.common.telemetry import troubles
-from rostra.common.watches.follower import NO_TOKEN, Follower, is_emptied
+from rostra.common.watches.follower import NO_TOKEN, Follower, is_empty_for_lack_of_token
 from rostra.common.watches.plans import Plan
 from rostra.connecting.streams import Streams
 from rostra.errors import PermissionDenied, Unavailable
@@ -110,7 +110,7 @@ class Watches(Part):
         index = response.headers.get("x-consul-index", "")
         if response.status not in (OK, NOT_FOUND) or not index.isdigit():
             raise (PermissionDenied if response.status == FORBIDDEN else ExchangeError)(f"{response.status} {response.tail.text.strip()}")
-        if is_emptied(response.headers, response.tail.data):
+        if is_empty_for_lack_of_token(response.headers, response.tail.data):
             raise PermissionDenied(NO_TOKEN)
         if not response.is_complete:
             raise ExchangeError("the answer is incomplete")

@@ -1,6 +1,6 @@
 """Decides which gRPC calls are exempt from a port's limit on unauthenticated requests, because they have a valid token.
 
-The port checks this before it reads the request of a call. Both classes implement ``intake_turns.Senders``.
+The port checks this before it reads the request of a call. Both classes implement ``intake_turns.ExemptionCheck``.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ tracked separately from the watched topics. Tokens with the same policies and ro
 The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``on_states``. While ``renewing``
 is not empty, token requests must be sent before any barrier.
 
-The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
+The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from rostra.common.loop.timeouts import timeout_in_steps
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, TokenGrants
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import History
+from rostra.common.model.log_position import FollowedLog
 from rostra.common.model.secret import bounded_secret
 from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import Busy, RostraError
@@ -117,7 +117,7 @@ class _Token:
 class TokenWatch:
     """The watched tokens of a hub. ``history`` tracks the log that the hub follows."""
 
-    def __init__(self, driver: Driver, history: History, hold_s: float) -> None:
+    def __init__(self, driver: Driver, history: FollowedLog, hold_s: float) -> None:
         self._hold_s = hold_s
         self._driver = driver
         self._history = history
@@ -248,7 +248,7 @@ class TokenWatch:
         """Stores the state of a token. A lagging server cannot revert a token to an older state, and cannot restore a removed token unless
         a barrier confirms it."""
         token.stream = self._stream
-        is_older = bool(self._history.awaited) and index < token.index
+        is_older = bool(self._history.unconfirmed_index) and index < token.index
         if is_older and token.history == self._history.name:
             return
         was_known = token.is_known
@@ -258,7 +258,7 @@ class TokenWatch:
         token.index, token.history = index, self._history.name
         # In report mode, an unknown token gets grants with the accessor ID of the anonymous one.
         is_stranger = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
-        may_be_gone = bool(self._history.awaited) and index < self._removed_at
+        may_be_gone = bool(self._history.unconfirmed_index) and index < self._removed_at
         token.is_unconfirmed = is_older or (not was_known and (is_stranger or may_be_gone))
 
     def _set(self, token: _Token, state: TokenState) -> None:

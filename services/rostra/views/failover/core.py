@@ -146,7 +146,7 @@ class Failover:
         before = (self._behind_at, self._report.leader_address)
         self._report = report
         grace_s = min(self._grace_s(report), max(0.0, self._limits.election_s - report.last_contact_ms / 1000))
-        if report.is_sound:
+        if report.is_healthy:
             self._behind_at = None
         elif self._behind_at is None or now + grace_s < self._behind_at:
             self._behind_at = now + grace_s
@@ -155,7 +155,7 @@ class Failover:
     def on_first_report(self, address: str, report: Contact) -> None:
         """Records the first report of an attempt."""
         attempt = self.attempts[address]
-        attempt.is_fresh = report.known_leader and not report.hindrance and report.last_contact_ms < 1000 * self._limits.election_s
+        attempt.is_fresh = report.known_leader and not report.barrier_problem and report.last_contact_ms < 1000 * self._limits.election_s
         attempt.applied_index = report.applied_index
 
     def failed(self, address: str, now: float) -> None:

@@ -171,8 +171,8 @@ class FailoverDriver:
             async with self._watcher.new_stream(upstream) as stream:
                 self._watcher.accept(upstream, stream)
                 report = await self._watcher.first_report(stream)
-                if report.hindrance or not report.known_leader:
-                    self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
+                if report.barrier_problem or not report.known_leader:
+                    self.causes.note(address, NotServed(report.barrier_problem) if report.barrier_problem else NoLeader())
                 self.failover.on_first_report(address, report)
                 if self._home is not None and upstream is self._home.upstream:
                     self._home.has_responded, self._home.node = True, stream.server.name

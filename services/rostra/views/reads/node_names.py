@@ -49,7 +49,7 @@ class NodeNames:
         if entry is None and nodes.is_preloaded:  # the name may be new, or the catalog may hang
             return None
         if entry is None:  # only a current list proves that a name does not exist
-            return None if nodes.live_at is None or self._subscriptions.history.awaited else nodes
+            return None if nodes.live_at is None or self._subscriptions.history.unconfirmed_index else nodes
         if nodes not in self._served_names:
             self._served_names[nodes] = set()
             nodes.pins += 1

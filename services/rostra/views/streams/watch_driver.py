@@ -7,7 +7,7 @@ awaits are atomic, so a reader never sees a part of an event.
 - A *view* is the copy of one *topic*, a part of the catalog. A topic is *live* once its view has caught up and receives every change.
 - A *barrier* is the leader's confirmation that the views miss no acknowledged write.
 - A *report* (``Contact``) is the server's heartbeat, which says how fresh its state is.
-- The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0).
+- The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.common.hints import HintReader, Mark, read_scope
-from rostra.common.loop.gathering import ReturningClients
+from rostra.common.hints import HintReader, HintValue, read_scope
+from rostra.common.loop.batching import ReturningClients
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.history import Relation
+from rostra.common.model.log_position import Relation
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import NAMED, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchProgress, WatchStream
 from rostra.common.role_clients.messages import (
     REPORT_S,
-    UNASKED,
+    UNSOLICITED,
     BarrierResponse,
     Delta,
     Ended,
@@ -48,7 +48,7 @@ from rostra.common.role_clients.messages import (
 )
 from rostra.common.role_clients.streams import GROUP_MESSAGES
 from rostra.common.role_clients.token_messages import TokenStates
-from rostra.common.telemetry.clock_check import CLIENT_PATIENCE_S, ClockCheck
+from rostra.common.telemetry.clock_check import CLIENT_GRACE_S, ClockCheck
 from rostra.errors import NoLeader, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.views import metrics
 from rostra.views.access.token_watch import TokenWatch
@@ -129,7 +129,7 @@ class WatchDriver:
         self._loading: Topic | None = None
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
-        self._clock_check = ClockCheck(CLIENT_PATIENCE_S)
+        self._clock_check = ClockCheck(CLIENT_GRACE_S)
         self._to_send = asyncio.Event()
         self._receipts: list[Receipt] = []
         self._progress: dict[int, WatchProgress] = {}
@@ -139,9 +139,9 @@ class WatchDriver:
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
         self._hint = hint
-        self._sent_mark: Mark | None = None
+        self._sent_mark: HintValue | None = None
         """The read index of consensus before the last default barrier was sent."""
-        self._reusable: tuple[Mark, Barrier] | None = None
+        self._reusable: tuple[HintValue, Barrier] | None = None
         """The last default barrier that was reached. It serves every read while the index is the same."""
 
     @cached_property
@@ -195,9 +195,14 @@ class WatchDriver:
         """Implements ``BarrierReader.barrier_at_once``."""
         # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
         # rollback, which must close the stream.
-        if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited or self.tokens.renewing:
+        if (
+            self._stream is None
+            or not self.subscriptions.lists_live
+            or self.subscriptions.history.unconfirmed_index
+            or self.tokens.renewing
+        ):
             return None
-        barrier = self.barriers.reach_immediately(consistency, self._stream.reach)
+        barrier = self.barriers.reach_immediately(consistency, self._stream.local_barrier_index)
         if barrier is not None:
             metrics.count_request()
             self._count(consistency, requests)
@@ -208,7 +213,7 @@ class WatchDriver:
             self._fresh(barrier.index)
         return barrier
 
-    def read_hint(self) -> Mark | None:
+    def read_hint(self) -> HintValue | None:
         """Returns the read index that consensus publishes on this host."""
         return None if self._hint is None else self._hint.mark(read_scope(self.subscriptions.cluster_id, self._contact.consensus_process))
 
@@ -216,9 +221,9 @@ class WatchDriver:
     def supports_fresh_one_shot_reads(self) -> bool:
         """Whether a one-shot read can be fresh without a separate barrier. That needs a healthy server: only barriers wait for a leader,
         and detect a log that was rolled back."""
-        if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.awaited:
+        if not self.subscriptions.fresh_responses or self._stream is None or self.subscriptions.history.unconfirmed_index:
             return False
-        return self._contact.known_leader and not (self._contact.hindrance or self.barriers.leaderless or self.tokens.renewing)
+        return self._contact.known_leader and not (self._contact.barrier_problem or self.barriers.leaderless or self.tokens.renewing)
 
     def count_fresh_response(self, consistency: Consistency) -> None:
         """Records a fresh one-shot response, which counts as a barrier that served one read."""
@@ -230,7 +235,7 @@ class WatchDriver:
         """Sets ``applied`` to the index that the server has applied, if the server is in this process and the views have everything that it
         sent."""
         if self._stream is not None and self.subscriptions.lists_live and not self.subscriptions.has_requests:
-            self._advance_applied(self._stream.reach(Consistency.STALE))
+            self._advance_applied(self._stream.local_barrier_index(Consistency.STALE))
 
     def take_progress(self, watch_id: int, progress: WatchProgress) -> None:
         """Applies a progress notice that arrived with write results. It replaces a message on the Watch stream ``watch_id``, and takes
@@ -245,7 +250,7 @@ class WatchDriver:
         if stream.position.index < progress.position.index:
             stream.position = progress.position
             self.subscriptions.history.reached(stream.position)
-        self._on_barrier_response(BarrierResponse(UNASKED, progress.index))
+        self._on_barrier_response(BarrierResponse(UNSOLICITED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live, or its one-shot read has a response. Raises the server's error if the server refuses the topic. The
@@ -288,8 +293,8 @@ class WatchDriver:
         """Returns the error for a request that no catalog has served in time. It names the cause."""
         if not self.upstream:
             return self.driver.error()
-        if self._contact.hindrance:
-            return NotServed(self._contact.hindrance)
+        if self._contact.barrier_problem:
+            return NotServed(self._contact.barrier_problem)
         if not self._contact.known_leader:
             return NoLeader()
         if self._loading is not None:  # omits the topic's name, which the request's token may not be allowed to see
@@ -302,7 +307,7 @@ class WatchDriver:
         try:
             await self.driver.run()
         finally:
-            self._clock_check.end()
+            self._clock_check.clear()
             self._stop()
 
     def demand(self, now: float) -> Demand:
@@ -421,7 +426,7 @@ class WatchDriver:
                 self._count(barrier.consistency, served)
                 if barrier.consistency is Consistency.DEFAULT:
                     self._sent_mark = self.read_hint()
-                if not self.tokens.renewing and (index := stream.reach(barrier.consistency)):
+                if not self.tokens.renewing and (index := stream.local_barrier_index(barrier.consistency)):
                     self._on_barrier_response(BarrierResponse(barrier.number, index, None))
                 else:
                     requests.append(barrier)
@@ -459,7 +464,7 @@ class WatchDriver:
         self.check_cluster(upstream, stream.cluster_id)
         self.on_datacenters(stream.datacenters)
         # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
-        if (replace(contact, hindrance="") if contact.applied_index > self._contact.applied_index else contact).is_sound:
+        if (replace(contact, barrier_problem="") if contact.applied_index > self._contact.applied_index else contact).is_healthy:
             self.fresh_until = self._loop.time() + max(REPORT_S, contact.next_within_ms / 1000)
         # A server's reports do not reflect the barriers that it served in-process. The views never go back, so ``caught_up`` stays set.
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
@@ -468,14 +473,14 @@ class WatchDriver:
         self.driver.reported(contact, self._reported_at)
         if contact.known_leader:
             self.barriers.leader_seen()
-            if self.subscriptions.history.awaited:
+            if self.subscriptions.history.unconfirmed_index:
                 self._probe()  # the response shows whether the server lags, or its log was rolled back
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
             self.driver.heard(now := self._loop.time())
             self.subscriptions.history.reached(stream.position)
-            if not self.subscriptions.history.awaited:
+            if not self.subscriptions.history.unconfirmed_index:
                 self._confirmations.heard_at = now
             if isinstance(event, Contact):
                 self._reported(stream, upstream, event)
@@ -552,11 +557,11 @@ class WatchDriver:
             delay_s = self.barriers.failed(response.number, self._loop.time())
             self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
             return
-        if response.number != UNASKED and self.subscriptions.history.is_lost(response.index):
+        if response.number != UNSOLICITED and self.subscriptions.history.is_rolled_back(response.index):
             self._drop_views(self.upstream, was_put_back=True)
             raise Resync("the log ends before the views")
-        if response.number != UNASKED:
-            self.subscriptions.history.awaited = 0  # the server has caught up, even if it sends no log positions
+        if response.number != UNSOLICITED:
+            self.subscriptions.history.unconfirmed_index = 0  # the server has caught up, even if it sends no log positions
         waiting = self.barriers.depth
         reached = self.barriers.reached(response.number, response.index)
         self._fresh(response.index)

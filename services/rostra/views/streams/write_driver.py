@@ -15,8 +15,8 @@ from functools import partial
 from typing import Final
 
 from rostra.common.loop.back_off import BackOff
+from rostra.common.loop.batching import ReturningClients
 from rostra.common.loop.deadlines import Deadlines
-from rostra.common.loop.gathering import ReturningClients
 from rostra.common.loop.until_first_ends import run_until_first_ends
 from rostra.common.model.commands import EncodedCommand
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WriteStream
@@ -134,7 +134,7 @@ class WriteDriver:
     async def _send(self, stream: WriteStream) -> None:
         while True:
             while batch := self._take():
-                if refusal := stream.refusal_of(batch[0].write):  # a large write is alone in its batch
+                if refusal := stream.unsupported_error(batch[0].write):  # a large write is alone in its batch
                     decided = self._writes.result(WriteResult(batch[0].sequence, 0, refusal))
                     assert isinstance(decided, Decided), "the refusal is final"
                     _resolve(decided)

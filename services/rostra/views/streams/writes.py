@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeVar
 
 from msgspec import Struct
 
-from rostra.common.loop.gathering import FULL_BATCH
+from rostra.common.loop.batching import FULL_BATCH
 from rostra.common.role_clients.messages import WriteResult
 from rostra.errors import (
     Busy,

@@ -10,7 +10,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final
 
-from rostra.common.model.history import History
+from rostra.common.model.log_position import FollowedLog
 from rostra.common.model.topics import KEYS_AND_SESSIONS
 from rostra.common.role_clients.messages import Subscribe, Unsubscribe
 from rostra.views.subscriptions.subscription import TopicSubscription
@@ -23,7 +23,7 @@ class Outbox:
     """The unsent requests of a hub. ``subscribe`` is called when it is a topic's turn: it gives the topic its number on the stream, and
     returns its request."""
 
-    def __init__(self, history: History, subscribe: Callable[[TopicSubscription], Subscribe]) -> None:
+    def __init__(self, history: FollowedLog, subscribe: Callable[[TopicSubscription], Subscribe]) -> None:
         self._history = history
         self._subscribe = subscribe
         self._ready: deque[Subscribe | Unsubscribe] = deque()
@@ -83,7 +83,7 @@ class Outbox:
             each.clear()
 
     def _postponed_is_due(self) -> bool:
-        return bool(self._postponed) and not self._history.awaited
+        return bool(self._postponed) and not self._history.unconfirmed_index
 
     def _key_is_due(self) -> bool:
         return bool(self._keys) and len(self._coming) < MAX_COMING

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import LogPosition
+from rostra.common.model.log_position import LogPosition
 from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
 from rostra.views.one_shot_view import OneShotView

@@ -8,9 +8,9 @@ returns the requests to send.
 Topics are subscribed on demand. The first reads of a service or node are *one-shot reads*: the server responds to each once, and sends no
 changes. The response is cached, as is the view of a released service or node.
 
-The server *lags* while it has not reached the log index that this process has already seen (``history.awaited`` is then not 0). It still
-gets one-shot reads, because it may be the only server left. Its response counts only as a cached one, and does not replace a newer one. But
-it may lack a new name or token, so after an empty response or a refusal, the read waits for the server to catch up.
+The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
+It still gets one-shot reads, because it may be the only server left. Its response counts only as a cached one, and does not replace a newer
+one. But it may lack a new name or token, so after an empty response or a refusal, the read waits for the server to catch up.
 
 A topic's *visible set* names what its readers may see. Any ACL token with that visible set can be used to request it.
 """
@@ -22,7 +22,7 @@ from collections.abc import Callable, Container, Iterator
 from typing import Final
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import History, LogPosition, Relation
+from rostra.common.model.log_position import FollowedLog, LogPosition, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, TopicKind, for_older_server, weight
 from rostra.common.role_clients.messages import ALL_MARKS, Delta, Ended, KeptNotice, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync, UnknownToken
@@ -82,7 +82,7 @@ class Subscriptions:
         self._opened_at: int | None = None
         """The sequence number at which the current stream opened; None without a stream."""
         self.cluster_id = ""
-        self.history = History()
+        self.history = FollowedLog()
         self._outbox = Outbox(self.history, self._subscribe)
         self.changes = 0
         """Grows with every change of a view, and with every view that is added or released."""
@@ -135,7 +135,7 @@ class Subscriptions:
             once = (
                 found.one_shot_count <= MAX_ONE_SHOT_READS
                 or (is_missing and self._missing_subscribed >= MAX_MISSING)
-                or self.history.awaited > 0
+                or self.history.unconfirmed_index > 0
             )
             self._missing_subscribed += is_missing and not once
             self._request(found, once=once)
@@ -242,7 +242,7 @@ class Subscriptions:
             self._forget_kept(self.history.name)
         if not self.finds_addresses:
             self._forget_addresses()
-        self.history.opened()
+        self.history.on_stream_opened()
         self.confirmations.start_round((*self._kept, *self._topics.values()), has_change_notices=has_change_notices)
         self._opened_at, self.cluster_id = next(self._positions), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
@@ -515,7 +515,7 @@ class Subscriptions:
         index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
         token = subscription.token = self.token_of(subscription.topic, subscription.refused)
         once, may_share = subscription.is_one_shot, subscription.may_share and bool(subscription.topic.visible_set)
-        subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
+        subscription.may_share, subscription.is_early = True, once and self.history.unconfirmed_index > 0
         limit = 0 if subscription.loaded else self._room.view_bytes
         if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier reveals whether the log was rolled back
             subscription.consistency = Consistency.STALE
@@ -567,7 +567,7 @@ class Subscriptions:
         again."""
         if not subscription.is_one_shot:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
-        if subscription.is_early and not (self.history.awaited and len(subscription.view)):
+        if subscription.is_early and not (self.history.unconfirmed_index and len(subscription.view)):
             self._postpone(subscription)
             return None
         del self._numbers[subscription.number], self._topics[subscription.topic]

@@ -9,7 +9,7 @@ import pytest
 from rostra.catalog.backup.backup import compress_frames
 from rostra.catalog.core.state import CatalogState
 from rostra.common.model.catalog import RestorePart
-from rostra.common.model.first_index import Saved, recovery_index
+from rostra.common.model.first_index import BackupPoint, recovery_index
 from rostra.consensus.core.model import Entry, EntryKind
 from rostra.errors import RostraError
 from tests.unit.catalog.helpers import load, op, save
@@ -37,7 +37,7 @@ class JumpingWorld(World):
     def _jump(self) -> None:
         """The clocks are wrong, so some jumps name an index that the catalog has passed."""
         for leader in [] if self.calm else self.leaders():
-            target = recovery_index(Saved(5000), self.now + self.rng.uniform(-10, 10))
+            target = recovery_index(BackupPoint(5000), self.now + self.rng.uniform(-10, 10))
             try:
                 leader.core.propose([JUMP + b"%d" % target], leader.clock)
             except RostraError:

@@ -17,7 +17,7 @@ from rostra.agent.consul.give_back import give_back
 from rostra.agent.consul.registrations import Registrations
 from rostra.agent.consul.take_over import RECEIPT, take_over
 from rostra.agent.directory import DataDirectory
-from rostra.common.files.shared_directory import OWN, own_directory
+from rostra.common.files.shared_directory import SUBDIRECTORY, own_directory
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, Weights
 from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.config import load
@@ -43,14 +43,16 @@ def start(directory: Path, *flags: str) -> None:
 
 
 def stored(directory: Path, changes: dict[str, Registered | None] | None = None) -> dict[str, Any]:
-    with closing(LocalStore(directory / OWN / "local")) as store:
+    with closing(LocalStore(directory / SUBDIRECTORY / "local")) as store:
         records = store.open()
         store.write(changes or {})
     return {key.partition("\0")[2]: record for key, record in records.items()}
 
 
 def consuls_files(directory: Path) -> dict[Path, bytes]:
-    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file() and OWN not in str(path.relative_to(directory))}
+    return {
+        path: path.read_bytes() for path in directory.rglob("*") if path.is_file() and SUBDIRECTORY not in str(path.relative_to(directory))
+    }
 
 
 def edit(directory: Path, part: str, entry_id: str, change: Callable[[Any], object]) -> None:
@@ -64,7 +66,7 @@ def edit(directory: Path, part: str, entry_id: str, change: Callable[[Any], obje
 def test_everything_is_taken_and_consuls_files_stay(directory: Path) -> None:
     before = consuls_files(directory)
     start(directory)
-    own, records = directory / OWN, stored(directory)
+    own, records = directory / SUBDIRECTORY, stored(directory)
     assert consuls_files(directory) == before
     assert DataDirectory(own, ()).node_id() == NODE_ID
     assert json.loads((own / "acl-tokens.json").read_text()) == {"agent": "root"}
@@ -106,7 +108,7 @@ def test_after_a_crash_the_takeover_begins_again(directory: Path, monkeypatch: p
     with monkeypatch.context() as patched, pytest.raises(KeyboardInterrupt):  # noqa: PT012
         patched.setattr(os, "replace", crashing)
         start(directory)
-    assert not (directory / OWN).exists()
+    assert not (directory / SUBDIRECTORY).exists()
     start(directory)
     assert len(stored(directory)) == 15
 
@@ -150,13 +152,13 @@ def test_after_consul_has_run_again_the_operator_decides(directory: Path) -> Non
         with pytest.raises(RostraError, match="Consul has run on"):
             act(directory)
     shutil.rmtree(directory / "serf")
-    assert own_directory(str(directory)) == str(directory / OWN)
+    assert own_directory(str(directory)) == str(directory / SUBDIRECTORY)
 
 
 @pytest.mark.parametrize("how", DAMAGES)
 def test_a_corrupt_receipt_is_named_and_the_operator_decides(directory: Path, how: str) -> None:
     start(directory)
-    receipt = directory / OWN / RECEIPT
+    receipt = directory / SUBDIRECTORY / RECEIPT
     receipt.write_bytes(DAMAGES[how](receipt.read_bytes()))
     with pytest.raises(RostraError, match=f"{receipt} is damaged.*To continue with rostra's data, remove"):
         start(directory)
@@ -179,7 +181,7 @@ def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(dire
     }
     stored(directory, changes)
     now = stored(directory)
-    running = DataDirectory(directory / OWN, ["local"])
+    running = DataDirectory(directory / SUBDIRECTORY, ["local"])
     with pytest.raises(RostraError, match="runs the role local"):
         give_back(directory)
     running.release()

@@ -150,11 +150,11 @@ async def test_only_a_process_that_leaves_forgets_its_cluster(tmp_path, is_leavi
 async def test_a_server_reports_a_lost_log_only_while_it_has_none(tmp_path):
     process, view = Process(tmp_path, "consensus"), SimpleNamespace(cluster_id="")
     running = await process.start(engine=SimpleNamespace(view=view))
-    assert [each.kind for each in troubles.present()] == ["log_lost"]
+    assert [each.kind for each in troubles.active()] == ["log_lost"]
     assert not stored_facts(process.file).has_log
     view.cluster_id = "ours"
     assert not await ends(running)
-    assert troubles.present() == []
+    assert troubles.active() == []
     assert stored_facts(process.file).has_log
 
 

@@ -54,7 +54,7 @@ async def test_a_running_process_reports_a_stranger_while_it_has_the_address(wir
     for cluster in ("theirs", "", "ours"):
         clusters["catalog"] = cluster
         await check._probe()
-        assert any(each.kind == "wrong_service" for each in troubles.present()) == (cluster == "theirs")
+        assert any(each.kind == "wrong_service" for each in troubles.active()) == (cluster == "theirs")
 
 
 async def test_a_process_exits_if_it_reached_a_stranger_before_it_knew_its_cluster(clusters, check):

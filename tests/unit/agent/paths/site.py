@@ -55,14 +55,14 @@ class Tap(InProcessChannel):
         super().__init__(handlers)
         self.seen, self.is_cut = [], False
 
-    def _sent(self, message):
+    def _prepare_request(self, message):
         self.seen += signs(message)
-        return super()._sent(message)
+        return super()._prepare_request(message)
 
-    def _within(self, message, limit):
+    def _prepare(self, message, limit):
         if self.is_cut:
             raise aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata(), details="cut by the test")
-        return super()._within(message, limit)
+        return super()._prepare(message, limit)
 
     def way(self):
         """Since the last call. "subscribes": a view was made. "asks": the catalog was called, and no view made. "local": neither."""

@@ -18,7 +18,7 @@ from rostra.agent.tls.authority import KeyPair, make_authority
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
-from rostra.common.telemetry.certificate_tags import Ending, endings_in
+from rostra.common.telemetry.certificate_tags import ExpiringCertificate, expiring_certificates
 from rostra.config.settings import Tls
 from rostra.errors import Unavailable
 
@@ -85,7 +85,9 @@ async def test_metrics_and_tag_follow_the_clock_and_a_reload(process: Watched, l
     assert round(REGISTRY.get_sample_value(OWN) / DAY_S) == 10
     assert round(REGISTRY.get_sample_value(BY_KEY, {"key": "tls.grpc.ca_file"}) / DAY_S) == 645
     assert [REGISTRY.get_sample_value(SOON, {"key": f"tls.grpc.{file}"}) for file in ("cert_file", "ca_file")] == [1, 0]
-    assert endings_in(process.tags) == [Ending(int(process.certificates.lifetimes[0].expires_at.timestamp()), "internal_rpc")]
+    assert expiring_certificates(process.tags) == [
+        ExpiringCertificate(int(process.certificates.lifetimes[0].expires_at.timestamp()), "internal_rpc")
+    ]
     lasting.make(days=700)
     assert await process.after(days=11) == ["ERROR"]  # the new file is not loaded yet
     assert round(REGISTRY.get_sample_value(OWN) / DAY_S) == -1
@@ -160,6 +162,6 @@ def test_the_certificates_for_etcd_count(pki: Pki) -> None:
 
 
 def test_tags_of_another_form_are_ignored() -> None:
-    assert endings_in({"cert_a": "soon", "cert_b": "9" * 400 + ":https", "cert_c": "5:https", "cert_d": "5:https", "x": "1:grpc"}) == [
-        Ending(5, "https")
-    ]
+    assert expiring_certificates(
+        {"cert_a": "soon", "cert_b": "9" * 400 + ":https", "cert_c": "5:https", "cert_d": "5:https", "x": "1:grpc"}
+    ) == [ExpiringCertificate(5, "https")]

@@ -55,12 +55,12 @@ async def test_a_fallback_is_reported_and_does_not_prove_the_configured_address(
     found = catalogs("old", "")
     found.follow(state := Home(found.home), "dns")
     state.use(found.candidates()[1], Reason.ENDED)
-    assert "dns uses 10.0.0.2:8300 instead of home." in [each.details for each in troubles.present()]
+    assert "dns uses 10.0.0.2:8300 instead of home." in [each.details for each in troubles.active()]
     assert not found.ready
     state.has_responded = True
     assert found.ready
     state.use(found.home, Reason.CHOICE)
-    assert "catalog_fallback" not in [each.kind for each in troubles.present()]
+    assert "catalog_fallback" not in [each.kind for each in troubles.active()]
 
 
 @pytest.mark.parametrize("is_away", [False, True])

@@ -42,7 +42,7 @@ def ended(reason: str) -> float:
 
 
 def strangers() -> list[str]:
-    return [each.about for each in troubles.present() if each.kind == "stranger"]
+    return [each.about for each in troubles.active() if each.kind == "stranger"]
 
 
 async def log_runs_on(world: World, time_ns: int) -> None:

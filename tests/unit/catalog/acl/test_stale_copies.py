@@ -31,7 +31,7 @@ CAUSES = {
 
 
 def trouble_of(server):
-    return troubles._present.get((TROUBLE, server.role.replica))
+    return troubles._active.get((TROUBLE, server.role.replica))
 
 
 async def never(condition, seconds) -> None:

@@ -39,14 +39,14 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
     assert read_invitation((await world.access.invite(Invitation()))[1]).fingerprint == fingerprint_of(again.authority)
     _, new = (await client.start_rotation(SecretKind.GOSSIP_KEY)).gossip_keys
     for epoch, keys in ((3, (OLD, new)), (4, (new, OLD)), (5, (new,))):
-        await world.until(lambda epoch=epoch: reports(world).secrets().epoch == epoch and bool(troubles.present()))
+        await world.until(lambda epoch=epoch: reports(world).secrets().epoch == epoch and bool(troubles.active()))
         await world.until(lambda epoch=epoch: shown() == [epoch, 2])
         status = await client.status()
         assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
         assert "web" in [each.name for each in status.followers if not each.has_keys]
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
             await reports(world).accept(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
-    await world.until(lambda: not troubles.present())
+    await world.until(lambda: not troubles.active())
     assert shown() == [5, 0]
     assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
 

@@ -10,7 +10,7 @@ import pytest
 from rostra.catalog.authorization.access_control import AccessSettings
 from rostra.common.model.access import ServiceIdentity, SetAccess, Token
 from rostra.common.model.catalog import HealthStatus
-from rostra.common.model.virtual_nodes import MAX_CARRIED
+from rostra.common.model.virtual_nodes import MAX_HEARTBEATS_PER_REPORT
 from rostra.common.role_clients import heartbeat_outbox
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import ReadOptions
@@ -46,7 +46,7 @@ async def verdict(world):
 
 @in_virtual_time
 async def test_a_backlog_travels_in_few_reports(monkeypatch):
-    monkeypatch.setattr(heartbeat_outbox, "MAX_CARRIED", 50)
+    monkeypatch.setattr(heartbeat_outbox, "MAX_HEARTBEATS_PER_REPORT", 50)
     async with leading() as world:
         await register(world, *(names := [str(number) for number in range(140)]))
         world.replica.link.delay_s, world.replica.link.calls = 1.0, 0
@@ -192,7 +192,9 @@ async def test_an_odd_heartbeat_does_not_fail_its_report():
         )
         assert list(map(type, results)) == [NotFound, BadRequest, *[type(None)] * 5]
         with pytest.raises(BadRequest, match="at most 2048"):
-            await world.replica.client.report(ReportReplicaRequest(replica={"name": "r"}, heartbeats=[{}] * (MAX_CARRIED + 1)))
+            await world.replica.client.report(
+                ReportReplicaRequest(replica={"name": "r"}, heartbeats=[{}] * (MAX_HEARTBEATS_PER_REPORT + 1))
+            )
         await world.replica.client.report(ReportReplicaRequest(replica={"name": "r"}, keeps_pace=True, delay_ms=2**64 - 1))
         await asyncio.sleep(5)
         assert (await verdict(world)).state is State.WARNING
@@ -202,7 +204,7 @@ async def test_an_odd_heartbeat_does_not_fail_its_report():
 @in_virtual_time
 async def test_without_reports_heartbeats_are_a_limited_number_of_calls(monkeypatch, report):
     monkeypatch.setattr("rostra.common.role_clients.heartbeat_calls.MAX_SINGLE_CALLS", 2)
-    monkeypatch.setattr(heartbeat_outbox, "MAX_CARRIED", 2)
+    monkeypatch.setattr(heartbeat_outbox, "MAX_HEARTBEATS_PER_REPORT", 2)
     async with leading() as world:
         await register(world, *"abcde")
         world.replica.client.report = report

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.common.backup.archive import CONSUL, description_in
+from rostra.common.backup.archive import CONSUL, read_meta
 
 from ...common.backup.consul_files import NODE, consuls_file
 from ..helpers import load, save
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.ci
 
 
 def lineage(cluster, **more):
-    return description_in([cluster.backup(**more)]).lineage
+    return read_meta([cluster.backup(**more)]).lineage
 
 
 @FORMATS
@@ -26,7 +26,7 @@ async def test_an_open_cluster_remembers_every_loss(in_consuls_format):
         await cluster.restore(cluster.backup())
         cluster.state = load(save(cluster.state))
         file = cluster.backup(in_consuls_format=in_consuls_format)
-    assert description_in([file]).lineage == (CONSUL, "a", "b", "c")
+    assert read_meta([file]).lineage == (CONSUL, "a", "b", "c")
 
 
 async def test_a_secure_cluster_keeps_its_open_past_also_in_a_plain_file():

@@ -8,14 +8,14 @@ from msgspec.structs import replace
 from rostra.catalog.backup.backup import without_batches
 from rostra.catalog.store.record_types import RECORDS
 from rostra.common.backup.consul_fields import NAMES, _fields
-from rostra.common.backup.frames import CONTENT
+from rostra.common.backup.frames import FRAME_KINDS
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import ServiceOnNode
 from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
 from rostra.common.model.commands import encode_command
-from rostra.common.model.key_history import HistoryPrefix, PastChange, Stamp
+from rostra.common.model.key_history import HistoryPrefix, PastChange, VersionStamp
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.links import ClusterLink
 from rostra.common.model.topics import key_topic
@@ -76,14 +76,14 @@ def test_equal_states_have_equal_bytes() -> None:
 
 def test_each_frame_of_the_state_is_in_backups_or_belongs_to_this_log() -> None:
     of_this_log = {"preamble", "trailer", "topic_index", "result", "staged", "lock_delay", "key_deletion", "secrets", "key_batch"}
-    assert set(command_pb2.StateFrame.DESCRIPTOR.fields_by_name) == {*CONTENT, *of_this_log}
-    assert (*(row.frame for row in RECORDS), "autopilot") == CONTENT
+    assert set(command_pb2.StateFrame.DESCRIPTOR.fields_by_name) == {*FRAME_KINDS, *of_this_log}
+    assert (*(row.frame for row in RECORDS), "autopilot") == FRAME_KINDS
 
 
 def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
     """A new field that Consul has too needs a row in ``consul_fields.NAMES``. Otherwise it is lost on the way to and from Consul."""
-    kinds = types_in(stored(every_field())) - {HistoryPrefix, PastChange, Stamp, ClusterLink}  # these are in the file as frames
-    assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_own} == {
+    kinds = types_in(stored(every_field())) - {HistoryPrefix, PastChange, VersionStamp, ClusterLink}  # these are in the file as frames
+    assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_extra} == {
         "Token.invitation", "Invitation.for_servers", "Invitation.max_uses", "Invitation.uses", "Invitation.policies",
         "Invitation.for_edges", "Token.membership", "Token.account", *(f"Membership.{name}" for name in Membership.__struct_fields__),
         "Check.status_since_ns", "CheckDefinition.h2ping_plaintext", "CheckDefinition.success_before_passing",

@@ -14,7 +14,7 @@ from rostra.common.model.catalog import RestorePart
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.first_index import MARGIN
-from rostra.common.model.history import Relation
+from rostra.common.model.log_position import Relation
 from rostra.errors import Unavailable, UnknownOutcome, Unsupported
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub

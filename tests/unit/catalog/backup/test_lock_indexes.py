@@ -9,7 +9,7 @@ import pytest
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.restore_upload import restore
 from rostra.common.model.catalog import RestorePart
-from rostra.common.model.first_index import LEAP
+from rostra.common.model.first_index import FALLBACK_JUMP
 from rostra.errors import Unsupported
 
 from ..helpers import Book, load, op, save
@@ -36,7 +36,7 @@ async def restored(book, file, *, has_older_server=False, between_parts=lambda: 
 
 
 async def test_they_stay_high_after_a_snapshot_and_a_restore_of_an_own_backup():
-    lost, book = log_at(0), log_at(LEAP)
+    lost, book = log_at(0), log_at(FALLBACK_JUMP)
     next_token(lost)
     index = (await restored(book, file_of(lost, "lost"))).index
     assert (book.key(b"leader").lock_index, next_token(book), next_token(book)) == (1, index, index + 1)
@@ -46,7 +46,9 @@ async def test_they_stay_high_after_a_snapshot_and_a_restore_of_an_own_backup():
     assert next_token(book, b"newest") == index
 
 
-@pytest.mark.parametrize(("index", "cluster", "has_older_server"), [(0, "lost", False), (LEAP, "own", False), (LEAP, "lost", True)])
+@pytest.mark.parametrize(
+    ("index", "cluster", "has_older_server"), [(0, "lost", False), (FALLBACK_JUMP, "own", False), (FALLBACK_JUMP, "lost", True)]
+)
 async def test_they_go_on_from_the_file_in_a_short_log_the_same_cluster_or_beside_an_older_server(index, cluster, has_older_server):
     saved, book = log_at(0), log_at(index)
     next_token(saved)
@@ -73,6 +75,6 @@ async def test_a_restore_of_an_own_backup_repeats_none_that_was_issued_while_it_
 
 
 async def test_a_restore_warns_if_the_file_is_ahead_of_the_log():
-    (warning,) = (await restored(log_at(LEAP), file_of(log_at(5 * LEAP), "lost"))).warnings
+    (warning,) = (await restored(log_at(FALLBACK_JUMP), file_of(log_at(5 * FALLBACK_JUMP), "lost"))).warnings
     assert "Indexes and fencing tokens fall" in warning
-    assert f"raft_first_index = {6 * LEAP + 2}" in warning
+    assert f"raft_first_index = {6 * FALLBACK_JUMP + 2}" in warning

@@ -12,7 +12,7 @@ import pytest
 from rostra.catalog.backup import schedule
 from rostra.catalog.backup.destinations import DirectoryDestination, is_gone
 from rostra.catalog.backup.lost_cluster import Ancestry, lost_backup
-from rostra.common.backup.destinations import Stored
+from rostra.common.backup.destinations import StoredFile
 from rostra.common.backup.schedule import OUTDATED
 from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.telemetry import troubles
@@ -36,7 +36,7 @@ def note(cluster):
 
 
 def told():
-    return "".join(each.details for each in troubles.present() if each.kind == "lost_cluster")
+    return "".join(each.details for each in troubles.active() if each.kind == "lost_cluster")
 
 
 def restart(server, **more):
@@ -73,12 +73,12 @@ def refuse(*_):
     ],
 )
 def test_which_backup_waits_for_its_restore(names, past, expected):
-    found = lost_backup([Stored(name, 1, 0) for name in names], "dc1", f"{NEW}-0000", past, 2e9)
+    found = lost_backup([StoredFile(name, 1, 0) for name in names], "dc1", f"{NEW}-0000", past, 2e9)
     assert (found and found.name) == expected
 
 
 def test_a_log_that_was_only_renamed_has_not_begun_empty():
-    files, cluster = [Stored(backup(LOST, 2), 1, 0)], f"{NEW}-0000-4000-8000-000000000001"
+    files, cluster = [StoredFile(backup(LOST, 2), 1, 0)], f"{NEW}-0000-4000-8000-000000000001"
     assert lost_backup(files, "dc1", cluster, Ancestry(), 2e9) is not None
     assert lost_backup(files, "dc1", as_renamed(cluster), Ancestry(), 2e9) is None
 

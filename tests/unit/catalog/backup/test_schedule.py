@@ -11,7 +11,7 @@ from prometheus_client import REGISTRY
 
 from rostra.catalog.backup.retention import DAY_S, files_to_delete, newest_first
 from rostra.catalog.backup.sealing import choose_sealing
-from rostra.common.backup.destinations import Stored
+from rostra.common.backup.destinations import StoredFile
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import BackupReport, report_in
 from rostra.common.backup.seal import new_key, private_keys, unseal
@@ -196,7 +196,7 @@ async def test_room_is_left_only_on_the_disk_of_the_log(server, monkeypatch, is_
 
 def kept_after(times, files=()):
     for now in times:
-        files = newest_first([*files, Stored(str(now), 1, now)], now)
+        files = newest_first([*files, StoredFile(str(now), 1, now)], now)
         files = [each for each in files if each not in files_to_delete(files, 24, 7, HOUR)]
     return files
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from rostra.client import Instance
+from rostra.common.model.address_parsing import endpoint_of, plain_address
 from rostra.common.model.catalog import Node, Service, ServiceInstance
-from rostra.common.model.plain import endpoint_of, plain_address
 
 
 @pytest.mark.parametrize(

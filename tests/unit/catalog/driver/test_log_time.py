@@ -65,11 +65,11 @@ async def test_a_log_that_stays_dated_ahead_is_a_trouble_until_it_is_corrected()
             state_date(world, time.time_ns() + DAY_NS)
             before = world.consensus.last_index
             await asyncio.sleep(seconds)
-            assert [each.kind for each in troubles.present()] == expected
+            assert [each.kind for each in troubles.active()] == expected
             assert world.consensus.last_index > before, "consensus reads the clock only if something happens"
             state_date(world, time.time_ns())
             await asyncio.sleep(2)
-            assert not troubles.present()
+            assert not troubles.active()
 
 
 @pytest.mark.ci

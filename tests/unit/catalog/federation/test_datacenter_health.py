@@ -31,7 +31,7 @@ KIND = "datacenter_unreachable"
 
 
 def warnings():
-    return [each.about for each in troubles.present() if each.kind == KIND]
+    return [each.about for each in troubles.active() if each.kind == KIND]
 
 
 def metric(name):

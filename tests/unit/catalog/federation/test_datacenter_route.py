@@ -132,7 +132,7 @@ async def test_heartbeats_of_an_older_primary_datacenter_without_a_leader_prove_
         await asyncio.sleep(23.0)
         assert both.source, "the stream is still open"
         assert (replica.status.last_success_ns, replica.status.error) == (last, "no leader of the datacenter east confirms the copies")
-        assert (TROUBLE, replica) in troubles._present
+        assert (TROUBLE, replica) in troubles._active
 
 
 @pytest.mark.parametrize("is_idle", [False, True])

@@ -19,7 +19,7 @@ from rostra.common.model.access import AccessKind, RemoveAccess, SetAccess, Toke
 from rostra.common.model.authors import client_author
 from rostra.common.model.commands import encode_command
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.key_history import HistoryChange, PastChange, Stamp, sort_key_of
+from rostra.common.model.key_history import HistoryChange, PastChange, VersionStamp, sort_key_of
 from rostra.common.model.keys import Transaction
 from rostra.common.model.sessions import DestroySession, SessionBehavior
 from rostra.common.rpc.caller import acting_for
@@ -166,7 +166,7 @@ def test_a_restore_brings_versions_of_another_log(in_consuls_format: bool) -> No
 
 def test_a_backup_with_a_number_that_could_overflow_is_refused() -> None:
     book, place = enabled(), sort_key_of(b"c/a", 2**64 - 1)
-    book.state.store.history.put(PastChange(place, None, Stamp(1), 1))
+    book.state.store.history.put(PastChange(place, None, VersionStamp(1), 1))
     with pytest.raises(BadSnapshot, match="its place is invalid"):
         parts_of(file_of(book.state))
 
@@ -322,7 +322,7 @@ def test_no_command_takes_a_step_for_each_version(command: Any, monkeypatch: pyt
 def test_disabling_keeps_the_keys_of_another_prefix_that_were_removed_with_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "BULK_REMOVAL_THRESHOLD", 0)
     book = enabled()
-    book.state.store.history.put(PastChange(sort_key_of(b"d/early", 1), None, Stamp(1), 1))
+    book.state.store.history.put(PastChange(sort_key_of(b"d/early", 1), None, VersionStamp(1), 1))
     book.ok(HistoryChange(ENABLE, b"d/", 2))
     put(book, b"c/a", b"kept")
     put(book, b"d/a", b"SECRET")

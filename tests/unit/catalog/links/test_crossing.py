@@ -67,7 +67,7 @@ class Linked:
         self.channel = LinkChannel(self.raw, MEMBER, reader.role.access, reader.role._parts.token_watches)
         methods = accepting_marks(provider.role.link_methods(provider.handlers, MAX_CALLS), self._record_metadata).methods
         recording = Handlers({path: self._recording(handler) for path, handler in methods.items()})
-        self.listener = GrpcListener("provider", [address], Handlers(), {}, marked=lambda: recording)
+        self.listener = GrpcListener("provider", [address], Handlers(), {}, link_handlers=lambda: recording)
 
     def _record_metadata(self, context: Any) -> bool:
         self.arrived += repr(context.invocation_metadata()).encode()

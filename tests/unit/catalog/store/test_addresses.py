@@ -7,7 +7,7 @@ from itertools import combinations, product
 
 import pytest
 
-from rostra.common.model.plain import canonical_address
+from rostra.common.model.address_parsing import canonical_address
 
 
 @pytest.mark.ci

@@ -51,7 +51,7 @@ def hold_rounds(server, monkeypatch):
 async def test_only_an_older_server_needs_a_barrier(monkeypatch, consistency, by, is_older, wanted):
     async with catalogs() as both, agent_at(both, "client") as agent:
         agent.hub._subscriptions.fresh_responses &= not is_older
-        monkeypatch.setattr(WatchStream, "reach", lambda *_: 0)
+        monkeypatch.setattr(WatchStream, "local_barrier_index", lambda *_: 0)
         sent = record_requests(agent, monkeypatch)
         reading = await (ask(agent, consistency) if by == "ask" else agent.reader.read((WEB,), consistency))
         assert (nodes(reading), reading.consistency, sent) == (["a"], consistency, wanted)

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from rostra.common.listener.rated_methods import OPERATIONS, QUEUED, with_rates
+from rostra.common.listener.rate_limited_methods import OPERATIONS, QUEUED, with_rates
 from rostra.common.listener.rates import Rates
 from rostra.common.listener.write_queue import MIN_WINDOW
 from rostra.common.model.catalog import Node, Registration

@@ -110,6 +110,6 @@ def test_the_agent_api_of_a_virtual_node_follows_a_renamed_service():
     for command in (WITH_CHECK, RENAME):
         book.ok(replace(command, node=node))
     view = NodeView(book.state.store, node)
-    Guard(caller(reading(service="new"))).use_check(view, "up", Level.READ)
+    Guard(caller(reading(service="new"))).require_on_check(view, "up", Level.READ)
     with pytest.raises(PermissionDenied):
-        Guard(caller(reading(service="old"))).use_check(view, "up", Level.READ)
+        Guard(caller(reading(service="old"))).require_on_check(view, "up", Level.READ)

@@ -80,9 +80,9 @@ def late_deltas(client, delay_s):
         await asyncio.sleep(delay_s)
         return event
 
-    stream.receive, stream.reach = receive_late, lambda consistency: 0
+    stream.receive, stream.local_barrier_index = receive_late, lambda consistency: 0
     yield
-    del stream.receive, stream.reach
+    del stream.receive, stream.local_barrier_index
 
 
 async def timed(lookup):

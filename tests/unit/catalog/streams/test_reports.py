@@ -67,13 +67,15 @@ def test_an_idle_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wake
     assert told == [Contact(next_within_ms=10_000), Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS, next_within_ms=10_000), WELL, WELL]
 
 
-@pytest.mark.parametrize("fault", [Contact(known_leader=True, last_contact_ms=2001), Contact(known_leader=True, hindrance="catching up")])
+@pytest.mark.parametrize(
+    "fault", [Contact(known_leader=True, last_contact_ms=2001), Contact(known_leader=True, barrier_problem="catching up")]
+)
 def test_an_idle_stream_that_was_told_of_a_fault_hears_of_its_end_within_a_second(fault: Contact) -> None:
     reports = with_idle(999)
     _, told = listening(reports, 10_000)
     for second, contact in enumerate((fault, fault, WELL, WELL), start=1):
         reports.report_due(contact, second)
-    assert [contact.is_sound for contact in told] == [True, False, True]
+    assert [contact.is_healthy for contact in told] == [True, False, True]
 
 
 async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

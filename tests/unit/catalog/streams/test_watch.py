@@ -209,7 +209,7 @@ async def test_a_catalog_whose_streams_break_as_it_is_stopped_stops(near: World)
 
 async def reached(watch: WatchStream) -> int:
     """The index of a barrier, after the reports that are on their way."""
-    while not (index := watch.reach(Consistency.DEFAULT)):
+    while not (index := watch.local_barrier_index(Consistency.DEFAULT)):
         assert isinstance(await watch.receive(), Contact)
     return index
 
@@ -220,13 +220,13 @@ async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_
     with stopped_clock():  # a regular report would be one more message on its way
         async with near.streams.watch() as watch:
             await watch.send(Subscribe(7, NODES, 0, ""))
-            assert watch.reach(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
+            assert watch.local_barrier_index(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
             assert await snapshot(watch) == (1, ["a"])
             assert await reached(watch) == 1
             await near.client.register(registration("b"))
             assert near.role.driver.state.applied_index == 2
-            assert watch.reach(Consistency.DEFAULT) == 0, "the delta is on its way"
+            assert watch.local_barrier_index(Consistency.DEFAULT) == 0, "the delta is on its way"
             assert isinstance(await next_event(watch), Delta)
             assert await reached(watch) == 2
             near.consensus.knows_at_once = False
-            assert watch.reach(Consistency.DEFAULT) == 0
+            assert watch.local_barrier_index(Consistency.DEFAULT) == 0

@@ -24,7 +24,7 @@ META = Meta(id="2-12-1", cluster="0c6a", datacenter="dc1", index=12, term=2, tim
 
 def snapshot() -> bytes:
     state = encode_frame(to_frame(Node("a", "")))
-    return b"".join(ArchiveWriter(META).own_file([state], lambda size: Summary(size=size, records={})))
+    return b"".join(ArchiveWriter(META).rostra_file([state], lambda size: Summary(size=size, records={})))
 
 
 @pytest.fixture
@@ -197,7 +197,7 @@ def test_inspect_prints_the_rules_and_no_secret(rostra: Rostra, file: Path) -> N
         BindingRule("b", "sso", "role", "staff"),
     )
     state = [encode_frame(to_frame(each)) for each in records]
-    file.write_bytes(b"".join(ArchiveWriter(META).own_file(state, lambda size: Summary(size=size, records={}))))
+    file.write_bytes(b"".join(ArchiveWriter(META).rostra_file(state, lambda size: Summary(size=size, records={}))))
     shown = rostra("snapshot", "inspect", "-rules", str(file)).out
     assert '\nPolicy config\n  ID: p\n  Rules:\n    operator = "read"\n    acl = "read"\n' in shown
     assert "\nBinding rule b\n  AuthMethod: sso\n  BindType: role\n  BindName: staff\n" in shown

@@ -91,7 +91,7 @@ def test_permissions_and_rules_are_kept_while_a_token_has_them():
 
 
 def test_the_least_recently_used_permissions_make_room(monkeypatch):
-    monkeypatch.setattr("rostra.common.access.grants._KEPT_MAX", 60)
+    monkeypatch.setattr("rostra.common.access.grants._CACHE_SIZE_MAX", 60)
     grants = Grants("dc1", Level.DENY)
     for number in (1, 2, 1, 3):
         grants.permissions(Token(f"t{number}"), [long_policy(number, rules=10)], [])

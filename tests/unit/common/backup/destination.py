@@ -9,7 +9,7 @@ from rostra.common.backup.archive import ArchiveWriter, Meta
 from rostra.common.backup.newest import shown_time
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key, seal
-from rostra.common.backup.sources import Keys, open_stored
+from rostra.common.backup.sources import BackupKeys, open_stored
 from rostra.common.model.admission import ClusterSecrets
 from rostra.errors import BadRequest
 
@@ -30,13 +30,13 @@ class Place:
         time_s = START_S + at_s
         meta = Meta(id="1", cluster=cluster, datacenter=datacenter, index=index, term=1, time=shown_time(time_s), software="rostra",
                     heritage=cluster_secrets, ancestors=ancestors)  # fmt: skip
-        parts = ArchiveWriter(meta).consuls_file([], 0)
+        parts = ArchiveWriter(meta).consul_file([], 0)
         file = self.path / (name or file_name(f"{datacenter}-{cluster[:8]}-{server}-", time_s, is_sealed=bool(to)))
         file.write_bytes(b"".join(seal(parts, to) if to else parts))
         return str(file)
 
     def chosen(self, key=None, **more):
-        with open_stored(str(self.path), Keys(str(self.key) if key is None else key), **more) as stored:
+        with open_stored(str(self.path), BackupKeys(str(self.key) if key is None else key), **more) as stored:
             return stored.name, *stored.notes
 
     def offered(self, problem, key=None):

@@ -20,7 +20,7 @@ META = Meta(id="2-12-1", cluster="c", datacenter="dc1", index=12, term=2, time="
 
 def write(state: bytes, step: int = 10_000) -> bytes:
     parts = [state[start : start + step] for start in range(0, len(state), step)]
-    return b"".join(ArchiveWriter(META).own_file(parts, lambda size: Summary(size=size, records={"nodes": RecordStats(1, size)})))
+    return b"".join(ArchiveWriter(META).rostra_file(parts, lambda size: Summary(size=size, records={"nodes": RecordStats(1, size)})))
 
 
 def read(data: bytes, step: int = 1000) -> bytes:

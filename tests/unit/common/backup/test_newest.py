@@ -15,7 +15,7 @@ from rostra.common.backup.archive import ArchiveReader
 from rostra.common.backup.destinations import Bucket, Directory
 from rostra.common.backup.schedule import file_name
 from rostra.common.backup.seal import new_key
-from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_backup, open_stored
+from rostra.common.backup.sources import KEY_VARIABLE, BackupKeys, list_backups, open_backup, open_stored
 from rostra.common.model.admission import ClusterSecrets
 from rostra.errors import BadRequest
 
@@ -56,7 +56,7 @@ def test_a_cluster_that_has_begun_anew_does_not_hide_the_lost_one(place, name):
     lost, empty = place.save(A, 900, 10, name), place.save(B, 3, 20, name and "empty.snap")
     assert place.offered("2 unrelated clusters") == [lost, empty]
     for each in (lost, empty):
-        with open_stored(each, Keys("")) as stored:
+        with open_stored(each, BackupKeys("")) as stored:
             assert stored.name == each
 
 
@@ -176,8 +176,8 @@ def test_of_many_scheduled_files_only_the_last_of_each_server_is_opened(place, m
     for hour in range(1, 1000):
         (place.path / file_name(f"dc1-{A[:8]}-s{hour % 2}-", START_S - 3600 * hour, is_sealed=True)).touch()
     last = [place.save(A, index, index, server=f"s{index}") for index in (0, 1)]
-    opened, start_of = [], Directory.start_of
-    monkeypatch.setattr(Directory, "start_of", lambda directory, file: opened.append(file) or start_of(directory, file))
+    opened, start_of = [], Directory.read_chunks
+    monkeypatch.setattr(Directory, "read_chunks", lambda directory, file: opened.append(file) or start_of(directory, file))
     assert (place.chosen(), len(list_backups(str(place.path))), len(opened)) == ((last[1],), 1001, 2)
 
 

@@ -66,7 +66,7 @@ async def test_credentials_that_have_failed_are_verified_again_when_there_is_a_t
 
 async def test_the_queue_and_the_memory_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failed_logins, "MAX_WAITING", 2)
-    monkeypatch.setattr(failed_logins, "MAX_KEPT", 5)
+    monkeypatch.setattr(failed_logins, "MAX_REMEMBERED", 5)
     limit = FailureLimit(1, NEVER)
     assert await asyncio.gather(*(log_in(limit, "good") for _ in range(4))) == ["accepted"] * 3 + ["busy"]
     for number in range(20):

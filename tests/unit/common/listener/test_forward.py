@@ -8,7 +8,7 @@ import pytest
 
 from rostra.common.listener.forward import forward
 from rostra.common.listener.grpc_listener import GrpcListener
-from rostra.common.listener.rated_methods import is_client_stream, with_rates
+from rostra.common.listener.rate_limited_methods import is_client_stream, with_rates
 from rostra.common.listener.rates import Rates
 from rostra.common.rpc.caller import CLIENT_KEY, client_addresses
 from rostra.common.rpc.channels import connect

@@ -15,7 +15,7 @@ from prometheus_client import REGISTRY
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.listener import gate
-from rostra.common.listener.gate import Judges, Standing, guarded
+from rostra.common.listener.gate import Authorizers, PeerStatus, guarded
 from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.listener.who_may_call import ROWS, ListenerKind, Only, Peer, Permission, offered
 from rostra.common.rpc.caller import TOKEN, acting_for
@@ -37,7 +37,7 @@ class World:
     """Every method echoes its requests. The token ``keys`` may read the keyring."""
 
     def __init__(self) -> None:
-        self.standing = Standing.NO
+        self.standing = PeerStatus.NO
         self.is_on = True
         self.reached: list[bytes] = []
         self.handlers, self.for_tokens = Handlers(), Handlers()
@@ -63,7 +63,7 @@ class World:
             return grpc.unary_stream_rpc_method_handler(watch, *READ_WRITE)
         return grpc.unary_unary_rpc_method_handler(unary, *READ_WRITE)
 
-    async def judge(self, peer: Peer, context: Any) -> Standing:
+    async def judge(self, peer: Peer, context: Any) -> PeerStatus:
         return self.standing
 
     async def require(self, permission: Permission) -> None:
@@ -73,7 +73,7 @@ class World:
     @asynccontextmanager
     async def listener(self, listener: ListenerKind) -> AsyncIterator[aio.Channel]:
         address = f"127.61.0.1:{Ports.free('127.61.0.1').server}"
-        port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Judges(self.judge, self, self.for_tokens)), {})
+        port_name = GrpcListener("door", [address], guarded(self.handlers, listener, Authorizers(self.judge, self, self.for_tokens)), {})
         await port_name.start()
         try:
             async with connect(address) as channel:
@@ -123,7 +123,7 @@ async def test_a_stranger_reaches_only_what_the_table_leaves_to_the_service(list
 @pytest.mark.parametrize("listener", ListenerKind)
 async def test_a_server_reaches_all_that_has_a_row_and_nothing_else(listener: ListenerKind) -> None:
     world = World()
-    world.standing = Standing.YES
+    world.standing = PeerStatus.YES
     async with world.listener(listener) as channel:
         for path in world.handlers.methods:
             assert await outcome(channel, path) == ("echo" if path in offered(listener) else "UNIMPLEMENTED"), path
@@ -159,12 +159,12 @@ async def test_the_call_of_a_token_goes_to_the_method_for_tokens_and_without_acc
 async def test_a_stream_that_was_admitted_for_now_ends_when_proof_is_demanded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(gate, "RECHECK_S", 0.0)
     world = World()
-    world.standing = Standing.FOR_NOW
+    world.standing = PeerStatus.FOR_NOW
     async with world.listener(ListenerKind.SERVER_PORT) as channel:
         call = channel.stream_stream(PROPOSE, *READ_WRITE[::-1])()
         await call.write(BytesValue(value=b"during"))
         assert (await call.read()).value == b"during"
-        world.standing = Standing.NO
+        world.standing = PeerStatus.NO
         await call.write(BytesValue(value=b"after"))
         with pytest.raises(aio.AioRpcError, match="only for a server of this datacenter"):
             await call.read()

@@ -21,7 +21,7 @@ async def admitted(turns, peer, secret=""):
     try:
         await asyncio.wait_for(turns.take(turn, secret, peer), 60)
     except TimeoutError:
-        return turn.end()
+        return turn.release()
     return turn
 
 
@@ -32,7 +32,7 @@ async def test_invented_tokens_give_a_host_only_one_of_the_two_turns():
     assert not await admitted(turns, "10.0.0.1:2", "another")
     assert await admitted(turns, "10.0.0.2:1")
     assert not await admitted(turns, "10.0.0.3:1")
-    first.end()
+    first.release()
     assert await admitted(turns, "10.0.0.3:1")
 
 

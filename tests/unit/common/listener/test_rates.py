@@ -10,9 +10,9 @@ import pytest
 from prometheus_client import REGISTRY
 
 from rostra.common.listener.forward import SERVICES
-from rostra.common.listener.rated_methods import OPERATIONS, WRITE_STREAM, admit_write, with_rates
+from rostra.common.listener.rate_limited_methods import OPERATIONS, WRITE_STREAM, admit_write, with_rates
 from rostra.common.listener.rates import Operation, Rates, RateSettings
-from rostra.common.listener.who_may_call import SERVICES_OF
+from rostra.common.listener.who_may_call import SERVICES_BY_ROLE
 from rostra.common.rpc.caller import CLIENT_KEY, take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import Busy
@@ -30,7 +30,7 @@ class Limited:
         passed = 0
         for _ in range(100):
             with contextlib.suppress(Busy):
-                self.rates.admit(operation, of_own_client=own)
+                self.rates.admit(operation, is_direct_client=own)
                 passed += 1
         return passed
 
@@ -74,7 +74,7 @@ def test_a_reload_refills_only_the_limits_that_it_changes() -> None:
 
 
 def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
-    paths = {f"/rostra.v1.{service}/{method.name}" for service in SERVICES_OF["catalog"] for method in SERVICES[service].methods}
+    paths = {f"/rostra.v1.{service}/{method.name}" for service in SERVICES_BY_ROLE["catalog"] for method in SERVICES[service].methods}
     assert OPERATIONS.keys() <= paths
     assert {path.rpartition("/")[2] for path in paths - {*OPERATIONS, WRITE_STREAM}} == {
         "SendHeartbeat",

@@ -65,7 +65,7 @@ async def test_each_peer_is_named_once_and_each_connection_counted_once(caplog: 
 async def test_so_many_peers_are_named_and_further_ones_are_counted(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("rostra.common.listener.refused_peers._NAMED_MAX", 3)
+    monkeypatch.setattr("rostra.common.listener.refused_peers._MAX_LOGGED_HOSTS", 3)
     before = refused()
     with caplog.at_level(logging.WARNING):
         await Watched(set(), {ClosedConnection(f"10.0.1.{number}", 1) for number in range(10)}).watch()

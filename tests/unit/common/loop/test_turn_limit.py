@@ -17,7 +17,7 @@ async def test_only_a_few_steps_run_in_a_turn_but_one_that_is_hurried_does_not_w
     limit, senders = TurnLimit(STEPS), [asyncio.Event() for _ in range(10 * STEPS)]
     for sender in senders:
         limit.run(sender.set)
-    limit.hurry(senders[-1].set)
+    limit.run_now(senders[-1].set)
     for turn in range(1, 10):
         assert [sender.is_set() for sender in senders] == [True] * turn * STEPS + [False] * ((10 - turn) * STEPS - 1) + [True]
         await asyncio.sleep(0)
@@ -31,7 +31,7 @@ async def test_a_step_keeps_one_place_and_runs_only_while_it_has_one() -> None:
     for step in (first, twice, forgotten, last, twice):
         limit.run(step)
     limit.forget(forgotten)
-    limit.hurry(first)
+    limit.run_now(first)
     await asyncio.sleep(1.0)
     assert ran == ["first", "twice", "last"]
 
@@ -44,7 +44,7 @@ async def test_a_step_that_waited_acts_for_the_token_of_its_caller() -> None:
         TOKEN.set(token)
         limit.run(step)
     TOKEN.set("another")
-    limit.hurry(steps["c"])
+    limit.run_now(steps["c"])
     await asyncio.sleep(1.0)
     assert tokens == ["a", "c", "b"]
 

@@ -13,7 +13,7 @@ import pytest
 from grpc import aio
 
 from rostra.common.listener.grpc_listener import GrpcListener
-from rostra.common.listener.rated_methods import with_rates
+from rostra.common.listener.rate_limited_methods import with_rates
 from rostra.common.listener.rates import Rates, RateSettings
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import OneServer

@@ -12,7 +12,7 @@ import pytest
 
 from rostra.agent import housekeeping
 from rostra.common.telemetry import garbage
-from rostra.common.telemetry.garbage import ALL_S, OLD_S, PATIENCE, YOUNG_S, Garbage
+from rostra.common.telemetry.garbage import BUSY_FACTOR, FULL_INTERVAL_S, UNFREEZE_INTERVAL_S, YOUNG_INTERVAL_S, CollectionScheduler
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.ci
@@ -49,32 +49,32 @@ def dead_among_those_set_aside() -> weakref.ref[Cycle]:
 
 
 def test_an_idle_process_looks_at_the_oldest_generation_every_minute() -> None:
-    dead, minder = dead_in_the_oldest_generation(), Garbage(0.0)
-    minder.collect_due(YOUNG_S, 0.0)
+    dead, minder = dead_in_the_oldest_generation(), CollectionScheduler(0.0)
+    minder.collect_due(YOUNG_INTERVAL_S, 0.0)
     assert dead() is not None
-    minder.collect_due(OLD_S, 0.0)
+    minder.collect_due(FULL_INTERVAL_S, 0.0)
     assert dead() is None
 
 
 def test_a_busy_one_is_not_held_up_but_not_spared_for_ever() -> None:
-    dead, minder = dead_in_the_oldest_generation(), Garbage(0.0)
-    minder.collect_due(OLD_S, 1.0)
+    dead, minder = dead_in_the_oldest_generation(), CollectionScheduler(0.0)
+    minder.collect_due(FULL_INTERVAL_S, 1.0)
     assert dead() is not None
-    minder.collect_due(OLD_S * PATIENCE, 1.0)
+    minder.collect_due(FULL_INTERVAL_S * BUSY_FACTOR, 1.0)
     assert dead() is None
 
 
 def test_one_that_grows_looks_at_it_early_so_that_no_collection_has_all_new_objects() -> None:
-    minder, dead = Garbage(0.0), dead_in_the_oldest_generation()
+    minder, dead = CollectionScheduler(0.0), dead_in_the_oldest_generation()
     minder.collect_due(1.0, 1.0)
     assert dead() is None
 
 
 def test_what_was_set_aside_has_its_turn() -> None:
-    minder, dead = Garbage(0.0), dead_among_those_set_aside()
-    minder.collect_due(OLD_S, 0.0)
+    minder, dead = CollectionScheduler(0.0), dead_among_those_set_aside()
+    minder.collect_due(FULL_INTERVAL_S, 0.0)
     assert dead() is not None
-    minder.collect_due(ALL_S, 0.0)
+    minder.collect_due(UNFREEZE_INTERVAL_S, 0.0)
     assert dead() is None
 
 
@@ -83,18 +83,18 @@ def test_much_that_lives_is_set_aside_and_little_is_not(monkeypatch: pytest.Monk
         return not any(each is living for each in gc.get_objects())
 
     living = Cycle()
-    minder = Garbage(0.0)
+    minder = CollectionScheduler(0.0)
     monkeypatch.setattr(garbage, "LONG_S", 1e9)
-    minder.collect_due(OLD_S, 0.0)
+    minder.collect_due(FULL_INTERVAL_S, 0.0)
     assert not is_frozen()
     monkeypatch.setattr(garbage, "LONG_S", 0.0)
-    minder.collect_due(2 * OLD_S, 0.0)
+    minder.collect_due(2 * FULL_INTERVAL_S, 0.0)
     assert is_frozen()
 
 
 async def test_a_running_process_does_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(housekeeping, "LAG_PERIOD_S", 0.001)
-    monkeypatch.setattr(garbage, "OLD_S", 0.0)
+    monkeypatch.setattr(garbage, "FULL_INTERVAL_S", 0.0)
     dead = dead_in_the_oldest_generation()
     watching = asyncio.create_task(housekeeping.run_housekeeping(dict))
     await until(lambda: dead() is None)

@@ -28,7 +28,7 @@ async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(
                 taken.extend(entry.data for entry in entries)
             return is_free
 
-        consensus.deliver_by(take)
+        consensus.deliver_directly(take)
         await consensus.propose([b"a", b"b"])
         while taken != [b"a", b"b"]:  # noqa: ASYNC110 (the driver's next turns deliver them)
             await asyncio.sleep(0)

@@ -75,7 +75,7 @@ each_fault = pytest.mark.parametrize(
 
 
 def reported() -> list[str]:
-    return [each.details for each in troubles.present() if each.kind == "not_applying"]
+    return [each.details for each in troubles.active() if each.kind == "not_applying"]
 
 
 @each_fault

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.common.listener.gate import Standing
+from rostra.common.listener.gate import PeerStatus
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.service.tickets import OLD_S, TICKET_KEY, TicketCheck, Tickets
@@ -43,14 +43,14 @@ class Cluster:
         assert tickets is not None
         return tickets
 
-    async def call(self, ticket: str | None = None) -> Standing:
+    async def call(self, ticket: str | None = None) -> PeerStatus:
         metadata = () if ticket is None else ((TICKET_KEY, ticket),)
         return await self.check.standing(SimpleNamespace(invocation_metadata=lambda: metadata))
 
 
 async def test_a_server_is_recognised_and_asked_only_once() -> None:
     cluster = Cluster()
-    assert [await cluster.call(cluster.of("a").to("own")) for _ in range(3)] == [Standing.YES] * 3
+    assert [await cluster.call(cluster.of("a").to("own")) for _ in range(3)] == [PeerStatus.YES] * 3
     assert cluster.asked.count(("a", "")) == 1
 
 
@@ -58,27 +58,27 @@ async def test_nothing_that_a_stranger_can_learn_is_a_ticket() -> None:
     cluster = Cluster()
     a = cluster.of("a")
     for ticket in (None, "", a.digest_for("own").hex(), a.to("b"), a.to(""), Tickets().to("own")):
-        assert await cluster.call(ticket) is Standing.NO
+        assert await cluster.call(ticket) is PeerStatus.NO
 
 
 async def test_a_restart_ends_the_former_ticket_and_so_does_a_removal() -> None:
     cluster = Cluster()
     former = cluster.of("a").to("own")
-    assert await cluster.call(former) is Standing.YES
+    assert await cluster.call(former) is PeerStatus.YES
     cluster.tickets["a"] = Tickets()
     present = cluster.of("a").to("own")
-    assert (await cluster.call(present), await cluster.call(former)) == (Standing.YES, Standing.NO)
+    assert (await cluster.call(present), await cluster.call(former)) == (PeerStatus.YES, PeerStatus.NO)
     del cluster.tickets["a"]
-    assert await cluster.call(present) is Standing.NO
+    assert await cluster.call(present) is PeerStatus.NO
 
 
 async def test_no_ticket_is_needed_only_while_an_older_server_answers(caplog: pytest.LogCaptureFixture) -> None:
     cluster = Cluster()
     for tickets, down, expected in (
-        (None, set(), Standing.FOR_NOW),
-        (None, {"b"}, Standing.NO),
-        (Tickets(), set(), Standing.NO),
-        (None, set(), Standing.FOR_NOW),  # the way back
+        (None, set(), PeerStatus.FOR_NOW),
+        (None, {"b"}, PeerStatus.NO),
+        (Tickets(), set(), PeerStatus.NO),
+        (None, set(), PeerStatus.FOR_NOW),  # the way back
     ):
         cluster.tickets["b"], cluster.down = tickets, down
         cluster.now += OLD_S
@@ -90,7 +90,7 @@ async def test_another_node_at_the_address_of_a_server_does_not_count() -> None:
     cluster = Cluster()
     cluster.tickets["b"] = None
     cluster.answers_as = {"a": "other", "b": "other"}
-    assert (await cluster.call(), await cluster.call(cluster.of("a").to("own"))) == (Standing.NO, Standing.NO)
+    assert (await cluster.call(), await cluster.call(cluster.of("a").to("own"))) == (PeerStatus.NO, PeerStatus.NO)
 
 
 async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_without_their_tokens() -> None:
@@ -98,16 +98,16 @@ async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_
     cluster.silent = {"b"}
     with acting_for("of a stranger"):
         strangers = asyncio.gather(*(cluster.call("guess") for _ in range(50)))
-    assert await cluster.call(cluster.of("a").to("own")) is Standing.YES
+    assert await cluster.call(cluster.of("a").to("own")) is PeerStatus.YES
     assert not strangers.done()
     cluster.resumed.set()
-    assert set(await strangers) == {Standing.NO}
+    assert set(await strangers) == {PeerStatus.NO}
     assert sorted(cluster.asked) == [("a", ""), ("b", "")]
 
 
 async def test_a_replica_does_not_wait_for_the_other_servers():
     cluster = Cluster()
-    assert await cluster.check.standing(SimpleNamespace(invocation_metadata=tuple), needs_ticket=True) is Standing.NO
+    assert await cluster.check.standing(SimpleNamespace(invocation_metadata=tuple), needs_ticket=True) is PeerStatus.NO
     assert cluster.asked == []
     server = SimpleNamespace(invocation_metadata=lambda: [(TICKET_KEY, cluster.of("a").to("own"))])
-    assert await cluster.check.standing(server, needs_ticket=True) is Standing.YES
+    assert await cluster.check.standing(server, needs_ticket=True) is PeerStatus.YES

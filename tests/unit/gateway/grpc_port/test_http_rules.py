@@ -14,7 +14,7 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from rostra.agent.compose.gateway import grpc_settings
 from rostra.common.listener.forward import SERVICES
-from rostra.common.listener.rated_methods import OPERATIONS
+from rostra.common.listener.rate_limited_methods import OPERATIONS
 from rostra.common.listener.rates import Operation
 from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.rpc.handlers import Handlers

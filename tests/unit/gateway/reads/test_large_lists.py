@@ -157,7 +157,7 @@ async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tig
 
 
 async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkeypatch):
-    monkeypatch.setattr(topic_lists, "SMALL", 20)
+    monkeypatch.setattr(topic_lists, "SMALL_TOPIC_ENTRIES", 20)
     await roomy.get("nodes/")
     first = await roomy.get("health_state/any")
     assert roomy.hub.stats()["views"]["topics"] == "1"
@@ -187,8 +187,8 @@ def very_large(monkeypatch):
     selected, select = [], Selector.pages
     monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
     monkeypatch.setattr(large, "LARGE_THRESHOLD", 5)
-    monkeypatch.setattr(topic_lists, "SMALL", 5)
-    monkeypatch.setattr("rostra.common.role_clients.topic_lists.SMALL", 5)
+    monkeypatch.setattr(topic_lists, "SMALL_TOPIC_ENTRIES", 5)
+    monkeypatch.setattr("rostra.common.role_clients.topic_lists.SMALL_TOPIC_ENTRIES", 5)
     return selected
 
 

@@ -183,7 +183,7 @@ async def test_a_check_that_is_left_out_is_a_trouble_and_removes_no_service() ->
     servers = Servers(replace(PORT, status=CRITICAL, definition=replace(PORT.definition, deregister_critical_service_after_s=1)))
     async with running(servers, max_checks=0):
         await asyncio.sleep(10)
-        assert "runner_full" in [each.kind for each in troubles.present()]
+        assert "runner_full" in [each.kind for each in troubles.active()]
     assert servers.store.services_on("db")
 
 

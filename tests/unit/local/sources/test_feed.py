@@ -107,7 +107,7 @@ async def living(cluster: Cluster | None = None, directory: Path | None = None) 
 
 
 def present() -> dict[str, str]:
-    return {each.kind: each.details for each in troubles.present()}
+    return {each.kind: each.details for each in troubles.active()}
 
 
 @in_virtual_time

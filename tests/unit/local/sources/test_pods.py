@@ -188,12 +188,14 @@ class World(Api):
             if self.is_down and path == SLICES:
                 raise ConnectionRefusedError("refused")
 
-    async def watch(self, path: str, query: Mapping[str, str], kind: type[Any], version: str, take: Callable[[Any, bool], None]) -> str:
+    async def watch(
+        self, path: str, query: Mapping[str, str], kind: type[Any], version: str, on_change: Callable[[Any, bool], None]
+    ) -> str:
         self.versions.append(version)
         while not isinstance(event := await self.events[path].get(), str):
             if isinstance(event, Exception):
                 raise event
-            take(*event)
+            on_change(*event)
         return event
 
     def deliver(self, groups: Iterable[Group]) -> None:

@@ -10,7 +10,7 @@ import pytest
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN, Policy, Token, TokenGrants
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.history import History
+from rostra.common.model.log_position import FollowedLog
 from rostra.common.model.proto_access import shared_grants
 from rostra.common.role_clients.token_messages import TokenState, TokenStates
 from rostra.errors import Busy, NoLeader, RostraError
@@ -36,7 +36,7 @@ class Server:
 
     def __init__(self) -> None:
         self.need = lambda: None
-        self.history = History()
+        self.history = FollowedLog()
         self.watch = TokenWatch(self, self.history, 100.0)
         self.changed: list[str] = []
         self.watch.on_change = self.changed.append
@@ -123,7 +123,7 @@ async def test_a_server_that_lags_brings_back_no_right() -> None:
     await server.say("changed", "new", 20)
     await server.say("deleted", None, 20)
     assert server.changed == ["changed", "deleted"]
-    server.history.awaited = 20
+    server.history.unconfirmed_index = 20
     server.reconnect()
     await server.say("changed", "old", 15)
     assert rules_of(await server.ask("changed")) == "new"

@@ -110,7 +110,7 @@ def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(
 
 
 def test_a_server_is_left_for_a_hindrance_only_if_that_lasts() -> None:
-    agent, hindered = Agent(), Contact(known_leader=True, hindrance="it is catching up")
+    agent, hindered = Agent(), Contact(known_leader=True, barrier_problem="it is catching up")
     for report in (hindered, hindered, FRESH) * 3:
         agent.report = report
         agent.wait(1.1, lambda: agent.failover.attempts)

@@ -47,7 +47,7 @@ def test_it_outlasts_a_short_fault_but_leaves_within_the_hold_time(report, reaso
 
 def test_an_idle_service_leaves_within_ten_seconds_after_the_leaders_consensus_hangs():
     service, detection_s, interval_s = Service(), 3, 4
-    service.demand, service.report = IDLE, replace(FRESH, hindrance="no consensus", next_within_ms=1000 * interval_s)
+    service.demand, service.report = IDLE, replace(FRESH, barrier_problem="no consensus", next_within_ms=1000 * interval_s)
     service.hear()
     assert 1 < service.next_attempt_s() < 9 - detection_s - interval_s
 

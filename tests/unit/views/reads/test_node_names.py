@@ -3,7 +3,7 @@
 import itertools
 
 from rostra.common.model.catalog import Node
-from rostra.common.model.history import LogPosition, Relation
+from rostra.common.model.log_position import LogPosition, Relation
 from rostra.common.model.topics import NODES, Entry, Topic, TopicKind
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.views.reads.node_names import NodeNames

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rostra.common.loop.gathering import FULL_BATCH
+from rostra.common.loop.batching import FULL_BATCH
 from rostra.common.role_clients.messages import WriteResult
 from rostra.errors import BadRequest
 from rostra.views.streams.write_driver import MAX_WAIT_S, WriteDriver

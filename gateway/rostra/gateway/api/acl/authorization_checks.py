@@ -11,8 +11,13 @@ from functools import partial
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from rostra.common.access.authorization_checks import AuthorizationCheck, AuthorizationDecision, check_number, parse_authorization_check
-from rostra.common.access.levels import WHOLE
+from rostra.common.access.authorization_checks import (
+    AuthorizationCheck,
+    AuthorizationDecision,
+    parse_authorization_check,
+    validate_check_count,
+)
+from rostra.common.access.levels import UNNAMED
 from rostra.errors import BadRequest
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
@@ -94,7 +99,7 @@ class AuthorizationEndpoints(AclSubject):
         """Runs the authorization checks in the body against the request's token."""
         bodies = decode_body(request.body, list[QuestionBody], DECODING)
         try:
-            check_number(len(bodies))
+            validate_check_count(len(bodies))
             checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in bodies]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
@@ -138,7 +143,7 @@ def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str,
                 continue
             name, is_prefix = names[permission.resource.value], False
         yield PermissionCheck(
-            AuthorizationCheck(permission.resource, permission.level, name, is_prefix and permission.resource not in WHOLE), permission
+            AuthorizationCheck(permission.resource, permission.level, name, is_prefix and permission.resource not in UNNAMED), permission
         )
 
 
@@ -162,6 +167,6 @@ def _decision(needed: PermissionCheck, result: AuthorizationDecision) -> Decisio
         policy=result.policy,
         rule=result.rule,
         line=result.line,
-        prefix=(question.is_prefix and question.resource not in WHOLE) or UNSET,
+        prefix=(question.is_prefix and question.resource not in UNNAMED) or UNSET,
         hides=needed.permission.hides or UNSET,
     )

@@ -94,7 +94,7 @@ def _record(authority: Authority, index: int) -> RootRecord:
         serial_number=authority.serial & SERIAL_MASK,
         signing_key_id=authority.key_id.hex(":"),
         not_before=authority.not_before,
-        not_after=authority.ends,
+        not_after=authority.not_after,
         root_cert=authority.pem,
         active=authority.is_active,
         create_index=index,

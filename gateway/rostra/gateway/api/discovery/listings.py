@@ -10,7 +10,7 @@ from operator import attrgetter
 from typing import Final
 
 from rostra.common.model.conditions import NO_CONDITIONS, Conditions
-from rostra.common.model.selections import Fields, Page, Selection
+from rostra.common.model.selections import FilterFields, Page, Selection
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, Topic
 from rostra.gateway.api.discovery.records import catalog_service_record, check_record, instance_record, node_record
 from rostra.gateway.http.encoding import encode_json
@@ -30,7 +30,7 @@ def services(conditions: Conditions = NO_CONDITIONS, *, by_instances: bool = Fal
     def render(page: Page) -> bytes:
         return encode_json({summary.name: summary.tags for summary in page})
 
-    fields = Fields.CATALOG_SERVICE if by_instances else Fields.OWN
+    fields = FilterFields.CATALOG_SERVICE if by_instances else FilterFields.OWN
     return Listing(Selection(SERVICES_WITH_INSTANCES, conditions, fields), render, lambda _: "", b"{}")
 
 
@@ -38,7 +38,7 @@ def catalog_service(datacenter: str, conditions: Conditions, topic: Topic) -> Li
     def render(page: Page) -> bytes:
         return encode_json([catalog_service_record(each.node, each.service, datacenter) for each in page])
 
-    return Listing(Selection(topic, conditions, Fields.CATALOG_SERVICE, with_checks=False), render, _NODE_OF_INSTANCE)
+    return Listing(Selection(topic, conditions, FilterFields.CATALOG_SERVICE, with_checks=False), render, _NODE_OF_INSTANCE)
 
 
 def health_service(datacenter: str, conditions: Conditions, topic: Topic) -> Listing:
@@ -52,7 +52,7 @@ def service_checks(conditions: Conditions, topic: Topic) -> Listing:
     def render(page: Page) -> bytes:
         return encode_json([check_record(check) for each in page for check in each.checks])
 
-    return Listing(Selection(topic, conditions, Fields.CHECK), render, _NODE_OF_INSTANCE)
+    return Listing(Selection(topic, conditions, FilterFields.CHECK), render, _NODE_OF_INSTANCE)
 
 
 def state_checks(conditions: Conditions, topic: Topic, *, is_known: bool) -> Listing:

@@ -11,7 +11,7 @@ from typing import Final
 from rostra.common.access.levels import Resource
 from rostra.common.model.catalog import CoordinateUpdate
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.role_clients.catalog import QUICK_S, CatalogClient
+from rostra.common.role_clients.catalog import QUICK_TIMEOUT_S, CatalogClient
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import RostraError
@@ -69,7 +69,7 @@ class NodeCoordinates:
         if clock() < cached.good_until:
             return
         try:
-            cached.coordinates = await self._catalog.list_node_coordinates(QUICK_S, stored_only=True)
+            cached.coordinates = await self._catalog.list_node_coordinates(QUICK_TIMEOUT_S, stored_only=True)
             cached.good_until = clock() + KEPT_S
         except RostraError:
             cached.good_until = clock() + RETRY_S

@@ -97,7 +97,7 @@ class QueryEndpoints(Subject):
         effective_options = ReadOptions(Consistency.STALE) if is_cached else options
 
         async def run(client: QueryClient) -> Rendered:
-            result = await client.execute(name, effective_options, limit=limit, near=near, asker=asker)
+            result = await client.execute(name, effective_options, limit=limit, near=near, source=asker)
             found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
             return _rendered(await found_json(found, options.consistency), result)
 

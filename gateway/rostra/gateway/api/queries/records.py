@@ -12,7 +12,7 @@ from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.queries import PreparedQuery
-from rostra.common.role_clients.queries import Found
+from rostra.common.role_clients.queries import QueryResult
 from rostra.gateway.api.discovery.records import CheckRecord, NodeRecord, ServiceRecord, check_record, node_record, service_record
 from rostra.gateway.http.encoding import encode_json, join_list
 
@@ -145,7 +145,7 @@ def explained_json(query: PreparedQuery, consistency: Consistency) -> bytes:
     return _with_freshness(ExplainedRecord(query_record(query)), consistency)
 
 
-async def found_json(found: Found, consistency: Consistency) -> bytes:
+async def found_json(found: QueryResult, consistency: Consistency) -> bytes:
     """Encodes the result of a query. It yields to the event loop regularly, because there may be thousands."""
     nodes = [encode_json(_instance_record(each, found.datacenter)) async for each in in_slices(found.instances)]
     record = FoundRecord(found.service, Raw(join_list(nodes)), QueryDnsRecord(found.dns_ttl), found.datacenter, found.failovers)

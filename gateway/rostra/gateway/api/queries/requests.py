@@ -11,7 +11,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from msgspec import Meta, field
 
 from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
-from rostra.common.role_clients.queries import Asker
+from rostra.common.role_clients.queries import QuerySource
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.response import HttpError
@@ -127,7 +127,7 @@ def limit_of(parameters: Parameters) -> int:
     return min(max(0, int(text[:20] or 0)), MAX_LIMIT)
 
 
-def asker_of(request: Request, node: str) -> Asker:
+def asker_of(request: Request, node: str) -> QuerySource:
     """Returns the agent and the client address that a query comes from. Behind a proxy, the address is taken from ``X-Forwarded-For``."""
     forwarded = request.headers.get("x-forwarded-for", "").partition(",")[0].strip()
-    return Asker(agent=node, address=forwarded or request.client)
+    return QuerySource(agent=node, address=forwarded or request.client)

@@ -83,11 +83,11 @@ async def fetch(
     async def send(target: Target, *, is_direct: bool) -> FetchedPage:
         nonlocal through
         route = HttpRoute(urlsplit(target.origin), is_direct=is_direct)
-        through = route.through or through
+        through = route.proxy_phrase or through
         context = await on_disk(_context, authorities) if target.is_tls else None
         page = await _exchange(route, target, context, _request(route, target, token and f"{scheme} {token}", body, body_type))
-        if route.through and not target.is_tls and body is None and page.status in _PROXY_FAILURES:
-            raise ProxyError(f"{page.status_text}{route.through}")
+        if route.proxy_phrase and not target.is_tls and body is None and page.status in _PROXY_FAILURES:
+            raise ProxyError(f"{page.status_text}{route.proxy_phrase}")
         return page
 
     async def send_with_fallback(target: Target) -> FetchedPage:

@@ -23,7 +23,7 @@ from rostra.common.loop.stream_tasks import StreamTasks
 from rostra.common.rpc.batches.limits import MAX_CALLS, MAX_OPEN, MAX_REQUEST_BYTES, URGENT
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.rpc.status import CALL_FAILURES, DETAIL_KEY, NO_RESPONSE, error_from_failure, error_from_rpc, readable
+from rostra.common.rpc.status import CALL_FAILURES, DETAIL_KEY, NO_RESPONSE, error_from_failure, error_from_rpc, require_decoded
 from rostra.common.tracing.steps import STEP
 from rostra.errors import RostraError, Timeout, Unavailable
 from rostra.v1 import batch_pb2, batch_pb2_grpc
@@ -34,7 +34,7 @@ STREAM_S: Final = 30.0
 """How long a stream accepts calls. The next stream uses the then current certificates, and discovers whether the server was upgraded."""
 RENEW_SHARE: Final = 2 / 3
 """The next stream is opened after this fraction of ``STREAM_S``, because direct calls between two streams could overload a busy server."""
-MAX_UNANSWERED: Final = 4
+MAX_UNACKNOWLEDGED: Final = 4
 """The sender pauses when more messages than this have had no result yet."""
 MAX_PAUSE_S: Final = 0.25
 LOST: Final = "the server was lost during the call: connection reset"
@@ -63,13 +63,13 @@ class Batches:
                 stream.retire()
             self._channel, self._stream, self._called_at = channel, None, -math.inf
         elif stream is not None and not stream.is_retired:
-            if stream.ends_soon and stream.has_room and self._next is None:
+            if stream.needs_renewal and stream.has_room and self._next is None:
                 self._next = self._open(channel)
             return stream if stream.has_room else None
         if isinstance(channel, aio.Channel) and not isinstance(channel, InProcessChannel):
             loop = asyncio.get_running_loop()
-            self._stream, before, self._called_at = None, self._called_at, loop.time()
-            if self._called_at - before < BUSY_S:
+            self._stream, previous_call_at, self._called_at = None, self._called_at, loop.time()
+            if self._called_at - previous_call_at < BUSY_S:
                 self._stream = self._open(channel)
         return None
 
@@ -94,7 +94,7 @@ class BatchStream:
     def __init__(self, channel: aio.Channel) -> None:
         self.is_retired = False
         """Whether the stream accepts no more calls. It closes after the last one finishes."""
-        self.ends_soon = False
+        self.needs_renewal = False
         self._stub: Any = batch_pb2_grpc.BatchServiceStub(channel)
         self._is_open = False
         self._numbers = count(1)
@@ -102,9 +102,9 @@ class BatchStream:
         self._urgent: dict[int, batch_pb2.CarriedCall] = {}
         self._unsent: dict[int, batch_pb2.CarriedCall] = {}
         self._cancelled: list[int] = []
-        self._unanswered: deque[tuple[int, float]] = deque()
+        self._unacknowledged: deque[tuple[int, float]] = deque()
         """The first call number and the send time of each message that the server may not have read yet."""
-        self._news = asyncio.Event()
+        self._wake_sender = asyncio.Event()
         self._deadlines: Deadlines[int] = Deadlines(lambda number: self._fail(number, Timeout(NO_RESPONSE)))
 
     @property
@@ -117,15 +117,15 @@ class BatchStream:
         try:
             result = await self._results[number]
             if result.ticket:
-                async with aclosing(self._rest(result.ticket, timeout_s)) as rest:
+                async with aclosing(self._fetch_rest(result.ticket, timeout_s)) as rest:
                     responses = [response async for response in rest]
             else:
                 is_done, responses = True, result.answers[:]
                 if result.code:
                     raise _error(result)
-            return readable(responses[0] if responses else None)
+            return require_decoded(responses[0] if responses else None)
         finally:
-            self._end(number, is_done=is_done)
+            self._finish_call(number, is_done=is_done)
 
     async def stream_responses(self, path: str, request: bytes) -> AsyncGenerator[bytes, None]:
         """Yields the responses of a streaming method that finishes on its own. The first responses arrive together. The caller must start
@@ -139,35 +139,35 @@ class BatchStream:
             if result.code:
                 raise _error(result)
             if result.ticket:
-                async with aclosing(self._rest(result.ticket, None)) as rest:
+                async with aclosing(self._fetch_rest(result.ticket, None)) as rest:
                     async for response in rest:
                         yield response
         finally:
-            self._end(number, is_done=is_done)
+            self._finish_call(number, is_done=is_done)
 
     def retire(self) -> None:
         self.is_retired = True
-        self._news.set()
+        self._wake_sender.set()
 
     async def run(self) -> None:
         """Runs the stream until it closes. If the server has no ``BatchService``, calls are made directly for ``STREAM_S``."""
         loop = asyncio.get_running_loop()
         timer, renew_at = loop.call_later(STREAM_S, self.retire), loop.time() + STREAM_S * RENEW_SHARE
-        call, why, is_offered = None, LOST, True
+        call, reason, is_offered = None, LOST, True
         try:
             call = self._stub.Carry()
             async with StreamTasks() as tasks:
                 tasks.start(self._send(call), "batches of calls")
                 async for message in call:
                     self._is_open = True
-                    self.ends_soon = loop.time() > renew_at
-                    for result in readable(message).results:
-                        while self._unanswered and self._unanswered[0][0] <= result.number:
-                            self._unanswered.popleft()
+                    self.needs_renewal = loop.time() > renew_at
+                    for result in require_decoded(message).results:
+                        while self._unacknowledged and self._unacknowledged[0][0] <= result.number:
+                            self._unacknowledged.popleft()
                         if (waiting := self._results.get(result.number)) is not None and not waiting.done():
                             waiting.set_result(result)
         except aio.AioRpcError as error:
-            why, is_offered = f"{LOST} (gRPC says: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
+            reason, is_offered = f"{LOST} (gRPC says: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
         except (aio.UsageError, Unavailable):
             pass  # the channel is closed, or the responses cannot be read: direct calls will say so
         finally:
@@ -177,7 +177,7 @@ class BatchStream:
                 self.retire()
             self._deadlines.clear()
             for number in self._results:
-                self._fail(number, Unavailable(why))
+                self._fail(number, Unavailable(reason))
             if call is not None:
                 call.cancel()
 
@@ -191,16 +191,16 @@ class BatchStream:
         try:
             while self._results or not self.is_retired:
                 if not (self._urgent or self._unsent or self._cancelled):
-                    self._news.clear()
-                    await self._news.wait()
+                    self._wake_sender.clear()
+                    await self._wake_sender.wait()
                     continue
                 calls = [self._urgent.pop(number) for number in list(islice(self._urgent, MAX_CALLS))]
                 calls += [self._unsent.pop(number) for number in list(islice(self._unsent, MAX_CALLS - len(calls)))]
                 cancelled, self._cancelled = self._cancelled, []
-                self._unanswered.extend((first.number, clock()) for first in calls[:1])
+                self._unacknowledged.extend((first.number, clock()) for first in calls[:1])
                 await call.write(batch_pb2.CarryRequest(calls=calls, cancelled=cancelled))
-                if len(calls) < MAX_CALLS and len(self._unanswered) > MAX_UNANSWERED:
-                    await asyncio.sleep(min((clock() - self._unanswered[0][1]) / MAX_UNANSWERED, MAX_PAUSE_S))
+                if len(calls) < MAX_CALLS and len(self._unacknowledged) > MAX_UNACKNOWLEDGED:
+                    await asyncio.sleep(min((clock() - self._unacknowledged[0][1]) / MAX_UNACKNOWLEDGED, MAX_PAUSE_S))
         except (aio.AioRpcError, asyncio.InvalidStateError):
             return  # the reader gets the reason
         call.cancel()
@@ -219,14 +219,14 @@ class BatchStream:
         self._results[number] = loop.create_future()
         if timeout_s:
             self._deadlines.add(number, loop.time() + timeout_s)
-        self._news.set()
+        self._wake_sender.set()
         return number
 
     def _fail(self, number: int, error: RostraError) -> None:
         if not (waiting := self._results[number]).done():
             waiting.set_exception(error)
 
-    def _end(self, number: int, *, is_done: bool) -> None:
+    def _finish_call(self, number: int, *, is_done: bool) -> None:
         """Forgets a call. Unless the server has finished it (``is_done``), the call is cancelled there, or dropped if it is still
         unsent."""
         del self._results[number]
@@ -234,15 +234,15 @@ class BatchStream:
         if not is_done and self._urgent.pop(number, None) is None and self._unsent.pop(number, None) is None:
             self._cancelled.append(number)
         if self._cancelled or self.is_retired:
-            self._news.set()
+            self._wake_sender.set()
 
-    async def _rest(self, ticket: bytes, timeout_s: float | None) -> AsyncGenerator[bytes, None]:
+    async def _fetch_rest(self, ticket: bytes, timeout_s: float | None) -> AsyncGenerator[bytes, None]:
         """Yields the responses that did not fit into a call's result. ``ticket`` is the server's handle for them."""
         call = None
         try:
             call = self._stub.FetchRest(batch_pb2.FetchRestRequest(ticket=ticket), timeout=timeout_s)
             async for message in call:
-                yield readable(message).answer
+                yield require_decoded(message).answer
         except CALL_FAILURES as failure:
             raise error_from_failure(failure) from None
         finally:

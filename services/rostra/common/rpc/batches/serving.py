@@ -47,10 +47,10 @@ def with_batches(handlers: Handlers, services: Collection[str]) -> Handlers:
 
     Pass a listener's final table, because a check that is added later would not apply in a batch.
     """
-    carried = {path: each for path, each in handlers.methods.items() if path.split("/")[1] in services and not each.request_streaming}
+    batchable = {path: each for path, each in handlers.methods.items() if path.split("/")[1] in services and not each.request_streaming}
     served = Handlers(handlers.methods)
-    if carried:
-        served.add(batch_pb2_grpc.add_BatchServiceServicer_to_server, BatchServicer(Handlers(carried)))
+    if batchable:
+        served.add(batch_pb2_grpc.add_BatchServiceServicer_to_server, BatchServicer(Handlers(batchable)))
     return served
 
 
@@ -131,15 +131,15 @@ class _Stream:
             for number in request.cancelled:
                 if (call := self._calls.get(number)) is not None:
                     call.task.cancel()
-            await self._until_open(MAX_OPEN - len(request.calls))
+            await self._wait_for_room(MAX_OPEN - len(request.calls))
             await self.listener.take_turn(len(request.calls))
             for carried in request.calls:
                 if carried.number in self._calls:
                     raise BadRequest(f"call {carried.number} is still open", field="number")
                 self._calls[carried.number] = _Call(self, carried)
-        await self._until_open(0)
+        await self._wait_for_room(0)
 
-    async def _until_open(self, most: int) -> None:
+    async def _wait_for_room(self, most: int) -> None:
         while len(self._calls) + len(self._results) > most:
             self._has_room.clear()
             await self._has_room.wait()
@@ -190,11 +190,11 @@ class _Call:
         self._deadline = loop.time() + carried.timeout_ms / 1000 if carried.timeout_ms else None
         self.rest: Pipe[bytes] | None = None
         """The responses that did not fit into the result."""
-        self.status: _Status | None = _GIVEN_UP
+        self.status: _Status | None = _CANCELLED
         """The call's final status. It is None only after the method has succeeded, so that a partial list is never taken for a complete
         one."""
         self.task = loop.create_task(self._run(listener.methods.get(path), carried.request, carried.trace))
-        self.task.add_done_callback(self._ended)
+        self.task.add_done_callback(self._on_task_done)
         listener.running += 1
         if self._deadline is not None:
             listener.deadlines.add(self, self._deadline)
@@ -272,7 +272,7 @@ class _Call:
         await self.rest.send(response)
 
     def _finish(self, status: _Status | None) -> None:
-        if self.status is not _GIVEN_UP:  # already finished
+        if self.status is not _CANCELLED:  # already finished
             return
         self.status = status
         if self.rest is not None:
@@ -283,13 +283,13 @@ class _Call:
             self._result.detail = next((value for key, value in status.trailing if key == DETAIL_KEY), b"")
         self._stream.send(self._result, is_urgent=self._is_urgent)
 
-    def _ended(self, _: object) -> None:
+    def _on_task_done(self, _: object) -> None:
         listener = self._stream.listener
         listener.running -= 1
         listener.deadlines.discard(self)
         listener.unfetched.pop(self._result.ticket, None)
-        self._finish(_GIVEN_UP)  # a method is also cancelled if the channel on which it forwarded the call closes
+        self._finish(_CANCELLED)  # a method is also cancelled if the channel on which it forwarded the call closes
         self._stream.forget(self._result.number)
 
 
-_GIVEN_UP: Final = _Status(grpc.StatusCode.CANCELLED, "the call was cancelled")
+_CANCELLED: Final = _Status(grpc.StatusCode.CANCELLED, "the call was cancelled")

@@ -6,14 +6,14 @@ import threading
 import pytest
 
 from rostra.common.files.disk_threads import MAX_THREADS, on_disk
-from rostra.common.files.late_writes import LateWrites
+from rostra.common.files.write_behind import WriteBehindQueue
 from rostra.common.model.catalog import HealthStatus
 from rostra.local.ttl_states import TtlStates
 
 
 @pytest.mark.ci
 async def test_heartbeats_do_not_wait_for_a_stalled_disk_and_the_last_state_wins(tmp_path):
-    writes, thawed = LateWrites(), threading.Event()
+    writes, thawed = WriteBehindQueue(), threading.Event()
     states = TtlStates(tmp_path, schedule=writes.schedule)
     states.keep("gone", HealthStatus.PASSING, "", 9.0)
     writes.schedule("frozen", thawed.wait)

@@ -15,7 +15,7 @@ from rostra.common.model.catalog import ServiceInstance
 _MAX_PORT: Final = 65535
 _PLAIN: Final = re.compile(r"[0-9A-Za-z._-]*")
 """The usual case: an address that is already plain."""
-_DRESSED: Final = re.compile(
+_URL_OR_HOST_PORT: Final = re.compile(
     r"(?P<scheme>[A-Za-z][A-Za-z0-9+.-]*://)?"
     r"(?:\[(?P<ipv6>[0-9A-Fa-f:.]+(?:%[0-9A-Za-z._-]+)?)\]|(?P<host>[0-9A-Za-z_](?:[0-9A-Za-z._-]*[0-9A-Za-z_])?\.?))"
     r"(?::(?P<port>[0-9]{1,5}))?"
@@ -48,7 +48,7 @@ def plain_address(text: str) -> tuple[str, int]:
     unspecified address (``0.0.0.0``, ``::``) also stays as it is, because no client can connect to it."""
     if _PLAIN.fullmatch(text):
         return text, 0
-    found = _DRESSED.fullmatch(text.strip())
+    found = _URL_OR_HOST_PORT.fullmatch(text.strip())
     if found is None:
         return text, 0
     host, port = found["ipv6"] or found["host"], int(found["port"] or 0)

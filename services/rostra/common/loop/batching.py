@@ -10,17 +10,18 @@ from typing import Final
 FULL_BATCH: Final = 32
 """The batch size at which waiting stops. A message costs about as much as ten requests, so larger batches would save little, and add
 latency."""
-CLIENT_TURNS: Final = 6
+CLIENT_ITERATIONS: Final = 6
 """The event loop iterations that it takes for a response to be sent, and for the client's next request to reach the queue."""
-BUSY_S: Final = 0.005
+MAX_WAIT_S: Final = 0.005
 """The longest wait for a batch, because iterations can be long in a busy process."""
 
 
-async def gather(waiting: Callable[[], int], expected: int = FULL_BATCH, quiet_turns: int = 1) -> None:
-    """Yields to the event loop until ``waiting`` returns ``expected``, or has not grown for ``quiet_turns`` iterations. Never sleeps."""
+async def wait_for_batch(waiting: Callable[[], int], expected: int = FULL_BATCH, quiet_iterations: int = 1) -> None:
+    """Yields to the event loop until ``waiting`` returns ``expected``, or has not grown for ``quiet_iterations`` iterations. Never
+    sleeps."""
     clock = asyncio.get_running_loop().time
-    seen, quiet, end = waiting(), 0, clock() + BUSY_S
-    while seen < min(expected, FULL_BATCH) and quiet < quiet_turns and clock() < end:
+    seen, quiet, end = waiting(), 0, clock() + MAX_WAIT_S
+    while seen < min(expected, FULL_BATCH) and quiet < quiet_iterations and clock() < end:
         await asyncio.sleep(0)
         count = waiting()
         seen, quiet = (count, 0) if count > seen else (seen, quiet + 1)
@@ -42,5 +43,5 @@ class ReturningClients:
         """Waits for the expected requests. Call it before each message. A single client does not wait."""
         if waiting := self._waiting():
             if waiting < self._expected:
-                await gather(self._waiting, self._expected, CLIENT_TURNS)
+                await wait_for_batch(self._waiting, self._expected, CLIENT_ITERATIONS)
             self._expected = 0

@@ -9,7 +9,7 @@ from typing import Final
 
 from rostra.common.files.disk_threads import on_disk
 
-PATIENCE_S: Final = 0.5
+STALL_TIMEOUT_S: Final = 0.5
 """A disk that takes longer than this for writes without fsync counts as stalled, and callers stop waiting for it."""
 
 Write = Callable[[], None]
@@ -23,24 +23,24 @@ def write_now(file: Hashable, write: Write) -> None:
     write()
 
 
-class LateWrites:
+class WriteBehindQueue:
     """Performs the pending writes, one batch at a time. While the disk hangs, it keeps only the latest write for each file."""
 
     def __init__(self) -> None:
-        self._next: dict[Hashable, Write] = {}
+        self._pending: dict[Hashable, Write] = {}
         self._batch: asyncio.Future[None] | None = None
         self._is_stalled = False
 
     def schedule(self, file: Hashable, write: Write) -> None:
-        self._next[file] = write
+        self._pending[file] = write
         if self._batch is None:
             self._start_batch()
 
     async def settle(self) -> None:
         """Waits for the writes scheduled so far, unless the disk is stalled."""
-        for _ in range(2 if self._next else 1):
+        for _ in range(2 if self._pending else 1):
             if (batch := self._batch) is not None and not self._is_stalled:
-                await asyncio.wait([batch], timeout=PATIENCE_S)
+                await asyncio.wait([batch], timeout=STALL_TIMEOUT_S)
                 self._is_stalled = not batch.done()
 
     async def finish(self) -> None:
@@ -51,9 +51,9 @@ class LateWrites:
     def _start_batch(self, ended: object = None) -> None:
         self._batch = None
         self._is_stalled = False
-        if self._next:
-            self._batch = on_disk(_write_all, self._next.values())
-            self._next = {}
+        if self._pending:
+            self._batch = on_disk(_write_all, self._pending.values())
+            self._pending = {}
             self._batch.add_done_callback(self._start_batch)
 
 

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from rostra.common.loop import gathering
-from rostra.common.loop.gathering import CLIENT_TURNS, FULL_BATCH, ReturningClients, gather
+from rostra.common.loop import batching
+from rostra.common.loop.batching import CLIENT_ITERATIONS, FULL_BATCH, ReturningClients, wait_for_batch
 from tests.support.virtual_time import in_virtual_time
 
 
@@ -30,7 +30,7 @@ async def test_a_sequential_client_never_waits():
         clients.note_completed(1)
 
 
-@pytest.mark.parametrize(("returning", "turns"), [(2, 4), (0, CLIENT_TURNS)])
+@pytest.mark.parametrize(("returning", "turns"), [(2, 4), (0, CLIENT_ITERATIONS)])
 @in_virtual_time
 async def test_a_message_waits_briefly_for_the_clients_of_the_last_one(returning, turns):
     queue = ["request"] * 8
@@ -40,10 +40,10 @@ async def test_a_message_waits_briefly_for_the_clients_of_the_last_one(returning
     assert turns_of(clients.wait()) == 0
 
 
-@pytest.mark.parametrize(("turn_s", "turns"), [(0, FULL_BATCH), (gathering.BUSY_S, 1)])
+@pytest.mark.parametrize(("turn_s", "turns"), [(0, FULL_BATCH), (batching.MAX_WAIT_S, 1)])
 @in_virtual_time
 async def test_endless_arrivals_cannot_hold_a_message_back(monkeypatch, turn_s, turns):
     queue = []
     with monkeypatch.context() as patch:
         patch.setattr(asyncio.get_running_loop(), "time", lambda: len(queue) * turn_s)
-        assert turns_of(gather(queue.__len__), lambda: queue.append("request")) == turns
+        assert turns_of(wait_for_batch(queue.__len__), lambda: queue.append("request")) == turns

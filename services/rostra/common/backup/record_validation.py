@@ -36,7 +36,7 @@ MAY_LOSE_EFFECTS: Final = frozenset({Token, Role, AuthMethod, BindingRule})
 """The types for which ``lost_effects`` can find something."""
 
 
-class Soundness:
+class RecordValidator:
     """Validates the records of one file, in their order. It remembers the names of nodes, services and sessions, but no keys."""
 
     def __init__(self) -> None:
@@ -169,6 +169,6 @@ def _require_names(*names: str) -> None:
     _require(SEPARATOR not in "".join(names), "its name has a NUL character")
 
 
-def _require(holds: bool, problem: str) -> None:
-    if not holds:
+def _require(condition: bool, problem: str) -> None:
+    if not condition:
         raise BadRequest(problem)

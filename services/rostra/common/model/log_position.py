@@ -53,7 +53,7 @@ class Timeline:
         """Records the stamp of the last applied entry, before the next one is applied."""
         self._stamps.append(stamp)
 
-    def nearest(self, index: int, last: LogPosition) -> LogPosition:
+    def closest(self, index: int, last: LogPosition) -> LogPosition:
         """Returns the entry with this index, or else the closest one that is remembered."""
         back = min(last.index - index, len(self._stamps))
         return LogPosition(last.index - back, self._stamps[-back]) if back > 0 else last
@@ -64,23 +64,23 @@ class Timeline:
             return Relation.SAME
         if position.index > last.index:
             return Relation.OTHER if 0 < position.stamp < last.stamp else Relation.AHEAD
-        known = self.nearest(position.index, last)
+        known = self.closest(position.index, last)
         if known.index != position.index or not position.stamp:
             return Relation.OTHER if known.stamp < position.stamp else Relation.UNKNOWN
         return Relation.SAME if known.stamp == position.stamp else Relation.OTHER
 
 
-class History:
+class FollowedLog:
     """The hub's record of which log its views follow.
 
-    Two views with the same ``name`` and index show the same state. No view reflects an entry after ``position``. ``awaited`` is the index
-    of ``position`` until the current server has shown that it has reached it, and then 0.
+    Two views with the same ``name`` and index show the same state. No view reflects an entry after ``position``. ``unconfirmed_index`` is
+    the index of ``position`` until the current server has shown that it has reached it, and then 0.
     """
 
     def __init__(self) -> None:
         self.name = ""
         self.position = LogPosition()
-        self.awaited = 0
+        self.unconfirmed_index = 0
         self._count = 0
         self._former_index = 0
 
@@ -94,17 +94,17 @@ class History:
         """Whether an earlier log had reached this index, and the current one has not."""
         return self.position.index < index <= self._former_index
 
-    def opened(self) -> None:
+    def on_stream_opened(self) -> None:
         """Notes that a new stream was opened, whose server has yet to confirm the position."""
-        self.awaited = self.position.index
+        self.unconfirmed_index = self.position.index
 
     def reached(self, position: LogPosition) -> None:
         """Records the server's position. Call it before applying the messages that reflect that position."""
-        if position.index >= self.awaited:
-            self.awaited = 0
+        if position.index >= self.unconfirmed_index:
+            self.unconfirmed_index = 0
         if position.index > self.position.index or (position.index == self.position.index and position.stamp):
             self.position = position
 
-    def is_lost(self, barrier_index: int) -> bool:
+    def is_rolled_back(self, barrier_index: int) -> bool:
         """Whether the response to a barrier on this stream proves that the log was rolled back."""
-        return barrier_index < self.awaited
+        return barrier_index < self.unconfirmed_index

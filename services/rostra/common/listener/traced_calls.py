@@ -17,11 +17,13 @@ from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.common.tracing.steps import SPANS, STEP, Step, start_step
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept, parts
 
-_OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS")
+_SERVER_ERROR_CODES: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS")
 """The codes that OpenTelemetry counts as errors of a server's span."""
 
 
-def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool) -> grpc.RpcMethodHandler[Any, Any] | None:
+def traced_handler(
+    path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool
+) -> grpc.RpcMethodHandler[Any, Any] | None:
     """Returns a tracing wrapper around the handler for one call, or None if the call is not traced. At the public listener, the call is a
     span of the gateway, and may start a trace."""
     request_id = parent = state = ""
@@ -50,8 +52,8 @@ def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is
             if step.span is None:
                 step.end(traced_context.error)
             else:
-                about = {"rpc.system.name": "grpc", "rpc.method": name, "rpc.response.status_code": traced_context.error or "OK"}
-                step.end(traced_context.error if traced_context.error in _OF_SERVER else "", **about)
+                attributes = {"rpc.system.name": "grpc", "rpc.method": name, "rpc.response.status_code": traced_context.error or "OK"}
+                step.end(traced_context.error if traced_context.error in _SERVER_ERROR_CODES else "", **attributes)
 
     async def unary(request: Any, context: Any) -> Any:
         with step_of(context) as traced_context:
@@ -72,12 +74,12 @@ class _TracedContext:
     def __init__(self, context: Any, request_id: str) -> None:
         self.error = ""
         self._context = context
-        self._named = ((ID_KEY, request_id),) if request_id else ()
-        context.set_trailing_metadata(self._named)
+        self._id_metadata = ((ID_KEY, request_id),) if request_id else ()
+        context.set_trailing_metadata(self._id_metadata)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._context, name)
 
     async def abort(self, code: grpc.StatusCode, details: str = "", trailing_metadata: Iterable[tuple[str, Any]] = ()) -> None:
         self.error = code.name
-        await self._context.abort(code, details, (*(item for item in trailing_metadata if item[0] != ID_KEY), *self._named))
+        await self._context.abort(code, details, (*(item for item in trailing_metadata if item[0] != ID_KEY), *self._id_metadata))

@@ -25,7 +25,7 @@ from rostra.v1 import catalog_pb2, catalog_stream_pb2, common_pb2
 OPERATIONS: Final = {path: row.operation for path, row in ROWS.items() if row.operation is not None}
 WRITE_STREAM: Final = "/rostra.v1.CatalogStreamService/Write"
 """The stream on which a hub sends its writes. They are counted one by one, in ``admit_write``."""
-_OF_ANTI_ENTROPY: Final = ("register", "deregister", "group")
+_ANTI_ENTROPY_COMMANDS: Final = ("register", "deregister", "group")
 QUEUED: Final = frozenset(
     f"/rostra.v1.{service}/{method}"
     for service, methods in {
@@ -47,7 +47,7 @@ def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handle
     """Returns the methods wrapped with the limits. ``for_clients`` means that applications use this listener, not other agents."""
     rated = Handlers(handlers.methods)
     for path in rated.methods.keys() & {*OPERATIONS, WRITE_STREAM}:
-        rated.methods[path] = _rated(path, rated.methods[path], rates, for_clients)
+        rated.methods[path] = _rate_limited(path, rated.methods[path], rates, for_clients)
     return rated
 
 
@@ -60,8 +60,8 @@ def admit_write(write: catalog_stream_pb2.Write) -> None:
     listener = _LISTENER.get()
     if listener is not None and listener[0].is_on:
         rates, for_clients = listener
-        if for_clients or write.client or write.command.WhichOneof("kind") not in _OF_ANTI_ENTROPY or client_addresses()[1]:
-            rates.admit(Operation.WRITE, of_own_client=for_clients)
+        if for_clients or write.client or write.command.WhichOneof("kind") not in _ANTI_ENTROPY_COMMANDS or client_addresses()[1]:
+            rates.admit(Operation.WRITE, is_direct_client=for_clients)
 
 
 def queue_for(write: catalog_stream_pb2.Write) -> WriteQueue | None:
@@ -88,14 +88,14 @@ def _size_and_datacenter(request: Any) -> tuple[int, str]:
         return len(data), ""
 
 
-def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.RpcMethodHandler[Any, Any]:
+def _rate_limited(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.RpcMethodHandler[Any, Any]:
     behaviour = behaviour_of(handler)
 
     async def admit(request: Any, context: Any) -> None:
         operation = OPERATIONS[path]
         try:
             rates.admit(
-                Operation.STALE_READ if operation is Operation.READ and _is_stale(request) else operation, of_own_client=for_clients
+                Operation.STALE_READ if operation is Operation.READ and _is_stale(request) else operation, is_direct_client=for_clients
             )
         except Busy as error:
             await refuse(path, error, context)
