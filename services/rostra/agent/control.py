@@ -29,7 +29,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.system import MAXRSS_UNIT_BYTES
-from rostra.config.effective import described
+from rostra.config.effective import as_debug_config
 from rostra.config.roles import WITHOUT_LISTENER
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1.agent_pb2 import StreamLogsResponse
@@ -64,7 +64,7 @@ class Control:
         self._stop_task: asyncio.Task[None] | None = None
 
     def config_json(self) -> str:
-        return described(self._process.reloader.loaded)
+        return as_debug_config(self._process.reloader.loaded)
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads all processes of the node. If this one refuses the files, nothing changes anywhere."""

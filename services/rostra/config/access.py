@@ -14,9 +14,9 @@ from rostra.config.rows.security import OLD_NAMES
 from rostra.config.values import shown
 
 
-def settle_access(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_access(merged: Merged, diagnostics: Diagnostics) -> None:
     """Decides the effective values of the ``acl`` block."""
-    _rename(merged, diagnostics)
+    _apply_old_names(merged, diagnostics)
     values = merged.values
     if values["acl_datacenter"] and "acl.enabled" not in merged.given:
         merged.derive("acl.enabled", True, merged.origins["acl_datacenter"])
@@ -36,15 +36,15 @@ def settle_access(merged: Merged, diagnostics: Diagnostics) -> None:
                       "acl.enable_token_replication")  # fmt: skip
 
 
-def _rename(merged: Merged, diagnostics: Diagnostics) -> None:
+def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:
     """Copies each value that is set only under an old name to the new name. Warns if both are set and differ."""
-    taken = {path for path in merged.given if merged.values[path] != ""}
+    set_paths = {path for path in merged.given if merged.values[path] != ""}
     for old, new in OLD_NAMES.items():
-        if old not in taken:
+        if old not in set_paths:
             continue
-        if new not in taken:
+        if new not in set_paths:
             merged.derive(new, merged.values[old], merged.origins[old])
-            taken.add(new)
+            set_paths.add(new)
         elif merged.values[new] != merged.values[old]:
             diagnostics.warn(merged.origin(old), f"{old} is not used: {merged.origins[new]} has another value for {new}")
 

@@ -28,7 +28,7 @@ from rostra.config.values import shown
 from rostra.errors import BadRequest, ConfigError, RostraError
 
 ORIGIN: Final = "admission"
-AGENTS: Final = "tls.internal_rpc"
+INTERNAL_TLS: Final = "tls.internal_rpc"
 UNSET_IF_EMPTY: Final = ("acl.default_policy", "acl.tokens.agent")
 """The settings for which an empty value counts as not set. For the other defaults of an admitted node, an empty value is deliberate: no
 backups, or the default token for DNS."""
@@ -38,20 +38,20 @@ PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads clu
 NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
 
 
-class Admitted(NamedTuple):
+class AdmissionResult(NamedTuple):
     """The result of the admission rules. ``extra`` has derived values by their path in ``Settings``.
 
-    ``founds`` is the number of servers that the first election waits for, or None if the node does not use admission.
+    ``expected_voters`` is the number of servers that the first election waits for, or None if the node does not use admission.
     """
 
     extra: Mapping[str, Value] = {}
-    founds: int | None = None
+    expected_voters: int | None = None
     credentials: NodeCredentials | None = None
     ports: tuple[str, ...] = ()
     """The admission ports that the invitation or ``cluster.json`` names."""
 
 
-def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
+def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> AdmissionResult:
     """Derives the settings that follow from ``-init``, from an invitation, or from an earlier admission."""
     values = merged.values
     requested = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
@@ -64,7 +64,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         for path in (*requested, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
             diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data directory: add -data-dir, and leave -dev out")
             diagnostics.bad_paths.add(path)
-        return Admitted()
+        return AdmissionResult()
     directory = AdmissionDirectory(own_directory(values["data_dir"]))
     try:
         credentials = directory.read_credentials()
@@ -83,37 +83,41 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     on_etcd = values["consensus_engine"] == "etcd"
     if credentials is None and on_etcd and values["init"] and not values["init_from"]:
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
-    fixed = _fixed(credentials, invite, directory)
+    fixed = _fixed_settings(credentials, invite, directory)
     if on_etcd:
         del fixed["bootstrap"], fixed["bootstrap_expect"]  # with etcd, there is no first election to wait for
     elif (requested[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
-        _fix(merged, path, value, diagnostics)
-    for path, value in _implied(credentials, directory, is_server=values["server"]).items():
+        _enforce(merged, path, value, diagnostics)
+    for path, value in _admitted_defaults(credentials, directory, is_server=values["server"]).items():
         if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
-            _give(merged, path, value)
+            _set_as_given(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
         diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter; connect others with rostra link")
-    extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
+    extra: dict[str, Value] = {"admission.is_on": True, f"{INTERNAL_TLS}.renews_itself": True}
     ports = invite.addresses if invite is not None else ()
     if credentials is None:
         has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
         if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
             diagnostics.problem(merged.origin(requested[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
-        return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"], ports=ports)
+        return AdmissionResult(
+            extra | {"admission.cluster_file": file}, expected_voters=1 if values["init"] else values["bootstrap_expect"], ports=ports
+        )
     extra["join.retry_join"] = (*credentials.servers, *(_hosts_to_join(invite) if invite is not None else ()))
     if invite is not None and not credentials.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
     if credentials.is_first:
         extra["admission.backup"] = BackupPoint(credentials.backup_index, credentials.backup_time_s)
-        return Admitted(
+        return AdmissionResult(
             extra | {"admission.first_tokens": FirstTokens(directory.admin_token())},
-            founds=int(not credentials.servers),
+            expected_voters=int(not credentials.servers),
             credentials=credentials,
         )
-    founds = values["bootstrap_expect"] if credentials.first_tokens.management else 0
-    return Admitted(extra | {"admission.first_tokens": credentials.first_tokens}, founds=founds, credentials=credentials, ports=ports)
+    expected_voters = values["bootstrap_expect"] if credentials.first_tokens.management else 0
+    return AdmissionResult(
+        extra | {"admission.first_tokens": credentials.first_tokens}, expected_voters=expected_voters, credentials=credentials, ports=ports
+    )
 
 
 def _hosts_to_join(invite: Invite) -> list[str]:
@@ -121,15 +125,15 @@ def _hosts_to_join(invite: Invite) -> list[str]:
     return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
-def _fixed(credentials: NodeCredentials | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
+def _fixed_settings(credentials: NodeCredentials | None, invite: Invite | None, directory: AdmissionDirectory) -> dict[str, Value]:
     """Returns the settings of an admitted node that no source may change."""
     fixed: dict[str, Value] = {
-        f"{AGENTS}.ca_file": str(directory.authority),
-        f"{AGENTS}.ca_path": "",
-        f"{AGENTS}.cert_file": str(directory.certificate),
-        f"{AGENTS}.key_file": str(directory.key),
-        f"{AGENTS}.verify_incoming": True,
-        f"{AGENTS}.verify_server_hostname": True,
+        f"{INTERNAL_TLS}.ca_file": str(directory.authority),
+        f"{INTERNAL_TLS}.ca_path": "",
+        f"{INTERNAL_TLS}.cert_file": str(directory.certificate),
+        f"{INTERNAL_TLS}.key_file": str(directory.key),
+        f"{INTERNAL_TLS}.verify_incoming": True,
+        f"{INTERNAL_TLS}.verify_server_hostname": True,
         "acl.enabled": True,
         "encrypt": "",
         "disable_keyring_file": False,
@@ -148,7 +152,7 @@ def _fixed(credentials: NodeCredentials | None, invite: Invite | None, directory
     return fixed
 
 
-def _implied(credentials: NodeCredentials | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
+def _admitted_defaults(credentials: NodeCredentials | None, directory: AdmissionDirectory, *, is_server: bool) -> dict[str, Value]:
     """Returns the defaults of an admitted node."""
     implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
     if is_server:
@@ -198,9 +202,9 @@ def _cluster_file(
     if not path:
         return None
     if credentials is None and "server" not in merged.given:
-        _give(merged, "server", True, merged.origins["init_from"])
+        _set_as_given(merged, "server", True, merged.origins["init_from"])
     try:
-        if (data := _unless_backup(path)) is None:
+        if (data := _read_unless_backup(path)) is None:
             merged.derive("init", True, merged.origins["init_from"])
             if (mistake := why_no_cluster_file(path)) and merged.values["bootstrap_expect"]:
                 diagnostics.problem(origin, f"{path}: {mistake}. With a backup, leave bootstrap_expect out")
@@ -231,7 +235,7 @@ def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authoriti
     """
     if credentials.knows(invite.fingerprint) or any(map(credentials.knows, authorities)):
         return False
-    if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(credentials, path)) for path in ("datacenter", "domain")):
+    if any(_normalized(path, getattr(invite, path)) != _normalized(path, getattr(credentials, path)) for path in ("datacenter", "domain")):
         return True
     return all(0 < len(each) <= MAX_FORMER for each in (authorities, credentials.authorities))
 
@@ -248,7 +252,7 @@ def is_pipe(path: str) -> bool:
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
 
 
-def _unless_backup(path: str) -> bytes | None:
+def _read_unless_backup(path: str) -> bytes | None:
     """Returns the content of the file, or None if the path is a backup. A bucket, a directory and a pipe always count as a backup."""
     from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # imported late, so that only -init-from pays for it
 
@@ -267,46 +271,46 @@ def _text_of(path: Path) -> str:
             raise BadRequest(f"this is no invitation: {path} is {error}") from None
 
 
-def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
+def _enforce(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
     """Sets a fixed value, and reports a problem if a source has set another one."""
-    if path in merged.given and _plain(path, merged.values[path]) != _plain(path, value):
+    if path in merged.given and _normalized(path, merged.values[path]) != _normalized(path, value):
         problem = (
             f"leave {path} out: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
         )
         if path == "server" and (merged.values["invite"] or merged.values["invite_file"]):
             problem = f"this node is invited as a {'server' if value else 'client'}: rostra invite -server creates server invitations"
         diagnostics.problem(merged.origin(path), problem)
-    _give(merged, path, value)
+    _set_as_given(merged, path, value)
 
 
-def _plain(path: str, value: Value) -> Value:
+def _normalized(path: str, value: Value) -> Value:
     return value.lower().removesuffix(".") if path in ("datacenter", "domain") else value
 
 
-def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None:
+def _set_as_given(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None:
     merged.derive(path, value, origin)
     merged.given.add(path)
 
 
-def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Diagnostics) -> Admitted:
+def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Diagnostics) -> AdmissionResult:
     """Applies ``auto_encrypt``, with which a client agent gets its certificate from a server."""
     values = merged.values
     if not values["auto_encrypt.tls"]:
-        return Admitted()
+        return AdmissionResult()
     if values["server"]:
         diagnostics.problem(merged.origin("auto_encrypt.tls"), "auto_encrypt.tls is for clients: a server has allow_tls and a certificate")
-        return Admitted()
+        return AdmissionResult()
     for text in values["auto_encrypt.ip_san"]:
         try:
             ip_address(text)
         except ValueError:
             diagnostics.problem(merged.origin("auto_encrypt.ip_san"), f"auto_encrypt.ip_san: {shown(text)} is not an IP address")
-    _give(merged, f"{AGENTS}.cert_file", str(directory.certificate), merged.origins["auto_encrypt.tls"])
-    _give(merged, f"{AGENTS}.key_file", str(directory.key), merged.origins["auto_encrypt.tls"])
-    return Admitted({f"{AGENTS}.renews_itself": True})
+    _set_as_given(merged, f"{INTERNAL_TLS}.cert_file", str(directory.certificate), merged.origins["auto_encrypt.tls"])
+    _set_as_given(merged, f"{INTERNAL_TLS}.key_file", str(directory.key), merged.origins["auto_encrypt.tls"])
+    return AdmissionResult({f"{INTERNAL_TLS}.renews_itself": True})
 
 
-def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
     """Ensures that ``credential_lifetime`` is at least twice ``certificate_lifetime``. A node renews its certificate after half of its
     lifetime, and the node's credential must outlast that."""
     path, least_s = "credential_lifetime", 2 * merged.values["certificate_lifetime"]
@@ -318,16 +322,16 @@ def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None
         merged.derive(path, least_s, ORIGIN)
 
 
-def settle_issuing(merged: Merged, admitted: Admitted, diagnostics: Diagnostics) -> dict[str, Value]:
-    """Decides whether this node issues certificates. Must run after ``settle_tls``."""
+def resolve_issuing(merged: Merged, admitted: AdmissionResult, diagnostics: Diagnostics) -> dict[str, Value]:
+    """Decides whether this node issues certificates. Must run after ``resolve_tls``."""
     values, path = merged.values, "auto_encrypt.allow_tls"
-    if admitted.founds is not None:
+    if admitted.expected_voters is not None:
         return {"admission.issues": values["server"]}
     if not values[path]:
         return {}
-    if not (values["server"] and values[f"{AGENTS}.cert_file"] and values["data_dir"]):
+    if not (values["server"] and values[f"{INTERNAL_TLS}.cert_file"] and values["data_dir"]):
         diagnostics.ignore(merged.origin(path), f"{path} has no effect: it is for a server with a data directory and a certificate")
         return {}
     if not values["acl.enabled"]:
         diagnostics.warn(merged.origin(path), "without access control, anyone who can connect to ports.admission gets a certificate")
-    return {"admission.issues": True, f"{AGENTS}.client_authorities": str(AdmissionDirectory(values["data_dir"]).client_authorities)}
+    return {"admission.issues": True, f"{INTERNAL_TLS}.client_authorities": str(AdmissionDirectory(values["data_dir"]).client_authorities)}

@@ -16,7 +16,7 @@ PATH: Final = "audit.sink"
 _FIELDS: Final[Mapping[str, Key]] = {key.path: key for key in SINK}
 
 
-def settle_audit(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
+def resolve_audit(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
     """Returns the settings of the audit log's sink by their path in ``Settings``."""
     origin, values = merged.origin(PATH), {name: key.default for name, key in _FIELDS.items()}
     sinks = {name: sink for one in diagnostics.values if one.key.path == PATH for name, sink in one.value.items()}

@@ -12,10 +12,10 @@ from rostra.config.values import shown
 
 PATH, DASHBOARDS = "ui_config.content_path", "ui_config.dashboard_url_templates"
 _CONTENT_PATH = re.compile(r"[A-Za-z0-9_/-]*")
-_TAKEN = ("/v1/", "/dns-query/")
+_API_PREFIXES = ("/v1/", "/dns-query/")
 
 
-def settle_console(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_console(merged: Merged, diagnostics: Diagnostics) -> None:
     """Normalizes the console's URL path to start and end with one slash, and validates it and the dashboard URLs."""
     for old, new in OLD_CONSOLE_NAMES.items():
         if old in merged.given and new not in merged.given:
@@ -24,7 +24,7 @@ def settle_console(merged: Merged, diagnostics: Diagnostics) -> None:
     path = re.sub("/+", "/", f"/{text}/")
     if not _CONTENT_PATH.fullmatch(text):
         diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} has more than letters, digits, -, _ and /")
-    elif path.startswith(_TAKEN):
+    elif path.startswith(_API_PREFIXES):
         diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} is the path of an API")
     merged.derive(PATH, SETTINGS[PATH].default if path == "/" else path, merged.origins[PATH])
     for name, url in merged.values[DASHBOARDS].items():

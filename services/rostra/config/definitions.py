@@ -44,16 +44,16 @@ def read_definitions(key: Key, node: Node, file: str, diagnostics: Diagnostics) 
     return tuple(found)
 
 
-def _squashed(name: str) -> str:
+def _folded(name: str) -> str:
     """Returns the same text for ``DeregisterCriticalServiceAfter`` and ``deregister_critical_service_after``."""
     return name.replace("_", "").lower()
 
 
 @functools.cache
 def _known_below(prefix: str) -> Mapping[str, str]:
-    """Returns the field names below ``prefix`` by their ``_squashed`` form."""
+    """Returns the field names below ``prefix`` by their ``_folded`` form."""
     names = (path[len(prefix) :].partition(".")[0] for path in DEFINITION_FIELDS if path.startswith(prefix))
-    return {_squashed(name): name for name in names}
+    return {_folded(name): name for name in names}
 
 
 def _read(prefix: str, table: Table, file: str, diagnostics: Diagnostics) -> Definition:
@@ -62,7 +62,7 @@ def _read(prefix: str, table: Table, file: str, diagnostics: Diagnostics) -> Def
     definition: Definition = {}
     for written, node in table.entries:
         origin = f"{file}:{node.line}"
-        field = known.get(_squashed(written))
+        field = known.get(_folded(written))
         if field is None:
             diagnostics.problem(
                 origin, f"unknown key {shown(prefix + written)}{did_you_mean(written.lower(), known.values(), prefix=prefix)}"
@@ -114,9 +114,9 @@ def _read_field(key: Key, node: Node, origin: str, diagnostics: Diagnostics) -> 
     if key.kind is Kind.DURATION:
         if not value:  # tools write "0s" for "never" or "not set"
             return None
-        raised = diagnostics.raised(key, value, origin, subject=key.path)
+        raised = diagnostics.clamp_to_minimum(key, value, origin, subject=key.path)
         return plain if raised == value else format_duration(raised)
-    diagnostics.passes(key, value, origin, subject=key.path)
+    diagnostics.check_support(key, value, origin, subject=key.path)
     return list(value) if isinstance(value, tuple) else value
 
 
@@ -138,7 +138,7 @@ def _check_service(service: Definition, origin: str, diagnostics: Diagnostics) -
     for port in service.get("ports", ()):
         if not isinstance(port, dict) or any(type(value) is not _PORT_FIELDS.get(field.lower()) for field, value in port.items()):
             diagnostics.problem(origin, "service.ports: expected tables of name, port and default")
-    connect = {_squashed(field): value for field, value in service.get("connect", {}).items()}
+    connect = {_folded(field): value for field, value in service.get("connect", {}).items()}
     if "sidecarservice" in connect:
         diagnostics.problem(origin, f"service.connect.sidecar_service is not supported: {NO_SIDECAR}")
     if connect.get("native") or service.get("kind"):

@@ -34,7 +34,7 @@ def as_json(loaded: Loaded) -> str:
     return json.dumps(_document(loaded), indent=2) + "\n"
 
 
-def described(loaded: Loaded) -> str:
+def as_debug_config(loaded: Loaded) -> str:
     """Returns the settings of ``as_json``, plus the fields that applications read from Consul's ``DebugConfig``."""
     return json.dumps(_document(loaded) | _under_consuls_names(loaded.settings))
 
@@ -47,7 +47,7 @@ def _document(loaded: Loaded) -> dict[str, Any]:
             table = document
             for part in tables:
                 table = table.setdefault(part, {})
-            table[name] = _written(key, loaded.values[path])
+            table[name] = _in_file_syntax(key, loaded.values[path])
     return document
 
 
@@ -104,11 +104,11 @@ def _is_shown(key: Key, loaded: Loaded) -> bool:
 
 
 def _line(key: Key, loaded: Loaded) -> str:
-    setting = f"{key.path} = {json.dumps(_written(key, loaded.values[key.path]), ensure_ascii=False)}"
+    setting = f"{key.path} = {json.dumps(_in_file_syntax(key, loaded.values[key.path]), ensure_ascii=False)}"
     return f"{setting:<{_ORIGIN_COLUMN}}  # {loaded.origins[key.path]}"
 
 
-def _written(key: Key, value: Value) -> Value:
+def _in_file_syntax(key: Key, value: Value) -> Value:
     """Returns a value in the syntax of a configuration file."""
     if key.secret:
         return MASK if value else ""

@@ -10,7 +10,7 @@ from rostra.config.raw_values import Diagnostics
 from rostra.config.values import shown, without_scheme
 
 PORT: Final = 2379
-TOGETHER: Final = (("cert_file", "key_file"), ("user", "password_file"))
+REQUIRED_PAIRS: Final = (("cert_file", "key_file"), ("user", "password_file"))
 ONLY_RAFT: Final = (
     "bootstrap",
     "performance.raft_multiplier",
@@ -25,7 +25,7 @@ def is_on_etcd(merged: Merged) -> bool:
     return merged.values["consensus_engine"] == "etcd" and "consensus" in merged.values["roles"]
 
 
-def settle_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) -> None:
+def resolve_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) -> None:
     """Checks the settings in the processes that use them: the one with consensus, and on an admitted server the one with gossip, which
     reads the secrets from the log."""
     given = [path for path in merged.values if path.startswith("etcd.") and merged.values[path]]
@@ -36,13 +36,13 @@ def settle_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) 
         if given and "consensus_engine" not in diagnostics.bad_paths:
             diagnostics.problem(merged.origin(given[0]), f"{given[0]} is for a log on etcd: add -consensus-engine=etcd")
         return
-    _settle_endpoints(merged, diagnostics)
+    _resolve_endpoints(merged, diagnostics)
     prefix = merged.values["etcd.prefix"]
     if prefix and not prefix.strip("/"):
         diagnostics.problem(merged.origin("etcd.prefix"), f"etcd.prefix: {shown(prefix)} has no name, as in /rostra/dc1/")
     elif prefix:
         merged.derive("etcd.prefix", prefix.rstrip("/") + "/", merged.origins["etcd.prefix"])
-    for names in TOGETHER:
+    for names in REQUIRED_PAIRS:
         for name, other in (names, names[::-1]):
             if merged.values[f"etcd.{name}"] and not merged.values[f"etcd.{other}"]:
                 diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} needs etcd.{other} too")
@@ -76,7 +76,7 @@ def _is_loopback(endpoint: str) -> bool:
         return host.lower() == "localhost"
 
 
-def _settle_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:
+def _resolve_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:
     path = "etcd.endpoints"
     endpoints = merged.values[path]
     if not endpoints and path not in diagnostics.bad_paths and not diagnostics.is_partial:

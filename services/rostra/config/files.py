@@ -124,7 +124,7 @@ def _read_table(prefix: str, table: Table, file: str, diagnostics: Diagnostics) 
     for written, node in table.entries:
         path = prefix + written.lower()
         if path not in SETTINGS and path not in SETTING_TABLES:
-            diagnostics.problem(f"{file}:{node.line}", f"unknown key {shown(prefix + written)}{_nearest(prefix, written)}")
+            diagnostics.problem(f"{file}:{node.line}", f"unknown key {shown(prefix + written)}{_suggestion(prefix, written)}")
         elif node.value is None:
             continue
         elif path in SETTINGS:
@@ -135,7 +135,7 @@ def _read_table(prefix: str, table: Table, file: str, diagnostics: Diagnostics) 
             diagnostics.problem(f"{file}:{node.line}", f"{path}: expected a table, not {described(node.plain())}")
 
 
-def _nearest(prefix: str, written: str) -> str:
+def _suggestion(prefix: str, written: str) -> str:
     siblings = {path[len(prefix) :].partition(".")[0] for path in SETTINGS if path.startswith(prefix)}
     return did_you_mean(written.lower(), sorted(siblings), prefix=prefix)
 

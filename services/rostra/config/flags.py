@@ -15,7 +15,7 @@ from rostra.config.keys import FLAGS, VARIABLES
 from rostra.config.raw_values import Diagnostics, did_you_mean
 from rostra.config.values import from_text, list_from_text, shown
 
-_OF_KUBERNETES = re.compile(
+_KUBERNETES_VARIABLES = re.compile(
     r"_SERVICE_(HOST|PORT(_\w+)?)=|_PORT(_\d+_(TCP|UDP|SCTP))?=(tcp|udp|sctp)://|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR)="
 )
 """Variables that Kubernetes sets in a pod for each Service of the namespace. If a Service has the name rostra, they start with ``ROSTRA_``
@@ -78,7 +78,7 @@ def split_variables(environ: Mapping[str, str], diagnostics: Diagnostics) -> tup
             continue
         key = VARIABLES.get(name)
         if key is None:
-            if not _OF_KUBERNETES.search(f"{name}={text}"):
+            if not _KUBERNETES_VARIABLES.search(f"{name}={text}"):
                 flag = FLAGS.get(name.removeprefix(VARIABLE_PREFIX).lower().replace("_", "-"))
                 hint = f"; that of -{flag.flags[0]} is {flag.variable}" if flag and flag.variable else did_you_mean(name, VARIABLES)
                 diagnostics.warn(name, f"this variable is not known{hint}")

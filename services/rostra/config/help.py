@@ -33,8 +33,8 @@ _PLACEHOLDERS = {
     Kind.TARGETS: "address",
 }
 
-_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* backup-key-file metrics-addr log-* syslog pid-file"
-_OF_ROLE: Final = {
+_COMMON_PATTERNS: Final = "config-* hcl auto-reload-config data-dir init invite* backup-key-file metrics-addr log-* syslog pid-file"
+_ROLE_PATTERNS: Final = {
     "gossip": "node* datacenter server server-port bootstrap* retry-* join* rejoin bind advertise* serf-* encrypt *-keyring-file init-from",
     "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",
     "catalog": "gossip consensus observer *-query-time admission-port backup-to",
@@ -63,9 +63,9 @@ _ON_OWN_HOST: Final = (
 def help_text(role: str | None = None) -> str:
     """Returns the help text for the agent or for one role, wrapped to the terminal's width."""
     groups = [(title, [key for key in rows if key.flags and key.support is Support.WORKS]) for title, rows in GROUPS]
-    idle = [key for _, rows in GROUPS for key in rows if key.flags and key.support is not Support.WORKS]
+    unsupported = [key for _, rows in GROUPS for key in rows if key.flags and key.support is not Support.WORKS]
     if role is None:
-        groups.append(("Consul's flags that have no effect here, or are refused", idle))
+        groups.append(("Consul's flags that have no effect here, or are refused", unsupported))
     else:
         groups = _groups_of(role, groups)
     sections = ["\n\n".join([title, *(_entry(key, role) for key in keys)]) for title, keys in groups if keys]
@@ -74,7 +74,7 @@ def help_text(role: str | None = None) -> str:
 
 def _groups_of(role: str, groups: list[tuple[str, list[Key]]]) -> list[tuple[str, list[Key]]]:
     """Returns the flags that connect the role, and then the other flags of ``groups`` that it uses."""
-    connecting, patterns = _CONNECTING[role].split(), f"{_OF_ALL} {_OF_ROLE[role]}".split()
+    connecting, patterns = _CONNECTING[role].split(), f"{_COMMON_PATTERNS} {_ROLE_PATTERNS[role]}".split()
 
     def is_used(key: Key) -> bool:
         return key.flags[0] not in connecting and any(fnmatchcase(key.flags[0], each) for each in patterns)
@@ -136,7 +136,7 @@ def _entry(key: Key, role: str | None) -> str:
         f"key {key.path or 'none'}",
         f"env {key.variable or 'none'}",
     ]
-    return "\n".join([f"  -{key.flags[0]}{value}", *_filled(" ".join(sentences)), *_filled(" | ".join(facts))])
+    return "\n".join([f"  -{key.flags[0]}{value}", *_wrapped(" ".join(sentences)), *_wrapped(" | ".join(facts))])
 
 
 def default_text(key: Key) -> str:
@@ -145,5 +145,5 @@ def default_text(key: Key) -> str:
     return text if key.dev is None else f"{text or 'none'}, with -dev {render(key, key.dev)}"
 
 
-def _filled(text: str) -> list[str]:
+def _wrapped(text: str) -> list[str]:
     return textwrap.wrap(text, width(WIDTH), initial_indent=_INDENT, subsequent_indent=_INDENT, break_on_hyphens=False)

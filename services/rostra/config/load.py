@@ -9,26 +9,26 @@ from typing import Any
 
 import msgspec
 
-from rostra.config.access import settle_access
+from rostra.config.access import resolve_access
 from rostra.config.addresses.machine import Machine, this_machine
-from rostra.config.admission import settle_admission, settle_credential_lifetime, settle_issuing
-from rostra.config.audit import settle_audit
-from rostra.config.console import settle_console
-from rostra.config.etcd import settle_etcd
+from rostra.config.admission import resolve_admission, resolve_credential_lifetime, resolve_issuing
+from rostra.config.audit import resolve_audit
+from rostra.config.console import resolve_console
+from rostra.config.etcd import resolve_etcd
 from rostra.config.files import READERS, list_files, read_files, read_fragments
 from rostra.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
 from rostra.config.key import Value
 from rostra.config.keys import FLAGS, SETTINGS
-from rostra.config.layouts.dev_node import settle_dev_node
-from rostra.config.layouts.node_key import settle_node_key
-from rostra.config.layouts.shared import imply_server, settle_shared
+from rostra.config.layouts.dev_node import resolve_dev_node
+from rostra.config.layouts.node_key import resolve_node_key
+from rostra.config.layouts.shared import imply_server, resolve_shared
 from rostra.config.merged import Merged, merge
-from rostra.config.network import settle_addresses
-from rostra.config.public_grpc import settle_public_grpc
+from rostra.config.network import resolve_addresses
+from rostra.config.public_grpc import resolve_public_grpc
 from rostra.config.raw_values import Diagnostics
-from rostra.config.repeated_ids import settle_repeated_ids
-from rostra.config.replica import settle_replica, settle_replica_address
-from rostra.config.roles import check_listeners, settle_roles, settle_upstreams
+from rostra.config.repeated_ids import resolve_repeated_ids
+from rostra.config.replica import resolve_replica, resolve_replica_address
+from rostra.config.roles import check_listeners, resolve_roles, resolve_upstreams
 from rostra.config.rules import (
     check_agentless,
     check_backups,
@@ -36,17 +36,17 @@ from rostra.config.rules import (
     check_look_ups,
     check_telemetry,
     check_web_origins,
-    settle_data_dir,
-    settle_domains,
-    settle_http_timeouts,
-    settle_identity,
-    settle_kubernetes,
-    settle_log_level,
-    settle_server,
-    settle_watches,
+    resolve_data_dir,
+    resolve_domains,
+    resolve_http_timeouts,
+    resolve_identity,
+    resolve_kubernetes,
+    resolve_log_level,
+    resolve_server,
+    resolve_watches,
 )
 from rostra.config.settings import Settings
-from rostra.config.tls import RENEWS_ITSELF, check_grpc_protocol, renewed_sections, settle_tls, warn_of_plaintext
+from rostra.config.tls import RENEWS_ITSELF, check_grpc_protocol, renewed_sections, resolve_tls, warn_of_plaintext
 from rostra.config.values import ALL_ROLES, from_text, shown
 from rostra.errors import ConfigError
 
@@ -105,18 +105,18 @@ class Sources:
     """Flags, variables and files. They are read once, because a file may be a pipe, and can be reviewed for several processes."""
 
     def __init__(self, argv: Sequence[str], environ: Mapping[str, str]) -> None:
-        self._read = Diagnostics()
-        self._is_dev = read_sources(argv, environ, self._read)
+        self._diagnostics = Diagnostics()
+        self._is_dev = read_sources(argv, environ, self._diagnostics)
 
     def merged(self) -> Merged:
         """Returns the values before any rule is applied."""
-        return merge(self._read.values, is_dev=self._is_dev)
+        return merge(self._diagnostics.values, is_dev=self._is_dev)
 
     def review(self, role: str | None, machine: Machine | None = None) -> Review:
         assert role is None or role in ALL_ROLES, role
-        merged, diagnostics = self.merged(), Diagnostics(*map(copy, msgspec.structs.astuple(self._read)))
+        merged, diagnostics = self.merged(), Diagnostics(*map(copy, msgspec.structs.astuple(self._diagnostics)))
         try:
-            extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=self._is_dev)
+            extra = _apply_rules(merged, role, machine or this_machine(), diagnostics, is_dev=self._is_dev)
         except ConfigError:  # a rule has reported a problem after which the other rules cannot run
             extra = {}
         warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
@@ -157,42 +157,42 @@ def read_sources(argv: Sequence[str], environ: Mapping[str, str], diagnostics: D
     return is_dev
 
 
-def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
+def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
     """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
-    settle_replica(merged, role, machine, diagnostics, is_dev=is_dev)
+    resolve_replica(merged, role, machine, diagnostics, is_dev=is_dev)
     imply_server(merged, role)
-    admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
-    settle_roles(merged, role, diagnostics)
-    dev_dir, dev_addr = settle_dev_node(merged, role, diagnostics, is_dev=is_dev)
-    spans_hosts = settle_shared(merged, role, diagnostics)
-    admitted = settle_node_key(merged, admitted, diagnostics, spans_hosts=spans_hosts)
-    settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
-    settle_kubernetes(merged, diagnostics)
+    admitted = resolve_admission(merged, diagnostics, is_dev=is_dev)
+    resolve_roles(merged, role, diagnostics)
+    dev_dir, dev_addr = resolve_dev_node(merged, role, diagnostics, is_dev=is_dev)
+    spans_hosts = resolve_shared(merged, role, diagnostics)
+    admitted = resolve_node_key(merged, admitted, diagnostics, spans_hosts=spans_hosts)
+    resolve_etcd(merged, diagnostics, is_admitted=admitted.expected_voters is not None)
+    resolve_kubernetes(merged, diagnostics)
     check_external_checks(merged, diagnostics)
     check_agentless(merged, diagnostics)
-    settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
-    voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
-    by_gossip = settle_upstreams(merged, role, dev_dir or merged.values["data_dir"], diagnostics, is_dev=is_dev)
+    resolve_data_dir(merged, role, diagnostics, is_dev=is_dev)
+    voters_expected = resolve_server(merged, diagnostics, is_dev=is_dev, expected_voters=admitted.expected_voters)
+    by_gossip = resolve_upstreams(merged, role, dev_dir or merged.values["data_dir"], diagnostics, is_dev=is_dev)
     check_listeners(merged, role, diagnostics, is_dev=is_dev)
-    settle_identity(merged, machine, diagnostics)
-    settle_domains(merged, diagnostics)
+    resolve_identity(merged, machine, diagnostics)
+    resolve_domains(merged, diagnostics)
     check_web_origins(merged, diagnostics)
     check_look_ups(merged, diagnostics)
     check_backups(merged, diagnostics)
-    settle_log_level(merged)
+    resolve_log_level(merged)
     check_telemetry(merged, diagnostics)
-    settle_http_timeouts(merged)
-    settle_console(merged, diagnostics)
-    tagged = settle_addresses(merged, machine, diagnostics, spans_hosts=spans_hosts)
-    settle_replica_address(merged, machine)
+    resolve_http_timeouts(merged)
+    resolve_console(merged, diagnostics)
+    tagged = resolve_addresses(merged, machine, diagnostics, spans_hosts=spans_hosts)
+    resolve_replica_address(merged, machine)
     renews_itself = RENEWS_ITSELF in admitted.extra
-    settle_tls(merged, diagnostics, renews_itself=renews_itself)
-    public_grpc = settle_public_grpc(merged, diagnostics)
+    resolve_tls(merged, diagnostics, renews_itself=renews_itself)
+    public_grpc = resolve_public_grpc(merged, diagnostics)
     check_grpc_protocol(merged, diagnostics)
-    settle_access(merged, diagnostics)
-    settle_credential_lifetime(merged, diagnostics)
+    resolve_access(merged, diagnostics)
+    resolve_credential_lifetime(merged, diagnostics)
     warn_of_plaintext(merged, diagnostics)
-    settle_repeated_ids(merged, diagnostics)
+    resolve_repeated_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
     heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
     return {
@@ -207,12 +207,12 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         "roles.dev_dir": dev_dir,
         "roles.dev_addr": dev_addr,
         "addresses.tagged": tagged,
-        "watches": settle_watches(merged, diagnostics),
+        "watches": resolve_watches(merged, diagnostics),
         **public_grpc,
         **admitted.extra,
         **renewed_sections(merged, renews_itself=renews_itself),
-        **settle_issuing(merged, admitted, diagnostics),
-        **settle_audit(merged, diagnostics),
+        **resolve_issuing(merged, admitted, diagnostics),
+        **resolve_audit(merged, diagnostics),
     }
 
 

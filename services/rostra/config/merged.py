@@ -40,11 +40,11 @@ def merge(given: Sequence[RawValue], *, is_dev: bool) -> Merged:
         has_dev_default = is_dev and key.dev is not None
         merged.derive(path, key.dev if has_dev_default else copy.copy(key.default), DEV if has_dev_default else DEFAULT)
     for one in given:
-        _lay(merged, one.key, one)
+        _apply_value(merged, one.key, one)
     return merged
 
 
-def _lay(merged: Merged, key: Key, one: RawValue) -> None:
+def _apply_value(merged: Merged, key: Key, one: RawValue) -> None:
     path, before = key.path, merged.values[key.path]
     appends = path in merged.given and (key.kind in LISTS or key.kind in MAPS)
     if not appends:

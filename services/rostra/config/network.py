@@ -13,7 +13,7 @@ from rostra.common.model.addresses import reachable_ip, same_host
 from rostra.common.model.identity import Identity
 from rostra.common.net.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
 from rostra.config.addresses.machine import InterfaceAddress, Machine, is_routable, is_unspecified
-from rostra.config.addresses.templates import fill_in
+from rostra.config.addresses.templates import expand_template
 from rostra.config.key import Key, Kind, Value
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
@@ -47,7 +47,7 @@ _FIRST_ADDRESSES = 256
 it had."""
 
 
-def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
+def resolve_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
     """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
     _fill_templates(merged, machine, diagnostics)
     values = merged.values
@@ -64,13 +64,13 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics,
     for path in ("addresses.dns", "addresses.http", "addresses.https", "addresses.grpc"):
         if not values[path]:
             merged.derive(path, values["client_addr"], merged.origins["client_addr"])
-    tagged = _tagged(merged, diagnostics)
+    tagged = _tagged_addresses(merged, diagnostics)
     if "gossip" in values["roles"]:
-        _settle_advertised(merged, machine, diagnostics)
+        _resolve_advertised(merged, machine, diagnostics)
         _warn_of_other_version(merged, machine, diagnostics)
     elif spans_hosts and not SERVER_ROLES.isdisjoint(values["roles"]):
-        _settle_advertised(merged, machine, diagnostics)
-    _settle_writers(merged)
+        _resolve_advertised(merged, machine, diagnostics)
+    _resolve_writers(merged)
     check_ports(merged, diagnostics)
     _check_sockets(merged, diagnostics)
     return tagged
@@ -104,20 +104,22 @@ def _fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
         value, origin = merged.values[path], merged.origin(path)
         if key.kind is Kind.ADDRESS:
             if is_template(value):
-                merged.derive(path, _filled(key, value, origin, machine, diagnostics), merged.origins[path])
+                merged.derive(path, _expand_template(key, value, origin, machine, diagnostics), merged.origins[path])
         elif any(map(is_template, value)):
-            parts = [_filled(key, item, origin, machine, diagnostics) if is_template(item) else (item,) for item in value]
+            parts = [_expand_template(key, item, origin, machine, diagnostics) if is_template(item) else (item,) for item in value]
             merged.derive(path, tuple(dict.fromkeys(one for part in parts for one in part)), merged.origins[path])
 
 
-def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics: Diagnostics) -> Value:
+def _expand_template(key: Key, template: str, origin: str, machine: Machine, diagnostics: Diagnostics) -> Value:
     """Returns the value of a template. As in Consul, a template without a matching address counts as not set, with a warning; for
     ``bind_addr`` it is a problem."""
     try:
-        text, empty = fill_in(template, machine)
-        if key.kind is Kind.ADDRESS and (kept := _among_first_addresses(template, machine)) and kept != text:
-            diagnostics.warn(origin, f"{key.path}: {kept} is used, although the template also matches {text}: select one by its network")
-            text = kept
+        text, empty = expand_template(template, machine)
+        if key.kind is Kind.ADDRESS and (preferred := _among_first_addresses(template, machine)) and preferred != text:
+            diagnostics.warn(
+                origin, f"{key.path}: {preferred} is used, although the template also matches {text}: select one by its network"
+            )
+            text = preferred
         if not text and key.path == "bind_addr":
             raise ValueError(f"{template.strip()}: this machine has no such address")
         for action in empty:
@@ -141,13 +143,13 @@ def _among_first_addresses(template: str, machine: Machine) -> str:
     """Returns what the template selects from the ``_first_addresses`` if other nodes could reach that, or else an empty string."""
     first = _first_addresses(machine)
     with suppress(ValueError):
-        text = fill_in(template, first).text
+        text = expand_template(template, first).text
         if any(one.address == text and one.is_up and not one.is_on_loopback for one in first.addresses) and is_routable(text):
             return text
     return ""
 
 
-def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
+def _tagged_addresses(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
     """Returns the advertised addresses that are set for one IP version. A LAN address also applies to the WAN, unless the WAN has its own
     address of that version."""
     values = merged.values
@@ -184,7 +186,7 @@ def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagno
         diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this one at {address}: {reason}")
 
 
-def _settle_writers(merged: Merged) -> None:
+def _resolve_writers(merged: Merged) -> None:
     """Allows HTTP writes from ``::1`` if they are allowed from ``127.0.0.1``. On ``0.0.0.0``, an application that connects to ``localhost``
     may arrive from ``::1``."""
     path, values = "http_config.allow_write_http_from", merged.values
@@ -193,7 +195,7 @@ def _settle_writers(merged: Merged) -> None:
         merged.derive(path, (*values[path], "::1/128"), merged.origins[path])
 
 
-def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+def _resolve_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
     values, bind = merged.values, merged.values["bind_addr"]
     families = ("ipv6", "ipv4") if ":" in bind else ("ipv4", "ipv6")
     by_family = [f"advertise_addr_{family}" for family in families]
@@ -220,12 +222,12 @@ def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
     """Advertises the machine's only private address. With the bind address ``::``, its only IPv6 address is the fallback. If there are
     several or none, the operator must choose."""
     private, kind = _private_candidates(machine, diagnostics), "private"
-    of_ipv6 = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
-    if of_ipv6 and len(private) != 1:
-        private, kind = of_ipv6, "IPv6"
-    elif of_ipv6 and private != of_ipv6:
+    ipv6_addresses = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
+    if ipv6_addresses and len(private) != 1:
+        private, kind = ipv6_addresses, "IPv6"
+    elif ipv6_addresses and private != ipv6_addresses:
         diagnostics.warn(merged.origin("bind_addr"), f"the private address {private[0].address} is advertised: set advertise_addr for "
-                         f"another, such as {of_ipv6[0].address}")  # fmt: skip
+                         f"another, such as {ipv6_addresses[0].address}")  # fmt: skip
     if kind == "private":
         private = _avoid_loopback(private, diagnostics)
     if len(private) == 1:
@@ -281,7 +283,7 @@ def check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
              if role in merged.values["roles"]]  # fmt: skip
     for position, (path, port, addresses) in enumerate(listeners):
         for other_path, other_port, other_addresses in listeners[:position]:
-            if port == other_port and port > 0 and (shared := _shared(addresses, other_addresses)):
+            if port == other_port and port > 0 and (shared := _shared_address(addresses, other_addresses)):
                 culprit = path if path in merged.given or other_path not in merged.given else other_path
                 diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} are both {port} on {shared}")
 
@@ -290,7 +292,7 @@ def _listed(value: str | tuple[str, ...]) -> tuple[str, ...]:
     return (value,) if isinstance(value, str) else value
 
 
-def _shared(addresses: tuple[str, ...], others: tuple[str, ...]) -> str:
+def _shared_address(addresses: tuple[str, ...], others: tuple[str, ...]) -> str:
     """Returns an IP address on which both listen, or an empty string. An unspecified address includes all others."""
     return next((address for address in _overlaps(addresses, others) if not address.startswith(UNIX)), "")
 

@@ -19,11 +19,11 @@ ORIGIN: Final = "follows the HTTP API"
 REQUEST_RULES: Final = ("http_config.allow_write_http_from", "http_config.block_endpoints")
 
 
-def settle_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
+def resolve_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
     """Narrows the addresses and TLS of the port, or closes it. Returns the values of ``Settings.public_grpc``. Must run after
-    ``settle_tls``."""
+    ``resolve_tls``."""
     follows = "gateway" in merged.values["roles"] and not _is_mentioned(merged)
-    effects, refuses_ipv4 = _follow(merged) if follows and not diagnostics.problems else ([], False)
+    effects, refuses_ipv4 = _restrict_like_http(merged) if follows and not diagnostics.problems else ([], False)
     note = ""
     if effects:
         port = merged.values["ports.grpc"]
@@ -41,7 +41,7 @@ def _is_mentioned(merged: Merged) -> bool:
     return bool(merged.values["tls.grpc.cert_file"]) and any(path.startswith("tls.grpc.") for path in merged.given)
 
 
-def _follow(merged: Merged) -> tuple[list[str], bool]:
+def _restrict_like_http(merged: Merged) -> tuple[list[str], bool]:
     """Applies the HTTP API's restrictions to the port. Returns a description of each change, and whether the port must refuse IPv4."""
     values = merged.values
     plain, secure = _listeners(merged, "http"), _listeners(merged, "https")

@@ -68,11 +68,11 @@ class Diagnostics(Struct):
             self.bad_paths.add(key.path)
             self.problem(origin, f"{prefix}expected a {key.kind.value}" if key.secret else f"{prefix}{error}")
             return
-        value = self.raised(key, value, origin, subject=subject)
-        if self.passes(key, value, origin, subject=subject):
+        value = self.clamp_to_minimum(key, value, origin, subject=subject)
+        if self.check_support(key, value, origin, subject=subject):
             self.values.append(RawValue(key, value, origin))
 
-    def raised(self, key: Key, value: Value, origin: str, *, subject: str = "") -> Value:
+    def clamp_to_minimum(self, key: Key, value: Value, origin: str, *, subject: str = "") -> Value:
         """Returns ``value``. If it is a duration below the minimum of its key, returns the minimum and adds a warning."""
         if key.kind is not Kind.DURATION or key.minimum is None or value >= key.minimum:
             return value
@@ -80,7 +80,7 @@ class Diagnostics(Struct):
         self.warn(origin, f"{subject}{': ' if subject else ''}{format_duration(value)} is too short: the minimum, {minimum}, is used")
         return key.minimum
 
-    def passes(self, key: Key, value: Value, origin: str, *, subject: str = "") -> bool:
+    def check_support(self, key: Key, value: Value, origin: str, *, subject: str = "") -> bool:
         """Returns whether this version accepts the value. Reports a problem or a warning if it does not support the setting, except for the
         default and for a value that switches the setting off."""
         if not self.checks_support:

@@ -13,7 +13,7 @@ from rostra.config.values import shown
 _SERVICE_PATHS: Final = ("service", "services")
 
 
-def settle_repeated_ids(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_repeated_ids(merged: Merged, diagnostics: Diagnostics) -> None:
     """Keeps the last definition of each service, with a warning. Refuses a repeated check ID, which could leave a service unchecked."""
     latest: dict[str, _Service] = {}
     for source in _in_order_of_precedence(diagnostics.values):
@@ -66,7 +66,7 @@ def _checks_with_ids(service_id: str, service: Definition) -> list[Definition]:
 def _refuse_repeated_checks(merged: Merged, diagnostics: Diagnostics) -> None:
     seen: set[str | None] = set()
 
-    def see(check_id: str | None, path: str) -> None:
+    def record(check_id: str | None, path: str) -> None:
         if check_id and check_id in seen:
             diagnostics.problem(merged.origins[path], f"the check ID {shown(check_id)} is defined twice")
         seen.add(check_id)
@@ -74,10 +74,10 @@ def _refuse_repeated_checks(merged: Merged, diagnostics: Diagnostics) -> None:
     for path in _SERVICE_PATHS:
         for service in merged.values[path]:
             for check in service.get("checks", ()):
-                see(check.get("id"), path)
+                record(check.get("id"), path)
     for path in ("check", "checks"):
         for check in merged.values[path]:
-            see(check.get("id") or check.get("name"), path)
+            record(check.get("id") or check.get("name"), path)
     for path in _SERVICE_PATHS:
         for service in merged.values[path]:
             named = _checks_with_ids(service.get("id") or service.get("name", ""), service)

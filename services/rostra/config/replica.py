@@ -41,7 +41,7 @@ REFUSED_WITH_SERVERS: Final = {
 }
 
 
-def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> None:
+def resolve_replica(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> None:
     """Reports settings that contradict ``-servers``, and decides the name and the directory of a replica. Must run before the rules of
     admission."""
     values, origin = merged.values, merged.origin("servers")
@@ -71,7 +71,7 @@ def settle_replica(merged: Merged, role: str | None, machine: Machine, diagnosti
     merged.derive("data_dir", os.path.join(parent, DIRECTORY_PREFIX + _suffix()) if has_files else "", origin)
 
 
-def settle_replica_address(merged: Merged, machine: Machine) -> None:
+def resolve_replica_address(merged: Merged, machine: Machine) -> None:
     """Chooses the address that a replica reports as its own. No other process connects to it, so any of the machine's addresses will do."""
     values = merged.values
     is_without_node = WITHOUT_LISTENER.issuperset(values["roles"]) and not values["upstreams.gossip"]

@@ -26,7 +26,7 @@ The gateway passes services and checks to local."""
 
 CLIENT_ROLES = ("gossip", "dns", "gateway", "local")
 SERVER_ROLES = frozenset({"consensus", "catalog"})
-KEEPERS = frozenset({"gossip", "consensus", "local"})
+STATEFUL_ROLES = frozenset({"gossip", "consensus", "local"})
 """Roles that store data in the data directory."""
 WITHOUT_LISTENER = frozenset({"gateway", "dns"})
 """Roles without a listener for other roles, because no other role calls them."""
@@ -34,7 +34,7 @@ WITHOUT_LISTENER = frozenset({"gateway", "dns"})
 SOCKET = "unix:{data_dir}/{role}.sock"
 
 
-def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> None:
+def resolve_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> None:
     """Decides ``roles`` and, for a role that only servers have, ``server``. Must run first, because other rules depend on both."""
     if role is not None:
         if "roles" in merged.given:
@@ -51,7 +51,7 @@ def settle_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) -> 
         diagnostics.problem(merged.origin("roles"), "the role consensus is for servers: add -server")
 
 
-def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
+def resolve_upstreams(merged: Merged, role: str | None, directory: str, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
     """Decides the address of every upstream: the configured one, or a socket in ``directory``. Returns whether the catalogs are discovered
     through gossip instead.
 
@@ -59,25 +59,25 @@ def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnosti
     """
     if merged.values["servers"] or "servers" in diagnostics.bad_paths:
         return True
-    here = set(merged.values["roles"])
+    own_roles = set(merged.values["roles"])
     for upstream in ("gossip", "consensus", "catalog", "local"):
         path = f"upstreams.{upstream}"
-        if upstream in here and merged.values[path]:
+        if upstream in own_roles and merged.values[path]:
             diagnostics.problem(merged.origin(path), f"the role {upstream} runs in this process: change -roles, or leave this setting out")
     needed: dict[str, str] = {}
     for name in merged.values["roles"]:
         for upstream in NEEDS[name]:
-            if upstream not in here:
+            if upstream not in own_roles:
                 needed.setdefault(upstream, name)
-    if WITHOUT_LISTENER.issuperset(here) and not (directory or merged.values["upstreams.gossip"] or merged.values["upstreams.local"]):
+    if WITHOUT_LISTENER.issuperset(own_roles) and not (directory or merged.values["upstreams.gossip"] or merged.values["upstreams.local"]):
         if not merged.values["upstreams.catalog"] and not {"upstreams.catalog", "data_dir"} & diagnostics.bad_paths:
-            problem = _lacks(needed["catalog"], "catalog", is_dev=is_dev)
+            problem = _missing_upstream_message(needed["catalog"], "catalog", is_dev=is_dev)
             diagnostics.problem("-catalog", problem if is_dev else f"{problem}; or run a replica with -servers")
         return False
-    _settle_wants(merged, here, directory)
+    _resolve_wants(merged, own_roles, directory)
     is_client_agent = role is None and not merged.values["server"]
     by_gossip = is_client_agent and "catalog" in needed and not merged.values["upstreams.catalog"]
-    by_gossip = by_gossip and ("gossip" in here or "gossip" in needed or bool(merged.values["upstreams.gossip"]))
+    by_gossip = by_gossip and ("gossip" in own_roles or "gossip" in needed or bool(merged.values["upstreams.gossip"]))
     for upstream, name in needed.items():
         path = f"upstreams.{upstream}"
         if merged.values[path] or path in diagnostics.bad_paths or (by_gossip and upstream == "catalog"):
@@ -85,20 +85,20 @@ def settle_upstreams(merged: Merged, role: str | None, directory: str, diagnosti
         if directory:
             merged.derive(path, (SOCKET.format(data_dir=directory.rstrip("/") or "/", role=upstream),), merged.origins["data_dir"])
         elif "data_dir" not in diagnostics.bad_paths:
-            diagnostics.problem(f"-{upstream}", _lacks(name, upstream, is_dev=is_dev))
+            diagnostics.problem(f"-{upstream}", _missing_upstream_message(name, upstream, is_dev=is_dev))
     return by_gossip
 
 
-def _lacks(role: str, upstream: str, *, is_dev: bool) -> str:
+def _missing_upstream_message(role: str, upstream: str, *, is_dev: bool) -> str:
     advice = f"specify its address with -{upstream}"
     if not is_dev:  # -dev ignores -data-dir
         advice += ", or the directory of its socket with -data-dir"
     return f"the role {role} needs {upstream}, which does not run in this process: {advice}"
 
 
-def _settle_wants(merged: Merged, here: set[str], directory: str) -> None:
+def _resolve_wants(merged: Merged, own_roles: set[str], directory: str) -> None:
     wanted = {upstream for name in merged.values["roles"] for upstream in WANTS.get(name, ())}
-    for upstream in wanted - here:
+    for upstream in wanted - own_roles:
         if directory and not merged.values[f"upstreams.{upstream}"]:
             socket = SOCKET.format(data_dir=directory.rstrip("/") or "/", role=upstream)
             merged.derive(f"upstreams.{upstream}", (socket,), merged.origins["data_dir"])

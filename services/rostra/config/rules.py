@@ -17,7 +17,7 @@ from rostra.config.etcd import is_on_etcd
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics, did_you_mean
-from rostra.config.roles import KEEPERS, SERVER_ROLES
+from rostra.config.roles import SERVER_ROLES, STATEFUL_ROLES
 from rostra.config.values import shown
 
 HTTP_ALIASES = {
@@ -36,7 +36,7 @@ _ORIGIN = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5}
 _META_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
-def settle_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+def resolve_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
     """Decides name, ID, datacenter and metadata of the node. If gossip runs in another process, values that are not set stay empty: gossip
     provides them."""
     has_gossip = "gossip" in merged.values["roles"]
@@ -90,7 +90,7 @@ def _check_meta(meta: dict[str, str], origin: str, diagnostics: Diagnostics) -> 
             diagnostics.problem(origin, f"node_meta: the value of {shown(key)} has {len(value)} characters, at most {META_VALUE_MAX}")
 
 
-def settle_domains(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_domains(merged: Merged, diagnostics: Diagnostics) -> None:
     """Converts the domains to lower case, with a final dot."""
     for path in ("domain", "alt_domain"):
         text = merged.values[path]
@@ -112,20 +112,20 @@ def check_web_origins(merged: Merged, diagnostics: Diagnostics) -> None:
             diagnostics.problem(merged.origin(path), f"{path}: {shown(origin)} is not a web origin, such as https://ops.example")
 
 
-def settle_http_timeouts(merged: Merged) -> None:
+def resolve_http_timeouts(merged: Merged) -> None:
     """Maps Consul's names for the HTTP limits to rostra's. Consul's ``read_timeout`` covers the whole request, so it limits the headers
     too."""
     for source, path in HTTP_ALIASES.items():
         if source in merged.given and path not in merged.given:
             merged.derive(path, merged.values[source], merged.origins[source])
-    whole = "http_config.read_timeout"
-    if whole in merged.given and merged.values[whole] < merged.values["http_config.header_timeout"]:
-        merged.derive("http_config.header_timeout", merged.values[whole], merged.origins[whole])
+    read_timeout = "http_config.read_timeout"
+    if read_timeout in merged.given and merged.values[read_timeout] < merged.values["http_config.header_timeout"]:
+        merged.derive("http_config.header_timeout", merged.values[read_timeout], merged.origins[read_timeout])
 
 
-def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, founds: int | None = None) -> int:
-    """Checks the settings of a server. Returns how many servers the first election waits for (``Server.voters_expected``). ``founds`` is
-    that number for a node with ``-init`` or ``-invite``."""
+def resolve_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, expected_voters: int | None = None) -> int:
+    """Checks the settings of a server. Returns how many servers the first election waits for (``Server.voters_expected``).
+    ``expected_voters`` is that number for a node with ``-init`` or ``-invite``."""
     values = merged.values
     is_server, expected = bool(values["server"]), int(values["bootstrap_expect"])
     for path in ("bootstrap", "bootstrap_expect"):
@@ -139,8 +139,8 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
         diagnostics.problem(merged.origin("bootstrap_expect"), "bootstrap_expect: with -dev there is one server, and it elects itself")
     if values["leave_on_terminate"] is None:
         merged.derive("leave_on_terminate", not is_server, "default of a server" if is_server else "default of a client")
-    if founds is not None:
-        return 1 if is_server and values["consensus_engine"] == "etcd" else founds
+    if expected_voters is not None:
+        return 1 if is_server and values["consensus_engine"] == "etcd" else expected_voters
     if is_dev or values["bootstrap"] or is_on_etcd(merged):
         expected = 1
     has_consensus = "consensus" in values["roles"]
@@ -153,7 +153,7 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
     return expected
 
 
-def settle_log_level(merged: Merged) -> None:
+def resolve_log_level(merged: Merged) -> None:
     """Replaces an empty log level, as from an unfilled template, with the default."""
     if not merged.values["log_level"]:
         merged.derive("log_level", SETTINGS["log_level"].default, "default")
@@ -185,7 +185,7 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
                 diagnostics.warn(merged.origin(path), f"provider={entry.provider}: an unknown key is ignored{hint}")
 
 
-def settle_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
+def resolve_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
     """Validates the ``kubernetes`` block and derives its defaults. The processes of an agent may share their settings, so those without the
     local role accept them silently."""
     values, origin = merged.values, merged.origin("kubernetes.enabled")
@@ -258,8 +258,8 @@ def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
 
 def _check_first_election(merged: Merged, expected: int, diagnostics: Diagnostics) -> None:
     """Warns of a server that neither bootstraps nor joins a cluster automatically. This is known only if gossip runs in this process."""
-    ways = ("bootstrap", "bootstrap_expect", "retry_join", "start_join")
-    can_start = any(merged.values[path] for path in ways) or diagnostics.is_partial or set(ways) & diagnostics.bad_paths
+    start_paths = ("bootstrap", "bootstrap_expect", "retry_join", "start_join")
+    can_start = any(merged.values[path] for path in start_paths) or diagnostics.is_partial or set(start_paths) & diagnostics.bad_paths
     if "gossip" in merged.values["roles"] and not can_start:
         diagnostics.warn(merged.origin("server"), "a new server with these settings waits for rostra join: add -bootstrap-expect=N (the "
                          "number of servers) for the first servers of a cluster, or -retry-join=ADDRESS to join one")  # fmt: skip
@@ -275,7 +275,7 @@ def has_room_for_sockets(directory: str) -> bool:
     return len(f"{directory}{_LONGEST_SOCKET}".encode()) <= SOCKET_PATH_MAX
 
 
-def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
+def resolve_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
     """Decides the data directory. With ``-dev`` there is none; otherwise all roles that store data need it."""
     values = merged.values
     if is_dev:
@@ -290,11 +290,11 @@ def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, 
     if not has_room_for_sockets(values["data_dir"]):
         room = SOCKET_PATH_MAX - len(_LONGEST_SOCKET)
         diagnostics.problem(merged.origin("data_dir"), f"data_dir: the path is too long for the sockets in it, at most {room} bytes")
-    keepers = KEEPERS & set(values["roles"])
-    if values["data_dir"] or not keepers or "data_dir" in diagnostics.bad_paths or diagnostics.is_partial:
+    stateful = STATEFUL_ROLES & set(values["roles"])
+    if values["data_dir"] or not stateful or "data_dir" in diagnostics.bad_paths or diagnostics.is_partial:
         return
     if is_on_etcd(merged):
-        if len(keepers) > 1:
+        if len(stateful) > 1:
             diagnostics.warn(
                 "-data-dir", "without a data directory a restart forgets the node ID, and the services and checks registered here"
             )
@@ -307,7 +307,7 @@ def settle_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics, 
         diagnostics.warn("-data-dir", f"without a data directory {lost} are forgotten at a restart")
 
 
-def settle_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]:
+def resolve_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]:
     """Returns the watches of all sources. Messages number them from 1."""
     plans = []
     tables = [(one.origin, table) for one in diagnostics.values if one.key.path == "watches" for table in one.value]

@@ -19,55 +19,55 @@ from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
 
 SECTIONS: Final = ("https", "grpc", "internal_rpc")
-OLDER: Final[Mapping[tuple[str, str], str]] = {
+LEGACY_KEYS: Final[Mapping[tuple[str, str], str]] = {
     ("https", "verify_incoming"): "verify_incoming_https",
     ("internal_rpc", "verify_incoming"): "verify_incoming_rpc",
 }
 """Older keys that apply to one section. The other older keys have the same name as the key of the section."""
 FILES: Final = ("ca_file", "ca_path", "cert_file", "key_file")
-DEMANDS: Final = ("verify_incoming", "verify_outgoing", "verify_server_hostname")
-OLDER_VERSIONS: Final = {"tls10": "tlsv1_0", "tls11": "tlsv1_1", "tls12": "tlsv1_2", "tls13": "tlsv1_3"}
-AGENTS: Final = "internal_rpc"
-RENEWS_ITSELF: Final = f"tls.{AGENTS}.renews_itself"
+VERIFY_KEYS: Final = ("verify_incoming", "verify_outgoing", "verify_server_hostname")
+LEGACY_VERSIONS: Final = {"tls10": "tlsv1_0", "tls11": "tlsv1_1", "tls12": "tlsv1_2", "tls13": "tlsv1_3"}
+INTERNAL_RPC: Final = "internal_rpc"
+RENEWS_ITSELF: Final = f"tls.{INTERNAL_RPC}.renews_itself"
 
 
-def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
+def resolve_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
     """Decides the effective values of every section. ``renews_itself`` is whether the node gets its certificate from the cluster. Must run
-    after ``settle_addresses``."""
+    after ``resolve_addresses``."""
     if renews_itself:
-        _lend_certificate(merged)
+        _share_node_certificate(merged)
     elif merged.values["tls.grpc.use_auto_cert"]:
         advice = "tls.grpc.use_auto_cert is used only in a secure cluster, or with auto_encrypt.tls"
         diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), advice)
     for section in SECTIONS:
         _inherit(merged, section)
         _check_files(merged, section, diagnostics)
-        _settle_protocol(merged, section, diagnostics)
+        _resolve_protocol(merged, section, diagnostics)
     # the error for these settings already says what is missing
     if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):
-        _settle_agents(merged, diagnostics)
-    _settle_older_keys(merged, diagnostics)
+        _resolve_agents(merged, diagnostics)
+    _resolve_older_keys(merged, diagnostics)
     for section in ("https", "grpc"):
         _check_clients(merged, section, diagnostics)
     _check_ports(merged, diagnostics)
     _check_use_in_checks(merged, diagnostics)
 
 
-def _lend_certificate(merged: Merged) -> None:
+def _share_node_certificate(merged: Merged) -> None:
     """Gives the node's certificate to each client-facing port that requests TLS and has no certificate of its own."""
     values = merged.values
     wants_tls = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
     for section in wants_tls:
         if wants_tls[section] and not any(values[f"{prefix}cert_file"] for prefix in (f"tls.{section}.", "tls.defaults.", "")):
             for name in ("cert_file", "key_file"):
-                merged.derive(f"tls.{section}.{name}", values[f"tls.{AGENTS}.{name}"], merged.origins[f"tls.{AGENTS}.{name}"])
+                merged.derive(f"tls.{section}.{name}", values[f"tls.{INTERNAL_RPC}.{name}"], merged.origins[f"tls.{INTERNAL_RPC}.{name}"])
                 merged.given.add(f"tls.{section}.{name}")
 
 
 def renewed_sections(merged: Merged, *, renews_itself: bool) -> dict[str, Value]:
-    """Marks the sections that have the node's own certificate, so that they follow its renewals. Must run after ``settle_public_grpc``,
+    """Marks the sections that have the node's own certificate, so that they follow its renewals. Must run after ``resolve_public_grpc``,
     which may give the certificate of HTTPS to the gRPC port."""
-    own = merged.values[f"tls.{AGENTS}.cert_file"]
+    own = merged.values[f"tls.{INTERNAL_RPC}.cert_file"]
     return {f"tls.{each}.renews_itself": True for each in SECTIONS if renews_itself and merged.values[f"tls.{each}.cert_file"] == own}
 
 
@@ -78,7 +78,7 @@ def _inherit(merged: Merged, section: str) -> None:
             merged.derive(path, merged.values[source], merged.origins[source])
     if f"tls.{section}.cert_file" in merged.given and not merged.values[f"tls.{section}.cert_file"]:
         # An explicitly empty certificate means no TLS for this listener, whatever the defaults are. A verify_* setting keeps the CAs.
-        keeps_authorities = section == AGENTS and _demands(merged, section)
+        keeps_authorities = section == INTERNAL_RPC and _verify_settings(merged, section)
         _clear(merged, section, ("key_file",) if keeps_authorities else FILES, merged.origins[f"tls.{section}.cert_file"])
 
 
@@ -87,9 +87,9 @@ def _clear(merged: Merged, section: str, names: Sequence[str], origin: str) -> N
         merged.derive(f"tls.{section}.{name}", "", origin)
 
 
-def _demands(merged: Merged, section: str) -> list[str]:
+def _verify_settings(merged: Merged, section: str) -> list[str]:
     """Returns the paths of the ``verify_*`` settings that are enabled for this section."""
-    return [source for name in DEMANDS if (source := _source(merged, section, name)) and merged.values[source]]
+    return [source for name in VERIFY_KEYS if (source := _source(merged, section, name)) and merged.values[source]]
 
 
 def _has_authority(merged: Merged, section: str) -> bool:
@@ -98,8 +98,8 @@ def _has_authority(merged: Merged, section: str) -> bool:
 
 def _source(merged: Merged, section: str, name: str) -> str:
     """Returns the path that provides the value for a key of a section; empty if no source has set one."""
-    ways = (f"tls.{section}.{name}", f"tls.defaults.{name}", OLDER.get((section, name), ""), name)
-    return next((path for path in ways if path in merged.given), "")
+    candidates = (f"tls.{section}.{name}", f"tls.defaults.{name}", LEGACY_KEYS.get((section, name), ""), name)
+    return next((path for path in candidates if path in merged.given), "")
 
 
 def _has_listener_for_agents(merged: Merged) -> bool:
@@ -112,10 +112,10 @@ def _check_files(merged: Merged, section: str, diagnostics: Diagnostics) -> None
             diagnostics.problem(merged.origin(_source(merged, section, name)), f"tls.{section}.{name} needs {other} too")
 
 
-def _settle_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
+def _resolve_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
     """Decides the minimum TLS version, and checks the cipher suites."""
     path = f"tls.{section}.tls_min_version"
-    version = OLDER_VERSIONS.get(merged.values[path], merged.values[path])
+    version = LEGACY_VERSIONS.get(merged.values[path], merged.values[path])
     if version in ("tlsv1_0", "tlsv1_1"):
         source = _source(merged, section, "tls_min_version")
         diagnostics.warn(merged.origin(source), f"{source}: the oldest version that this agent speaks is TLS 1.2")
@@ -127,38 +127,38 @@ def _settle_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> 
         diagnostics.problem(merged.origin(source), f"{source}: {error}")
 
 
-def _settle_agents(merged: Merged, diagnostics: Diagnostics) -> None:
+def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
     """Chooses between mutual TLS, server-only TLS and plaintext for connections between agents. A ``verify_*`` setting never results in
     plaintext."""
-    values, demands = merged.values, _demands(merged, AGENTS)
-    has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, AGENTS)
+    values, verify_settings = merged.values, _verify_settings(merged, INTERNAL_RPC)
+    has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, INTERNAL_RPC)
     has_listener = _has_listener_for_agents(merged)
     if has_authority and not has_certificate and not has_listener:
         merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
-        if not _source(merged, AGENTS, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
+        if not _source(merged, INTERNAL_RPC, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
             merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
             merged.given.add("tls.internal_rpc.verify_outgoing")
     elif has_authority and has_certificate:
-        if not _source(merged, AGENTS, "verify_incoming"):
+        if not _source(merged, INTERNAL_RPC, "verify_incoming"):
             merged.derive("tls.internal_rpc.verify_incoming", True, "with a certificate")
     else:
         needed = (("ca_file (or ca_path)", has_authority), ("cert_file and key_file", has_certificate or not has_listener))
         missing = ", ".join(name for name, is_there in needed if not is_there)
-        files = [_source(merged, AGENTS, name) for name in FILES if values[f"tls.internal_rpc.{name}"]]
-        for source in demands or [source for source in files[:1] if source.startswith("tls.internal_rpc.")]:
+        files = [_source(merged, INTERNAL_RPC, name) for name in FILES if values[f"tls.internal_rpc.{name}"]]
+        for source in verify_settings or [source for source in files[:1] if source.startswith("tls.internal_rpc.")]:
             diagnostics.problem(merged.origin(source), f"{source} asks for TLS between agents: add {missing} to tls.internal_rpc")
         if files:
             diagnostics.warn(merged.origin(files[0]), f"connections between agents have no TLS: for that, add {missing} to tls.defaults")
-        _clear(merged, AGENTS, FILES, "incomplete" if files else "default")
+        _clear(merged, INTERNAL_RPC, FILES, "incomplete" if files else "default")
         values["tls.internal_rpc.verify_incoming"] = False
     if values["tls.internal_rpc.verify_server_hostname"] and not values["datacenter"]:
         diagnostics.problem("-datacenter", "verify_server_hostname checks names that contain the datacenter: set it here too")
 
 
-def _settle_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
+def _resolve_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
     """An older key that requires client certificates for one section overrides ``tls.defaults``, if the section can verify them."""
     values = merged.values
-    for (section, name), older in OLDER.items():
+    for (section, name), older in LEGACY_KEYS.items():
         path = f"tls.{section}.{name}"
         if values[older] and path not in merged.given and values[f"tls.{section}.cert_file"] and _has_authority(merged, section):
             merged.derive(path, True, merged.origins[older])
@@ -190,7 +190,7 @@ def _check_clients(merged: Merged, section: str, diagnostics: Diagnostics) -> No
 
 def _check_use_in_checks(merged: Merged, diagnostics: Diagnostics) -> None:
     path = "enable_agent_tls_for_checks"
-    if merged.values[path] and not (_has_authority(merged, AGENTS) or merged.values["tls.https.cert_file"]):
+    if merged.values[path] and not (_has_authority(merged, INTERNAL_RPC) or merged.values["tls.https.cert_file"]):
         diagnostics.ignore(merged.origin(path), f"{path} has no effect: the agent has neither a certificate nor an authority")
         merged.derive(path, False, "no certificate")
     if merged.values["server_name"] and not merged.values[path]:
@@ -206,7 +206,7 @@ def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Warns of each listener that other machines can reach without TLS. Must run after ``settle_access``."""
+    """Warns of each listener that other machines can reach without TLS. Must run after ``resolve_access``."""
     for listener, path, address, danger in _plaintext_listeners(merged):
         host = address.rpartition(":")[0].strip("[]")
         if not is_local(host) or is_unspecified(host):
@@ -216,19 +216,19 @@ def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
         and merged.values["tls.internal_rpc.cert_file"]
         and not merged.values["tls.internal_rpc.verify_incoming"]
     ):
-        source = _source(merged, AGENTS, "verify_incoming")
+        source = _source(merged, INTERNAL_RPC, "verify_incoming")
         diagnostics.warn(merged.origin(source), "the server port and -grpc-addr accept clients without a certificate: anyone who "
                       "can connect to them has full control of this node")  # fmt: skip
 
 
 def check_grpc_protocol(merged: Merged, diagnostics: Diagnostics) -> None:
     """gRPC has one list of cipher suites for a process, so the stricter section decides for both. Must run after
-    ``settle_public_grpc``."""
+    ``resolve_public_grpc``."""
     values = merged.values
-    if diagnostics.problems or not (values["tls.grpc.cert_file"] and _has_authority(merged, AGENTS)):
+    if diagnostics.problems or not (values["tls.grpc.cert_file"] and _has_authority(merged, INTERNAL_RPC)):
         return
     for name in ("tls_min_version", "tls_cipher_suites"):
-        if len({values[f"tls.{section}.{name}"].replace("tls_auto", "tlsv1_2") for section in ("grpc", AGENTS)}) > 1:
+        if len({values[f"tls.{section}.{name}"].replace("tls_auto", "tlsv1_2") for section in ("grpc", INTERNAL_RPC)}) > 1:
             diagnostics.warn(f"tls.grpc.{name}", f"it differs from tls.internal_rpc.{name}: both accept only what both settings permit")
 
 
@@ -238,10 +238,10 @@ def _plaintext_listeners(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
     has_agents_tls = bool(values["tls.internal_rpc.cert_file"])
     needs_token = values["acl.enabled"] and values["acl.default_policy"] == "deny" and not values["acl.report_only"]
 
-    def danger(of_open_listener: str) -> str:
+    def danger(exposure: str) -> str:
         if needs_token:
             return "not encrypted: anyone who can read its traffic gets the tokens that callers send"
-        return f"neither encrypted nor authenticated: anyone who can connect to it {of_open_listener}"
+        return f"neither encrypted nor authenticated: anyone who can connect to it {exposure}"
 
     if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there
         full_control = "neither encrypted nor authenticated: anyone who can connect to it has full control of this node"

@@ -11,7 +11,7 @@ import pytest
 from rostra.config import review
 from rostra.config.addresses.interfaces import functions_of
 from rostra.config.addresses.machine import Machine, this_machine
-from rostra.config.addresses.templates import fill_in
+from rostra.config.addresses.templates import expand_template
 from tests.interop.addresses.differences import DIFFERENCES, EITHER, FAILS
 from tests.interop.addresses.hosts import HOSTS, build
 from tests.interop.stack.isolation import in_namespaces
@@ -104,7 +104,7 @@ def test_rostra_chooses_the_address_that_consul_does(host, tmp_path):
     machine = this_machine()
     consuls = expanded_by_consul(tmp_path)
     consuls |= {case: advertised_by_consul(flags, tmp_path) for case, flags in STARTS.items()}
-    ours = {case: fill_in(f"{{{{ {action} }}}}", machine).text for case, action in ACTIONS.items()}
+    ours = {case: expand_template(f"{{{{ {action} }}}}", machine).text for case, action in ACTIONS.items()}
     ours |= {case: advertised_by_rostra(flags, machine) for case, flags in STARTS.items()}
     for case, chosen in ours.items():
         expected = expected_addresses(host, case, consuls)

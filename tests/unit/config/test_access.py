@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from rostra.config import Loaded
-from rostra.config.access import settle_access
+from rostra.config.access import resolve_access
 from rostra.config.effective import as_json, as_text
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import merge
@@ -22,7 +22,7 @@ def settled(**given: object) -> tuple[dict[str, object], list[str]]:
     diagnostics = Diagnostics()
     values = [RawValue(SETTINGS[path], value, f"a.hcl:{line}") for line, (path, value) in enumerate(given.items(), start=1)]
     merged = merge(values, is_dev=False)
-    settle_access(merged, diagnostics)
+    resolve_access(merged, diagnostics)
     return merged.values, diagnostics.warnings
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.config import Loaded, load
 from rostra.config.addresses.machine import _IFREQ, IFF_LOOPBACK, IFF_UP, InterfaceAddress, Machine, _fields, _ipv4_records
-from rostra.config.addresses.templates import fill_in
+from rostra.config.addresses.templates import expand_template
 from rostra.errors import ConfigError
 
 FLAGS = {"lo": IFF_UP | IFF_LOOPBACK, "down0": 0}
@@ -45,7 +45,7 @@ def start(machine: Machine, *flags: str) -> Loaded:
     ],
 )
 def test_a_template_chooses_a_reachable_address(action: str, eth0: str, chosen: str) -> None:
-    assert fill_in(f"{{{{ {action} }}}}", host(lo="127.0.0.1/8", eth0=eth0)).text == chosen
+    assert expand_template(f"{{{{ {action} }}}}", host(lo="127.0.0.1/8", eth0=eth0)).text == chosen
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_a_template_chooses_a_reachable_address(action: str, eth0: str, chosen: 
     ],
 )
 def test_a_template_keeps_a_working_address_that_consul_would_not_choose(action: str, eth0: str, chosen: str) -> None:
-    assert fill_in(f"{{{{ {action} }}}}", host(lo=WSL_LOOPBACK, eth0=eth0)).text == chosen
+    assert expand_template(f"{{{{ {action} }}}}", host(lo=WSL_LOOPBACK, eth0=eth0)).text == chosen
 
 
 @pytest.mark.parametrize("flag", ["-advertise", "-bind"])

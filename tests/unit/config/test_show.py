@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from rostra.agent.reloading import changes
-from rostra.config.effective import MASK, as_json, as_text, described
+from rostra.config.effective import MASK, as_debug_config, as_json, as_text
 from rostra.config.help import WIDTH, help_text
 from rostra.config.keys import FLAGS, Support
 from rostra.config.load import Loaded
@@ -128,7 +128,7 @@ def test_a_reload_changes_what_is_reloadable_and_names_the_rest(loaded: Callable
 
 def test_the_description_has_addresses_and_ports_under_consuls_names(loaded: Callable[..., Any]) -> None:
     flags = ("-dev", "-bind=127.0.0.2", "-advertise=127.0.0.3", "-client=127.0.0.1 ::1", "-dns-port=53", "-grpc-port=-1")
-    found = json.loads(described(loaded(*flags, '-hcl=addresses { http = "unix:///run/http.sock" }')))
+    found = json.loads(as_debug_config(loaded(*flags, '-hcl=addresses { http = "unix:///run/http.sock" }')))
     assert (found["BindAddr"], found["AdvertiseAddrLAN"], found["AdvertiseAddrWAN"]) == ("127.0.0.2", "127.0.0.3", "127.0.0.3")
     assert found["DNSAddrs"] == ["tcp://127.0.0.1:53", "tcp://[::1]:53", "udp://127.0.0.1:53", "udp://[::1]:53"]
     assert (found["HTTPAddrs"], found["GRPCAddrs"], found["GRPCPort"]) == (["unix:///run/http.sock"], [], -1)

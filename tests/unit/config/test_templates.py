@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rostra.config.addresses.machine import IFF_BROADCAST, IFF_LOOPBACK, IFF_MULTICAST, IFF_UP, InterfaceAddress, Machine
-from rostra.config.addresses.templates import fill_in
+from rostra.config.addresses.templates import expand_template
 
 ETHERNET = IFF_UP | IFF_BROADCAST | IFF_MULTICAST
 MACHINE = Machine(
@@ -27,7 +27,7 @@ MACHINE = Machine(
 
 
 def addresses(choice: str) -> str:
-    return fill_in(f'{{{{ {choice} | join "address" "," }}}}', MACHINE).text
+    return expand_template(f'{{{{ {choice} | join "address" "," }}}}', MACHINE).text
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def addresses(choice: str) -> str:
     ],
 )
 def test_a_template_becomes_addresses(template: str, text: str) -> None:
-    assert fill_in(template, MACHINE) == (text, ())
+    assert expand_template(template, MACHINE) == (text, ())
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_interfaces_are_chosen_and_put_in_order(choice: str, found: str) -> None
     ],
 )  # fmt: skip
 def test_an_interface_has_attributes(attribute: str, value: str) -> None:
-    assert fill_in(f'{{{{ GetDefaultInterfaces | attr "{attribute}" }}}}', MACHINE).text == value
+    assert expand_template(f'{{{{ GetDefaultInterfaces | attr "{attribute}" }}}}', MACHINE).text == value
 
 
 @pytest.mark.parametrize(
@@ -118,12 +118,12 @@ def test_an_interface_has_attributes(attribute: str, value: str) -> None:
 )
 def test_a_template_that_cannot_be_is_told_by_what_is_wrong_with_it(template: str, problem: str) -> None:
     with pytest.raises(ValueError, match=r".") as caught:
-        fill_in(template, MACHINE)
+        expand_template(template, MACHINE)
     assert problem in str(caught.value)
 
 
 def test_an_action_that_finds_nothing_is_named() -> None:
-    assert fill_in("127.0.0.1 {{ GetInterfaceIP `eth9` }}", MACHINE) == ("127.0.0.1", ("{{ GetInterfaceIP `eth9` }}",))
+    assert expand_template("127.0.0.1 {{ GetInterfaceIP `eth9` }}", MACHINE) == ("127.0.0.1", ("{{ GetInterfaceIP `eth9` }}",))
 
 
 @pytest.mark.ci
@@ -138,4 +138,4 @@ def test_an_action_that_finds_nothing_is_named() -> None:
 def test_the_networks_of_an_rfc_can_be_left_out(rfc: int, inside: str) -> None:
     own = tuple(InterfaceAddress("eth0", each, 128 if ":" in each else 32, ETHERNET) for each in (inside, "192.0.0.8", "2003::1"))
     template = f'{{{{ GetAllInterfaces | exclude "rfc" "{rfc}" | join "address" "," }}}}'
-    assert fill_in(template, Machine("host-1", own, default_interface="eth0")).text == "192.0.0.8,2003::1"
+    assert expand_template(template, Machine("host-1", own, default_interface="eth0")).text == "192.0.0.8,2003::1"

@@ -16,7 +16,7 @@ from rostra.agent.admission.exchange import Referred
 from rostra.common.model.addresses import host_port
 from rostra.common.programs.look_ups import LookUp
 from rostra.config import Settings
-from rostra.config.layouts.node_key import on_tcp
+from rostra.config.layouts.node_key import tcp_addresses
 from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import FOUND_JOINS, resolve
@@ -93,7 +93,7 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
 
 async def own_catalog_ports(settings: Settings) -> list[str]:
     """Returns the admission ports of this server's own catalog, if that runs on another host."""
-    listeners = on_tcp(settings.roles.catalog) if settings.admission.node_key else ()
+    listeners = tcp_addresses(settings.roles.catalog) if settings.admission.node_key else ()
     port = settings.ports.admission
     return [host_port(each.host, port) for each in await _resolve_all(listeners, port)]
 

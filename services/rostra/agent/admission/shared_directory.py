@@ -19,7 +19,7 @@ from rostra.agent.directory import DataDirectory
 from rostra.agent.tls.peer_check import check_peer
 from rostra.common.files.locks import Taken, lock_file
 from rostra.config import Settings
-from rostra.config.layouts.node_key import on_tcp
+from rostra.config.layouts.node_key import tcp_addresses
 from rostra.config.roles import SERVER_ROLES, WITHOUT_LISTENER
 from rostra.errors import RostraError
 
@@ -76,7 +76,7 @@ async def _require_shared_directory(settings: Settings, final_file: Path) -> Non
     open port without a lock file proves that the directories differ.
     """
     data, failures = Path(settings.server.data_dir), FailureLog("no process with gossip uses the data directory of this one")
-    gossip_addresses = on_tcp(settings.roles.gossip)
+    gossip_addresses = tcp_addresses(settings.roles.gossip)
     while True:
         is_port_open = bool(gossip_addresses) and bool((await check_peer(gossip_addresses[0], None)).reason)
         if _exists(data / "gossip.lock") or _exists(final_file):

@@ -21,7 +21,7 @@ from rostra.common.net.listening import UNIX
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.handlers import Handlers
-from rostra.config.effective import described
+from rostra.config.effective import as_debug_config
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.explainer import Readers
@@ -116,7 +116,7 @@ def _build_workers(process: ProcessContext) -> DnsWorkers:
     )
 
     def configure(_: object = None) -> None:
-        workers.configure(json.loads(described(process.reloader.loaded)), process.dns_token())
+        workers.configure(json.loads(as_debug_config(process.reloader.loaded)), process.dns_token())
 
     configure()
     process.reloader.register(lambda new: new.dns, apply=configure, always=True)  # workers also reload the log level and certificates

@@ -22,7 +22,7 @@ from rostra.config.key import LISTS, MAPS, VARIABLE_PREFIX
 from rostra.config.load import read_sources, source_files
 from rostra.config.merged import merge
 from rostra.config.raw_values import Diagnostics, RawValue
-from rostra.config.roles import KEEPERS
+from rostra.config.roles import STATEFUL_ROLES
 from rostra.errors import RostraError
 
 CONFIG_DIRECTORY: Final = Path("/consul/config")
@@ -116,7 +116,7 @@ def _data_flags(command: str, values: Sequence[RawValue], named_files: Sequence[
     explicit = [each for each in given if not _is_from_file(each) or _file_of(each) in named_files]
     setting = (explicit or given)[-1] if given else None
     directory = configured = Path(setting.value) if setting and setting.value else None
-    stores_data = "roles" not in merged.given or not KEEPERS.isdisjoint(merged.values["roles"])
+    stores_data = "roles" not in merged.given or not STATEFUL_ROLES.isdisjoint(merged.values["roles"])
     if command == "agent" and stores_data and not is_on_etcd(merged) and (setting is None or _is_from_file(setting)):
         volume = Path(environ["CONSUL_DATA_DIR"]) if environ.get("CONSUL_DATA_DIR") else None
         directory = data_directory.select(configured, volume, is_explicit=bool(explicit))

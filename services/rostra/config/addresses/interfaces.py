@@ -206,7 +206,7 @@ def sort(orders: str, candidates: Candidates) -> Candidates:
     """Sorts by each of ``orders``, separated by commas. An order with a leading minus is reversed."""
     found = list(candidates)
     for order in reversed(orders.split(",")):
-        found.sort(key=_known(_ORDERS, order.strip().lstrip("+-"), "order"), reverse=order.strip().startswith("-"))
+        found.sort(key=_lookup(_ORDERS, order.strip().lstrip("+-"), "order"), reverse=order.strip().startswith("-"))
         if order.strip().lower() in ("size", "+size"):  # fe80::/64 is on every interface, and larger than any IPv4 network
             found.sort(key=lambda one: needs_zone(one.address))
     return tuple(found)
@@ -238,7 +238,7 @@ def attr(attribute: str, candidates: Candidates) -> str:
 
 def join(attribute: str, separator: str, candidates: Candidates) -> str:
     """Returns an attribute of all candidates, joined by ``separator``."""
-    return separator.join(str(_known(_ATTRIBUTES, attribute, "attribute")(one)) for one in candidates)
+    return separator.join(str(_lookup(_ATTRIBUTES, attribute, "attribute")(one)) for one in candidates)
 
 
 def math(operation: str, value: str, candidates: Candidates) -> Candidates:
@@ -249,10 +249,10 @@ def math(operation: str, value: str, candidates: Candidates) -> Candidates:
         raise ValueError(f'math takes "address", "network" or "mask", not "{operation}"')
     if not re.fullmatch(r"\d{1,3}" if operation == "mask" else r"[+-]\d{1,38}", value):
         raise ValueError(f'math "{operation}" takes {"bits" if operation == "mask" else "a number with its sign"}, not "{value}"')
-    return tuple(replace(one, ip=_moved(one.ip, operation, int(value))) for one in candidates)
+    return tuple(replace(one, ip=_apply_math(one.ip, operation, int(value))) for one in candidates)
 
 
-def _moved(ip: IPv4Interface | IPv6Interface, operation: str, value: int) -> IPv4Interface | IPv6Interface:
+def _apply_math(ip: IPv4Interface | IPv6Interface, operation: str, value: int) -> IPv4Interface | IPv6Interface:
     network = ip.network
     if operation == "mask":
         if value > ip.max_prefixlen:
@@ -272,7 +272,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
                 raise ValueError(f'"{wanted}" is not a regular expression: {error}') from None
             return [lambda one: pattern.search(str(_ATTRIBUTES[selector.lower()](one))) is not None]
         case "flag" | "flags":
-            return [_known(_FLAGS, name, "flag") for name in wanted.split("|")]
+            return [_lookup(_FLAGS, name, "flag") for name in wanted.split("|")]
         case "network":
             return [_in_networks([text]) for text in wanted.split("|")]
         case "rfc":
@@ -280,7 +280,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
         case "size":
             return [lambda one: str(one.ip.network.prefixlen) == wanted.removeprefix("/")]
         case "type":
-            versions = {version for name in wanted.split("|") for version in _known(_VERSIONS, name, "type")}
+            versions = {version for name in wanted.split("|") for version in _lookup(_VERSIONS, name, "type")}
             return [lambda one: one.ip.version in versions]
         case _:
             pass  # refused below
@@ -288,7 +288,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
 
 
 def _rfc_tests(number: str) -> Sequence[Callable[[Candidate], bool]]:
-    in_rfc = _in_networks(_known(_RFCS, number, "RFC"))
+    in_rfc = _in_networks(_lookup(_RFCS, number, "RFC"))
     return [_in_networks(_TEST_NETWORKS), in_rfc] if number == "5735" else [in_rfc]
 
 
@@ -303,7 +303,7 @@ def _of_family(one: Candidate, version: int, value: object) -> object:
     return value
 
 
-def _known(table: Mapping[str, Any], name: str, what: str) -> Any:
+def _lookup(table: Mapping[str, Any], name: str, what: str) -> Any:
     if name.lower() not in table:
         raise ValueError(f'"{name}" is not a known {what}: use one of {", ".join(table)}')
     return table[name.lower()]

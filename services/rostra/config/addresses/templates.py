@@ -22,19 +22,19 @@ _TOKEN = re.compile(r"""\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|`(?P<raw>[^`]*)`|(?P
                     r"""|(?P<mark>[|().]))""")  # fmt: skip
 
 
-class Filled(NamedTuple):
+class ExpandedTemplate(NamedTuple):
     """The expanded text, and the actions that found no address."""
 
     text: str
     empty: tuple[str, ...]
 
 
-def fill_in(template: str, machine: Machine) -> Filled:
+def expand_template(template: str, machine: Machine) -> ExpandedTemplate:
     """Expands a template with the addresses of ``machine``. Raises ``ValueError`` with the reason if the template is invalid."""
     functions = functions_of(machine)
     empty = []
 
-    def one(found: re.Match[str], dot: object = None) -> str:
+    def expand_action(found: re.Match[str], dot: object = None) -> str:
         if _COMMENT.fullmatch(found[1]):
             return ""
         value = _Pipeline(found[1], functions, dot).text()
@@ -42,18 +42,18 @@ def fill_in(template: str, machine: Machine) -> Filled:
             empty.append(found[0])
         return value
 
-    def each(found: re.Match[str]) -> str:
+    def expand_range(found: re.Match[str]) -> str:
         interfaces = _Pipeline(found[1], functions).value()
         if not isinstance(interfaces, tuple):
             raise ValueError(f"{found[1].strip()}: range needs interfaces")
         if not interfaces:
             empty.append(found[0])
-        return "".join(_ACTION.sub(partial(one, dot=(interface,)), found[2]) for interface in interfaces)
+        return "".join(_ACTION.sub(partial(expand_action, dot=(interface,)), found[2]) for interface in interfaces)
 
-    text = _ACTION.sub(one, _RANGE.sub(each, template))
+    text = _ACTION.sub(expand_action, _RANGE.sub(expand_range, template))
     if "{{" in text:
         raise ValueError(f"{template.strip()} has {{{{ without }}}}")
-    return Filled(text.strip(), tuple(empty))
+    return ExpandedTemplate(text.strip(), tuple(empty))
 
 
 class _Pipeline:

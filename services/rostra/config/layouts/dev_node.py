@@ -17,11 +17,11 @@ ACL_MARKER: Final = "acl-enabled"
 """The name of a marker file that exists once any process of the node has enforced ACLs."""
 
 
-def settle_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> tuple[str, str]:
+def resolve_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> tuple[str, str]:
     """Returns the directory that the node's processes share, and the default gRPC address of this one. Both are empty for a process
     that was given the address of any other role."""
-    is_wired = any(path.startswith("upstreams.") for path in merged.given | diagnostics.bad_paths)
-    if not is_dev or role is None or is_wired:
+    has_upstreams = any(path.startswith("upstreams.") for path in merged.given | diagnostics.bad_paths)
+    if not is_dev or role is None or has_upstreams:
         return "", ""
     if role == "local":
         diagnostics.problem(DEV, "rostra gateway -dev already runs the role local. To run it separately, replace -dev with -data-dir")

@@ -13,7 +13,7 @@ from typing import Final
 from rostra.common.admission.directory import AdmissionDirectory, NodeCredentials
 from rostra.common.files.shared_directory import own_directory
 from rostra.common.net.listening import UNIX
-from rostra.config.admission import Admitted, is_pipe
+from rostra.config.admission import AdmissionResult, is_pipe
 from rostra.config.key import Value
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
@@ -23,14 +23,14 @@ from rostra.errors import RostraError
 PATH: Final = "node_key_file"
 
 
-def on_tcp(addresses: Sequence[str]) -> list[str]:
+def tcp_addresses(addresses: Sequence[str]) -> list[str]:
     """Returns the addresses that are not unix sockets."""
     return [each for each in addresses if not each.startswith(UNIX)]
 
 
-def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics, *, spans_hosts: bool) -> Admitted:
-    """Reads the key, and derives the node ID. Must run after ``settle_roles``. The file is not needed if the data directory already has the
-    key."""
+def resolve_node_key(merged: Merged, admitted: AdmissionResult, diagnostics: Diagnostics, *, spans_hosts: bool) -> AdmissionResult:
+    """Reads the key, and derives the node ID. Must run after ``resolve_roles``. The file is not needed if the data directory already has
+    the key."""
     values, credentials = merged.values, admitted.credentials
     if not (values[PATH] or (credentials is not None and credentials.shares_key)):
         return admitted
@@ -39,39 +39,39 @@ def settle_node_key(merged: Merged, admitted: Admitted, diagnostics: Diagnostics
     origin = merged.origin(PATH if values[PATH] else "data_dir")
     try:
         _check_layout(merged, admitted)
-        key = _key(values[PATH], AdmissionDirectory(own_directory(values["data_dir"])), credentials)
+        key = _read_key(values[PATH], AdmissionDirectory(own_directory(values["data_dir"])), credentials)
     except RostraError as error:
         diagnostics.problem(origin, f"{PATH}: {error}")
         return admitted
     merged.derive("node_id", node_id_of(key, values["node_name"]), PATH)
     merged.given.add("node_id")
-    is_apart = bool(on_tcp(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_LISTENER.issuperset(values["roles"]))
+    is_apart = bool(tcp_addresses(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_LISTENER.issuperset(values["roles"]))
     extra: dict[str, Value] = {
         "admission.node_key": key,
         "admission.is_apart": is_apart,
         "admission.known_ports": admitted.ports,
         "join.retry_join": credentials.servers if credentials is not None else (),  # the hosts of the invitation may run no gossip
     }
-    founds = admitted.founds
+    expected_voters = admitted.expected_voters
     if "consensus" not in values["roles"]:  # gossip must know that it is the only server, even after it has lost its directory
-        founds = founds or values["bootstrap_expect"]
-    return admitted._replace(extra={**admitted.extra, **extra}, founds=founds)
+        expected_voters = expected_voters or values["bootstrap_expect"]
+    return admitted._replace(extra={**admitted.extra, **extra}, expected_voters=expected_voters)
 
 
-def _check_layout(merged: Merged, admitted: Admitted) -> None:
+def _check_layout(merged: Merged, admitted: AdmissionResult) -> None:
     """Raises ``RostraError`` if the processes could not become one server."""
     values = merged.values
     if values["auto_encrypt.tls"] or values["auto_encrypt.allow_tls"]:
         raise RostraError("with auto_encrypt, the roles of a node must share a data directory: remove one of the two settings")
     if values["consensus_engine"] == "etcd":
         raise RostraError("the roles of a secure server on etcd must share a data directory: omit the node key, or use Raft")
-    if admitted.founds is None or not values["server"]:
+    if admitted.expected_voters is None or not values["server"]:
         raise RostraError("it is for a server of a secure cluster: add -data-dir and -init-from cluster.json")
     if not values["node_name"]:
         raise RostraError("add -node, with the same name for each process of the server")
     if values["node_id"]:
         raise RostraError("the node ID follows from the key: leave node_id out")
-    if "gossip" not in values["roles"] and SERVER_ROLES.intersection(values["roles"]) and not on_tcp(values["upstreams.gossip"]):
+    if "gossip" not in values["roles"] and SERVER_ROLES.intersection(values["roles"]) and not tcp_addresses(values["upstreams.gossip"]):
         raise RostraError("add -gossip HOST:PORT. Or run this role in the gossip process, with -roles")
     if admitted.credentials is not None:
         return
@@ -81,7 +81,7 @@ def _check_layout(merged: Merged, admitted: Admitted) -> None:
         raise RostraError("add -retry-join with the hosts on which the other servers run gossip")
 
 
-def _key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials | None) -> bytes:
+def _read_key(file: str, directory: AdmissionDirectory, credentials: NodeCredentials | None) -> bytes:
     from rostra.common.admission.node_key import read_node_key, token_of
 
     if credentials is not None and not credentials.shares_key:

@@ -29,8 +29,8 @@ def is_shared(merged: Merged, role: str) -> bool:
     return bool(values[FULL_GATEWAY] or values.get(f"upstreams.{role}") or any(map(lacks_port, addresses)))
 
 
-def settle_shared(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
-    """Adds the default port to addresses that have none, and drops the service's own address. Must run after ``settle_roles``.
+def resolve_shared(merged: Merged, role: str | None, diagnostics: Diagnostics) -> bool:
+    """Adds the default port to addresses that have none, and drops the service's own address. Must run after ``resolve_roles``.
 
     Returns whether the configuration is shared between hosts: it ``is_shared``, and has a TCP address for gossip. Other
     configurations get no inferred defaults, because they may forward ports or share a directory."""

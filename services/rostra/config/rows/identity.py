@@ -11,7 +11,7 @@ WORKS, HARMLESS = Support.WORKS, Support.HARMLESS
 STRING, BOOL, PORT, ADDRESS, ADDRESSES, MAP = Kind.STRING, Kind.BOOL, Kind.PORT, Kind.ADDRESS, Kind.ADDRESSES, Kind.MAP
 
 LOOPBACK = "by default, only this machine can connect"
-NO_SECOND = "the gRPC port itself uses TLS if tls.grpc or tls.defaults has a certificate"
+NO_SEPARATE_TLS_PORT = "the gRPC port itself uses TLS if tls.grpc or tls.defaults has a certificate"
 
 IDENTITY = (
     Key(WORKS, "node_name", STRING, "", "Name of this node, unique in the cluster. Defaults to the host name.",
@@ -58,7 +58,7 @@ ADDRESS_KEYS = (
         flags=("https-bind",), field="addresses.https", takes_sockets=True),
     Key(WORKS, "addresses.grpc", ADDRESSES, (), "Public gRPC listen addresses, or unix://PATH. Defaults to client_addr.",
         field="addresses.grpc", takes_sockets=True),
-    Key(HARMLESS, "addresses.grpc_tls", ADDRESSES, (), "Listen addresses for gRPC with TLS.", note=NO_SECOND),
+    Key(HARMLESS, "addresses.grpc_tls", ADDRESSES, (), "Listen addresses for gRPC with TLS.", note=NO_SEPARATE_TLS_PORT),
     Key(WORKS, "translate_wan_addrs", BOOL, False, "Return WAN addresses in HTTP and DNS responses about other datacenters.",
         field="addresses.translate_wan"),
     Key(WORKS, "unix_sockets.user", STRING, "", "Owner of the unix sockets among these addresses, name or number.",
@@ -78,7 +78,7 @@ PORTS = (
         "The public gRPC port; -1 disables it. Unless configured explicitly, it is no more exposed than the HTTP API.",
         flags=("grpc-port",), field="ports.grpc", why="the typed gRPC API is a core feature of rostra"),
     Key(HARMLESS, "ports.grpc_tls", PORT, -1, "gRPC with TLS; -1 disables it.", flags=("grpc-tls-port",), field="ports.grpc_tls",
-        note=NO_SECOND),
+        note=NO_SEPARATE_TLS_PORT),
     Key(WORKS, "ports.serf_lan", PORT, 8301, "LAN gossip, UDP and TCP.", flags=("serf-lan-port",), field="ports.serf_lan", minimum=1),
     Key(WORKS, "ports.serf_wan", PORT, 8302, "WAN gossip of servers, UDP and TCP; -1 disables it.", flags=("serf-wan-port",),
         field="ports.serf_wan"),

@@ -16,7 +16,7 @@ STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DU
 ONE_CONSOLE = "the agent serves its own console"
 NO_METRICS = "the console shows no metrics of services"
 NO_MESH = "there is no mesh"
-NO_PHONE = "rostra makes no update checks"
+NO_UPDATE_CHECKS = "rostra makes no update checks"
 NO_ADDRESS_LIMIT = "gRPC cannot count connections by address; use the firewall rule in docs/reference/security.md"
 DAY_S = 24 * 3600.0
 
@@ -155,8 +155,8 @@ MESH = (
     Key(HARMLESS, "federation_state_anti_entropy_sync_interval", DURATION, 0.0, "Interval of the mesh gateways' sync.", note=NO_MESH),
     Key(HARMLESS, "feature_gates", Kind.TABLE, None, "Switches for Consul's optional features.", note="rostra has no feature gates"),
     Key(HARMLESS, "version", STRING, "", "The version that the agent reports.", note="it is accepted for Go's sdk/testutil"),
-    Key(HARMLESS, "disable_anonymous_signature", BOOL, True, "Omit the ID from update checks.", note=NO_PHONE),
-    Key(HARMLESS, "disable_update_check", BOOL, True, "No update checks.", note=NO_PHONE),
+    Key(HARMLESS, "disable_anonymous_signature", BOOL, True, "Omit the ID from update checks.", note=NO_UPDATE_CHECKS),
+    Key(HARMLESS, "disable_update_check", BOOL, True, "No update checks.", note=NO_UPDATE_CHECKS),
     Key(HARMLESS, "disable_remote_exec", BOOL, True, "Disable remote execution over gossip.",
         note="commands over gossip do not exist here"),
     Key(HARMLESS, "reap", BOOL, False, "Reap orphaned processes.", note="Consul 0.7.1 and later ignore it too"),

@@ -20,7 +20,7 @@ def _token(name: str, about: str, *, reloadable: bool = True) -> Key:
     return Key(WORKS, f"acl.tokens.{name}", Kind.SECRET, "", about, field=f"acl.tokens.{name}", secret=True, reloadable=reloadable)
 
 
-def _old(path: str, new: str, kind: Kind, default: Value, *, choices: tuple[str, ...] = ()) -> Key:
+def _old_name(path: str, new: str, kind: Kind, default: Value, *, choices: tuple[str, ...] = ()) -> Key:
     """Returns the row for a deprecated name from before Consul 1.4 or 1.11."""
     reloadable = new.startswith("acl.tokens.") and new != "acl.tokens.initial_management"
     return Key(WORKS, path, kind, default, "Old name.", deprecated=new, secret=kind is Kind.SECRET, choices=choices, reloadable=reloadable)
@@ -74,20 +74,20 @@ ACL = (
     Key(HARMLESS, "acl.tokens.managed_service_provider", Kind.LIST, (), "Tokens of a hosted service.", secret=True,
         note="only HashiCorp's hosted Consul uses them"),
     Key(WORKS, "acl_datacenter", STRING, "", "Legacy way to enable access control.", deprecated="acl.enabled"),
-    *(_old(path, new, Kind.SECRET, "") for path, new in OLD_NAMES.items() if new.startswith("acl.tokens.")),
-    _old("acl_default_policy", "acl.default_policy", STRING, "allow", choices=DEFAULT_POLICIES),
-    _old("acl_down_policy", "acl.down_policy", STRING, "extend-cache", choices=DOWN_POLICIES),
-    _old("acl_enable_key_list_policy", "acl.enable_key_list_policy", BOOL, False),
+    *(_old_name(path, new, Kind.SECRET, "") for path, new in OLD_NAMES.items() if new.startswith("acl.tokens.")),
+    _old_name("acl_default_policy", "acl.default_policy", STRING, "allow", choices=DEFAULT_POLICIES),
+    _old_name("acl_down_policy", "acl.down_policy", STRING, "extend-cache", choices=DOWN_POLICIES),
+    _old_name("acl_enable_key_list_policy", "acl.enable_key_list_policy", BOOL, False),
     Key(HARMLESS, "acl_ttl", DURATION, 30.0, "Old name of acl.token_ttl.", note=NO_CACHE),
     Key(HARMLESS, "acl_enforce_version_8", BOOL, True, "Old setting of access control.", obsolete=True,
         note="Consul has not used it since 1.4"),
-    _old("enable_acl_replication", "acl.enable_token_replication", BOOL, False),
+    _old_name("enable_acl_replication", "acl.enable_token_replication", BOOL, False),
 )  # fmt: skip
 
 ALWAYS_CHECKED = "agents always check each other's certificates, if they have any"
 MUTUAL = "by default, agents authenticate each other with certificates"
 
-_MATERIAL: tuple[tuple[str, Kind, Value, str], ...] = (
+_CERTIFICATE_FILES: tuple[tuple[str, Kind, Value, str], ...] = (
     ("ca_file", STRING, "", "Trusted CA certificates, PEM."),
     ("ca_path", STRING, "", "Directory of CA certificate files."),
     ("cert_file", STRING, "", "Certificate with its intermediate certificates, PEM."),
@@ -107,7 +107,7 @@ def _section(section: str, about: str) -> tuple[Key, ...]:
 
     return (
         *(Key(WORKS, f"{path}.{name}", kind, default, f"{text} For {about}.", field=field(name))
-          for name, kind, default, text in _MATERIAL),
+          for name, kind, default, text in _CERTIFICATE_FILES),
         Key(WORKS, f"{path}.tls_min_version", STRING, "tlsv1_2", f"Minimum TLS version; never older than 1.2. For {about}.",
             field=field("tls_min_version"), choices=_VERSIONS),
         Key(WORKS, f"{path}.tls_cipher_suites", STRING, "", f"{_SUITES} For {about}.", field=field("tls_cipher_suites")),
@@ -129,7 +129,7 @@ TLS = (
     Key(WORKS, "tls.internal_rpc.verify_server_hostname", BOOL, False, "Servers need a certificate for server.DATACENTER.DOMAIN.",
         field="tls.internal_rpc.verify_server_hostname"),
     Key(WORKS, "tls.grpc.use_auto_cert", BOOL, False, "Use the certificate that the node gets from the cluster, unless the port has one."),
-    *(Key(WORKS, path, kind, default, text, deprecated=f"tls.defaults.{path}") for path, kind, default, text in _MATERIAL),
+    *(Key(WORKS, path, kind, default, text, deprecated=f"tls.defaults.{path}") for path, kind, default, text in _CERTIFICATE_FILES),
     Key(WORKS, "tls_min_version", STRING, "tls12", "Oldest TLS version.", choices=("tls10", "tls11", "tls12", "tls13", *_VERSIONS),
         deprecated="tls.defaults.tls_min_version"),
     Key(WORKS, "verify_incoming", BOOL, False, "Require client certificates.", deprecated="tls.defaults.verify_incoming"),
