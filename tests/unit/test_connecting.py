@@ -22,7 +22,7 @@ from rostra.client import Client
 from rostra.common.kubernetes.api import Api
 from rostra.common.model.catalog import CheckDefinition
 from rostra.connecting.blocking import open_socket
-from rostra.connecting.rules import in_order, reported
+from rostra.connecting.rules import failure_to_report, in_order
 from rostra.connecting.streams import Streams, open_streams, race
 from rostra.errors import Unavailable
 from rostra.local.checks.dialing import Dialer, NotPermitted
@@ -154,7 +154,7 @@ def test_the_families_alternate_and_an_address_keeps_its_zone() -> None:
 
 def test_a_missing_network_is_reported_only_without_another_failure() -> None:
     missing, refused = OSError(errno.ENETUNREACH, ""), OSError(errno.ECONNREFUSED, "")
-    assert (reported([missing, refused]), reported([missing])) == (refused, missing)
+    assert (failure_to_report([missing, refused]), failure_to_report([missing])) == (refused, missing)
 
 
 async def test_a_failure_of_all_addresses_keeps_its_type(site: Site) -> None:

@@ -12,7 +12,7 @@ import time
 from contextlib import suppress
 
 from rostra.connecting.keepalive import keep_alive
-from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
+from rostra.connecting.rules import NEXT_ADDRESS_S, failure_to_report, in_order
 
 
 def open_socket(host: str, port: int, timeout_s: float | None) -> socket.socket:
@@ -51,7 +51,7 @@ def _race(attempts: selectors.BaseSelector, addresses: list[str], port: int, dea
                 return ready
             ready.close()
             failures.append(OSError(code, os.strerror(code)))
-    raise reported(failures)
+    raise failure_to_report(failures)
 
 
 def _start_connect(address: str, port: int) -> socket.socket:

@@ -10,9 +10,9 @@ from time import monotonic
 QUIET_S = 30
 """The longest idle time of any connection. After it, the connection is probed or has been closed. The gRPC options derive from this time
 too."""
-RESPONSE_S = 60
+PROBE_TIMEOUT_S = 60
 """A connection is closed when its probes have had no response for this time."""
-REPEAT_S = 5
+PROBE_INTERVAL_S = 5
 """Time between probes that get no response."""
 
 
@@ -23,8 +23,8 @@ def keep_alive(connection: socket.socket) -> None:
     options = (
         (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
         (socket.IPPROTO_TCP, first_probe, QUIET_S),
-        (socket.IPPROTO_TCP, "TCP_KEEPINTVL", REPEAT_S),
-        (socket.IPPROTO_TCP, "TCP_KEEPCNT", RESPONSE_S // REPEAT_S),
+        (socket.IPPROTO_TCP, "TCP_KEEPINTVL", PROBE_INTERVAL_S),
+        (socket.IPPROTO_TCP, "TCP_KEEPCNT", PROBE_TIMEOUT_S // PROBE_INTERVAL_S),
     )
     for level, name, value in options:
         if hasattr(socket, name):
@@ -39,7 +39,7 @@ class LastUse:
     def __init__(self) -> None:
         self._at = monotonic()
 
-    def ends_pause(self) -> bool:
+    def record_use(self) -> bool:
         """Records a use, and returns whether the previous one was more than ``QUIET_S`` ago."""
         before, self._at = self._at, monotonic()
         return self._at - before > QUIET_S

@@ -26,7 +26,7 @@ def in_order(found: Iterable[tuple[Any, ...]]) -> list[str]:
     return list(dict.fromkeys(address for pair in zip_longest(*families.values()) for address in pair if address))
 
 
-def reported(failures: Sequence[BaseException]) -> BaseException:
+def failure_to_report(failures: Sequence[BaseException]) -> BaseException:
     """Returns the first failure at an address that this machine can use, or else the first one. A machine without IPv6 would otherwise
     report only that, whatever is wrong with the server."""
     return next((each for each in failures if getattr(each, "errno", None) not in _UNUSABLE), failures[0])

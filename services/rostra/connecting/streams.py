@@ -12,7 +12,7 @@ from ssl import SSLError
 from typing import Any
 
 from rostra.connecting.keepalive import keep_alive
-from rostra.connecting.rules import NEXT_ADDRESS_S, in_order, reported
+from rostra.connecting.rules import NEXT_ADDRESS_S, failure_to_report, in_order
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -49,7 +49,7 @@ async def race(addresses: Sequence[str], connect: Callable[[str], Awaitable[Stre
         for attempt in attempts:
             attempt.add_done_callback(_hang_up)
             attempt.cancel()
-    raise reported(failures)
+    raise failure_to_report(failures)
 
 
 def write_if_open(writer: asyncio.StreamWriter, data: bytes) -> None:

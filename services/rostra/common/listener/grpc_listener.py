@@ -40,7 +40,7 @@ from rostra.common.rpc.health import Readiness, health_handlers
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES, MAX_RESPONSE_BYTES
 from rostra.common.rpc.status import end_call
 from rostra.common.rpc.targets import bind_ipv4_only, to_grpc
-from rostra.connecting.keepalive import QUIET_S, RESPONSE_S
+from rostra.connecting.keepalive import PROBE_TIMEOUT_S, QUIET_S
 from rostra.connecting.stopping import draining
 from rostra.errors import AddressTaken, RostraError
 
@@ -69,7 +69,7 @@ _OPTIONS: Final = (
     # Other clients and rostra 0.5 keep connections without calls. Every client permits the pings of a server.
     ("grpc.keepalive_permit_without_calls", 1),
 )
-KEEPALIVE_S: Final = (QUIET_S, RESPONSE_S)
+KEEPALIVE_S: Final = (QUIET_S, PROBE_TIMEOUT_S)
 """The ping interval and the ping timeout. The streams of a client that has vanished silently are closed after their sum, instead of gRPC's
 default of two hours."""
 

@@ -61,7 +61,7 @@ class FreshExporter(SpanExporter):
         self._last_use = LastUse()
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
-        if self._last_use.ends_pause():
+        if self._last_use.record_use():
             former, self._exporter = self._exporter, _exporter(self._name)
             former.shutdown()
         return self._exporter.export(spans)
