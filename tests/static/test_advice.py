@@ -77,7 +77,7 @@ FOLLOWED = {
     "advice/test_etcd.py::test_a_secure_cluster_outlives_the_loss_of_its_log_and_is_replaced_without_deleting_it": [
         ("from_log.py", "If etcd has lost the log"),
     ],
-    "advice/test_etcd.py::test_a_copy_of_a_server_joins_with_an_empty_directory": [("etcd/office.py", "A new server must start")],
+    "advice/test_etcd.py::test_a_copy_of_a_server_joins_with_an_empty_directory": [("etcd/lease.py", "A new server must start")],
     "advice/test_etcd.py::test_a_second_migration_to_etcd_keeps_both_raft_logs": [("compose/etcd.py", "is there already")],
     "advice/test_files.py::test_a_client_without_its_corrupt_files_serves_again": [
         ("agent/directory.py", "to become a new node"),

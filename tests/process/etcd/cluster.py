@@ -16,7 +16,7 @@ PREFIX: Final = "/rostra/dc1/"
 USER: Final = ("rostra", "word")
 LONG_LEASES: Final = ("--election-timeout=4000",)
 """Flags of etcd for tests that need a stable leader. etcd grants at least 1.5 election timeouts, so a lease lasts 6 s instead of 2 s.
-It must stay well below ``DUPLICATE_S``, the time that a restarted server waits for its former lease to expire."""
+It must stay well below ``DUPLICATE_ID_LIMIT_S``, the time that a restarted server waits for its former lease to expire."""
 
 
 def on_etcd(directory: Path, cluster: Etcd, flags: Sequence[str] = (), count: int = 3) -> Site:

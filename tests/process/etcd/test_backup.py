@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.consensus.etcd.follow import RESTORED_S
+from rostra.consensus.etcd.follow import RESTORED_POLL_INTERVAL_S
 from tests.support.sizes import sized
 from tests.support.waiting import Stopwatch, eventually
 
@@ -83,7 +83,7 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
             eventually(lambda waiting=waiting, stops=stops: waiting.process.output.count(STOPS) > stops, 30, "the other one stops")
             list(writers.map(partial(store, restarted), new))
             expected, watch = new | {f"{prefix}kept"}, Stopwatch()
-            while watch.elapsed_s < 2 * RESTORED_S:  # it looks at etcd again
+            while watch.elapsed_s < 2 * RESTORED_POLL_INTERVAL_S:  # it looks at etcd again
                 assert keys(waiting, prefix) in (None, expected), f"round {number}"
             etcd.ctl("del", f"{PREFIX}cluster")
             for server in servers.machines:

@@ -15,7 +15,7 @@ from rostra.common.rpc.channels import connect_outside
 from rostra.consensus.etcd import methods
 from rostra.consensus.etcd.failures import Compacted, Declined, Forbidden, OutOfSpace
 from rostra.consensus.etcd.login import Login
-from rostra.consensus.etcd.members import MOVE_ON_S, Members
+from rostra.consensus.etcd.members import FAILOVER_S, Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd.wire_pb2 import PutRequest, RangeRequest, WatchCreateRequest
 from tests.support.pressure import stretched
@@ -94,7 +94,7 @@ async def test_a_member_that_hangs_delays_one_call_by_the_time_to_move_on_and_br
             hanging = member_in_use(etcd, members)
             hanging.pause()
             try:
-                await pending_for(0.9 * MOVE_ON_S, members.range(READ))
+                await pending_for(0.9 * FAILOVER_S, members.range(READ))
                 assert members.current != hanging.client
                 with pytest.raises(Unavailable):
                     await watch.read()

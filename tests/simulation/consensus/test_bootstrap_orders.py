@@ -91,7 +91,7 @@ class Machine:
             servers=surroundings,
             rng=self.world.rng,
         )
-        self.task = asyncio.create_task(bootstrapper.start_alone() if self.expect == 1 else bootstrapper.run())
+        self.task = asyncio.create_task(bootstrapper.start_alone_unless_cluster_exists() if self.expect == 1 else bootstrapper.run())
 
     def others(self) -> list[Server]:
         seen = {each for each in self.sees if each is not self and each.task is not None}

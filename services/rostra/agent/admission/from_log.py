@@ -37,7 +37,7 @@ RETRY_DELAY_S: Final = 0.5
 
 
 class ExternalLog(Protocol):
-    """A log that can be read while no server runs. ``rostra.consensus.etcd.visitor`` describes the methods."""
+    """A log that can be read while no server runs. ``rostra.consensus.etcd.startup_client`` describes the methods."""
 
     prefix: str
 

@@ -74,7 +74,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         snapshot_interval_s=settings.server.raft_snapshot_interval_s,
         trailing_logs=settings.server.raft_trailing_logs,
         check_command=check_proposal,
-        remembered=process.wiring.cluster,
+        remembered_cluster=process.wiring.cluster,
     )
     hint = None if process.wiring.is_here("gateway") else process.own_hint("consensus")
     role = ConsensusRole(identity, raft, members, process.wiring.connector, process.rng, hint)

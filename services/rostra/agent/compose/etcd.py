@@ -32,7 +32,7 @@ from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.members import Members
 from rostra.consensus.etcd.methods import get
 from rostra.consensus.etcd.role import EtcdRole, EtcdSettings
-from rostra.consensus.etcd.visitor import Visitor
+from rostra.consensus.etcd.startup_client import StartupClient
 from rostra.consensus.storage.lmdb_store import LOG_FILE
 from rostra.consensus.storage.recovery import FILE
 from rostra.errors import ConfigError, RostraError
@@ -64,7 +64,7 @@ def build_on_etcd(process: ProcessContext, gossip: GossipClient) -> tuple[EtcdRo
         has_join_addresses=bool(settings.join.start_join or settings.join.retry_join),
     )
     role = ServerOnEtcd(identity, role_settings, members, gossip, process.wiring.connector, process.rng)
-    files.on_reconnect = role.consensus.watch_anew
+    files.on_reconnect = role.consensus.restart_watch
     if process.path is not None:
         role.former_log = FormerLog(process.path, members, role_settings.prefix, may_create_log=etcd.first_index > 0)
     return role, files
@@ -79,7 +79,7 @@ async def open_log(settings: Settings, datacenter: str, *, backup: BackupPoint =
     etcd, rng = settings.etcd, random.Random()
     members = EtcdFiles(etcd, rng).members
     try:
-        yield LogReader(Visitor(members, _prefix(etcd, datacenter), first_index=first_index_of(settings, backup), rng=rng))
+        yield LogReader(StartupClient(members, _prefix(etcd, datacenter), first_index=first_index_of(settings, backup), rng=rng))
     finally:
         await members.close()
 

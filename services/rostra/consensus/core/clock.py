@@ -65,7 +65,7 @@ class WallClocks:
     def __init__(self) -> None:
         self.wall_ns = 0
         self.lead_s: float | None = None
-        self._heard: dict[PeerId, tuple[float, float]] = {}
+        self._peer_leads: dict[PeerId, tuple[float, float]] = {}
         self._compare_at = 0.0
 
     @property
@@ -78,9 +78,9 @@ class WallClocks:
         """The median clock, which the leader sends to the followers."""
         return max(0, self.own_ms - round((self.lead_s or 0.0) * 1000))
 
-    def heard(self, peer: PeerId, clock_ms: int, now: float) -> None:
+    def on_peer_clock(self, peer: PeerId, clock_ms: int, now: float) -> None:
         """Records the clock in a peer's message. 0 means that the peer's version does not send its clock."""
-        self._heard[peer] = (self.wall_ns / 1e9 - clock_ms / 1e3 if clock_ms else 0.0, now)
+        self._peer_leads[peer] = (self.wall_ns / 1e9 - clock_ms / 1e3 if clock_ms else 0.0, now)
 
     def read(self, wall_ns: int, now: float, leader: PeerId | None, *, leads: bool) -> None:
         """Records the current wall clock, and updates ``lead_s`` once every ``COMPARE_S``."""
@@ -88,9 +88,9 @@ class WallClocks:
         if now < self._compare_at:
             return
         self._compare_at = now + COMPARE_S
-        self._heard = {peer: (lead_s, at) for peer, (lead_s, at) in self._heard.items() if now - at < FRESH_S}
+        self._peer_leads = {peer: (lead_s, at) for peer, (lead_s, at) in self._peer_leads.items() if now - at < FRESH_S}
         if leads:
-            leads_s = sorted([0.0, *(lead_s for lead_s, _ in self._heard.values())])
+            leads_s = sorted([0.0, *(lead_s for lead_s, _ in self._peer_leads.values())])
             self.lead_s = min(leads_s[(len(leads_s) - 1) // 2], leads_s[len(leads_s) // 2], key=abs)
         else:
-            self.lead_s = self._heard[leader][0] if leader in self._heard else None
+            self.lead_s = self._peer_leads[leader][0] if leader in self._peer_leads else None

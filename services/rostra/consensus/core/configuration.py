@@ -34,8 +34,8 @@ class Configuration(msgspec.Struct, frozen=True, dict=True):
 
     def with_learner(self, member: Member) -> Configuration:
         """Adds ``member`` without a vote, or updates the name and address of an existing member. A voter stays a voter."""
-        present = self.by_id.get(member.id)
-        suffrage = Suffrage.LEARNER if present is None else present.suffrage
+        existing = self.by_id.get(member.id)
+        suffrage = Suffrage.LEARNER if existing is None else existing.suffrage
         return self._replace(msgspec.structs.replace(member, suffrage=suffrage))
 
     def with_voter(self, peer: PeerId) -> Configuration:

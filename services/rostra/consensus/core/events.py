@@ -9,7 +9,7 @@ from msgspec import Struct
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import PeerId
 
-CUT_OFF: Final = "no quorum answered within the lease timeout"
+QUORUM_LOST: Final = "no quorum answered within the lease timeout"
 """The reason for which a leader steps down if its followers no longer respond."""
 
 
@@ -35,7 +35,7 @@ class HeartbeatTimedOut(Struct, frozen=True):
     term: int
 
 
-class AskedToStand(Struct, frozen=True):
+class AskedToCampaign(Struct, frozen=True):
     """The leader transfers leadership to this server, which starts an election immediately."""
 
     leader: PeerId
@@ -158,7 +158,7 @@ Event = (
     ConfigurationFound
     | BecameFollower
     | HeartbeatTimedOut
-    | AskedToStand
+    | AskedToCampaign
     | BecameCandidate
     | VotesNeeded
     | VoteTallied

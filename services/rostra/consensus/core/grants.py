@@ -27,27 +27,27 @@ from rostra.consensus.core.messages import NO_RESPONSE, ReadGrant
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.progress import Progress
 
-PATIENCE_S: Final = 0.1
+MAX_COMMIT_DELAY_S: Final = 0.1
 """A follower that delays the commit of an entry for longer than this loses its grant."""
-REFUSAL_S: Final = 10.0
+PENALTY_S: Final = 10.0
 """How long such a follower then gets no new grant."""
-MEASURED_S: Final = 0.5
+READ_RATE_WINDOW_S: Final = 0.5
 """The time over which a follower counts its reads."""
-KEPT_SHARE: Final = 0.4
+HYSTERESIS: Final = 0.4
 """A follower keeps requesting grants until its read rate falls below this fraction of the rate at which it starts to request them."""
 
 
-class _Given(Struct):
+class _FollowerGrant(Struct):
     """The leader's record of one follower's grant. Times with ``_at`` are by the leader's clock; ``requested`` is by the follower's."""
 
     requested: float = 0.0
     requested_at: float = -math.inf
     grant: ReadGrant | None = None
-    ends_at: float = -math.inf
-    ended_by: float = math.inf
+    expires_at: float = -math.inf
+    revoked_in_round: float = math.inf
     """The first round whose appends no longer carry the grant."""
-    lacks: int = 0
-    lacks_since: float = math.inf
+    blocked_index: int = 0
+    blocked_since: float = math.inf
     """The entry whose commit waits only because this follower does not have it, and since when."""
     refused_until: float = -math.inf
 
@@ -57,7 +57,7 @@ class GivenGrants:
 
     def __init__(self, longest_s: float) -> None:
         self._longest_s = longest_s
-        self._given: dict[PeerId, _Given] = {}
+        self._given: dict[PeerId, _FollowerGrant] = {}
 
     def __bool__(self) -> bool:
         """Whether a follower wants a grant, or may have one."""
@@ -70,7 +70,7 @@ class GivenGrants:
 
     def in_force_until(self) -> float:
         """Returns the time at which the last grant expires."""
-        return max((given.ends_at for given in self._given.values()), default=-math.inf)
+        return max((given.expires_at for given in self._given.values()), default=-math.inf)
 
     def on_response(self, peer: PeerId, requested: float, round_: int, now: float) -> bool:
         """Processes a follower's response to an append of this round. Returns True if it confirms that the grant was revoked before its
@@ -79,12 +79,12 @@ class GivenGrants:
         if given is None:
             if not requested:
                 return False
-            given = self._given[peer] = _Given()
+            given = self._given[peer] = _FollowerGrant()
         if requested > given.requested or not requested or now > given.requested_at + self._longest_s:
             given.requested, given.requested_at = requested, now  # a response that waited for the disk may be older than the last one
-        if round_ < given.ended_by or given.ends_at <= now:
+        if round_ < given.revoked_in_round or given.expires_at <= now:
             return False
-        given.ends_at, given.ended_by = -math.inf, math.inf
+        given.expires_at, given.revoked_in_round = -math.inf, math.inf
         return True
 
     def renew(self, round_: int, now: float, lease_until: float, followers: Mapping[PeerId, Progress], commit_index: int) -> None:
@@ -92,24 +92,24 @@ class GivenGrants:
         for peer, given in self._given.items():
             if lease_until <= now or now < given.refused_until:
                 if given.grant is not None:
-                    given.grant, given.ended_by = None, round_
+                    given.grant, given.revoked_in_round = None, round_
             elif given.requested and peer in followers and followers[peer].match_index >= commit_index:
                 self._extend(given, now, lease_until)
-            if given.ends_at <= now:
+            if given.expires_at <= now:
                 given.grant = None
 
-    def forget_ended(self, now: float) -> None:
+    def forget_expired(self, now: float) -> None:
         """Forgets the followers that have no grant and want none. The caller must first commit the entries that waited for them."""
         for peer, given in list(self._given.items()):
             wanted_until = given.requested_at + self._longest_s if given.requested else -math.inf
-            if now >= max(given.ends_at, wanted_until, given.refused_until):
+            if now >= max(given.expires_at, wanted_until, given.refused_until):
                 del self._given[peer]
 
-    def _extend(self, given: _Given, now: float, lease_until: float) -> None:
+    def _extend(self, given: _FollowerGrant, now: float, lease_until: float) -> None:
         length_s = min(self._longest_s, (lease_until - given.requested_at) * CLOCK_RATE_MARGIN)
-        ends_at = given.requested_at + length_s / CLOCK_RATE_MARGIN
-        if ends_at > max(now, given.ends_at):
-            given.grant, given.ends_at, given.ended_by = ReadGrant(given.requested, length_s), ends_at, math.inf
+        expires_at = given.requested_at + length_s / CLOCK_RATE_MARGIN
+        if expires_at > max(now, given.expires_at):
+            given.grant, given.expires_at, given.revoked_in_round = ReadGrant(given.requested, length_s), expires_at, math.inf
 
     def of(self, peer: PeerId) -> ReadGrant | None:
         """Returns the grant that an append to this follower carries."""
@@ -121,13 +121,13 @@ class GivenGrants:
         long."""
         allowed = index
         for peer, given in self._given.items():
-            if given.ends_at <= now:
+            if given.expires_at <= now:
                 continue
             match_index = progress[peer].match_index
-            if match_index >= given.lacks:
-                given.lacks, given.lacks_since = (index, now) if match_index < index else (0, math.inf)
-            elif now > given.lacks_since + PATIENCE_S:
-                given.refused_until = now + REFUSAL_S
+            if match_index >= given.blocked_index:
+                given.blocked_index, given.blocked_since = (index, now) if match_index < index else (0, math.inf)
+            elif now > given.blocked_since + MAX_COMMIT_DELAY_S:
+                given.refused_until = now + PENALTY_S
             allowed = min(allowed, match_index)
         return allowed
 
@@ -135,14 +135,14 @@ class GivenGrants:
 class HeldGrant:
     """The grant that this server holds as a follower, and whether its read rate makes one worthwhile.
 
-    It requests a grant from ``wanted_from`` reads per second.
+    It requests a grant from ``min_read_rate`` reads per second.
     """
 
-    def __init__(self, now: float, wanted_from: float) -> None:
+    def __init__(self, now: float, min_read_rate: float) -> None:
         self._started_at = now
         self._stated_in = (0, 0)
         self._until = -math.inf
-        self._wanted_from = wanted_from
+        self._min_read_rate = min_read_rate
         self._is_wanted = False
         self._reads = 0
         self._counted_since = now
@@ -151,7 +151,7 @@ class HeldGrant:
         """Whether this server may serve a read that arrived before ``now``."""
         return now < self._until
 
-    def stated(self, term: int, round_: int, grant: ReadGrant | None, now: float) -> None:
+    def on_append(self, term: int, round_: int, grant: ReadGrant | None, now: float) -> None:
         """Updates the grant from an append of the leader. Only the newest append counts.
 
         A grant for a request from before this server's last start is ignored, because the leader may have learned from this server that
@@ -177,8 +177,8 @@ class HeldGrant:
 
     def request(self, now: float) -> float:
         """Returns the grant request for a response to the leader: the current time, or 0 if a grant is not worthwhile."""
-        if now >= self._counted_since + MEASURED_S:
-            wanted_from = self._wanted_from * (KEPT_SHARE if self._is_wanted else 1.0)
-            self._is_wanted = self._reads >= wanted_from * (now - self._counted_since)
+        if now >= self._counted_since + READ_RATE_WINDOW_S:
+            min_read_rate = self._min_read_rate * (HYSTERESIS if self._is_wanted else 1.0)
+            self._is_wanted = self._reads >= min_read_rate * (now - self._counted_since)
             self._reads, self._counted_since = 0, now
         return now if self._is_wanted else 0.0

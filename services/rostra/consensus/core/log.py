@@ -59,7 +59,7 @@ class Log:
             self.last_term, self.last_time_ns = last.term, last.time_ns
         self.stable_index = self.last_index
         self._written_index = self.last_index
-        self._cuts = 0
+        self._truncations = 0
         self._writes: deque[tuple[int, int, int]] = deque()
 
     @property
@@ -140,7 +140,7 @@ class Log:
                 return entry.index
         return entries[-1].index + 1 if entries else 0
 
-    def cut(self, from_index: int) -> None:
+    def truncate(self, from_index: int) -> None:
         """Removes the entries from ``from_index`` on. The caller must append others in their place immediately."""
         assert self.base_index < from_index <= self.last_index
         term = self.term(from_index - 1)
@@ -156,7 +156,7 @@ class Log:
         self.stable_index = min(self.stable_index, self.last_index)
         # The next write replaces every entry that is not known to be on disk, whatever the writes in progress still do.
         self._written_index = self.stable_index
-        self._cuts += 1
+        self._truncations += 1
 
     def take_unwritten(self, number: int) -> Sequence[Entry]:
         """Returns the entries that are in no write yet, and assigns them to write ``number``. That write replaces everything from the first
@@ -165,7 +165,7 @@ class Log:
             return ()
         entries = self._cache[self._written_index + 1 - self._cache_start :]
         self._written_index = self.last_index
-        self._writes.append((number, self._cuts, self.last_index))
+        self._writes.append((number, self._truncations, self.last_index))
         return entries
 
     def completed(self, number: int) -> bool:
@@ -173,7 +173,7 @@ class Log:
         before = self.stable_index
         while self._writes and self._writes[0][0] <= number:
             _, cuts, last_index = self._writes.popleft()
-            if cuts == self._cuts:
+            if cuts == self._truncations:
                 self.stable_index = max(self.stable_index, last_index)
         self._trim()
         return self.stable_index > before
@@ -198,7 +198,7 @@ class Log:
         self.base_time_ns = self.last_time_ns = time_ns
         self._cache.clear()
         self._cache_start, self._ends = index + 1, array("Q", [0])
-        self._cuts += 1
+        self._truncations += 1
 
     def _trim(self) -> None:
         """Removes stable entries from memory when the cache is a quarter over its limit, so that the list is rarely moved."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-SERIES_PART: Final = 0.125
+SERIES_FRACTION: Final = 0.125
 """The delay is this fraction of the duration of the series."""
 
 
@@ -29,7 +29,7 @@ class Pacing:
         if now >= self._active_at + self.longest_s:
             self._started_at = now
         self._active_at = now
-        self.delay_s = min(self.longest_s, (now - self._started_at) * SERIES_PART)
+        self.delay_s = min(self.longest_s, (now - self._started_at) * SERIES_FRACTION)
 
     def committed(self, now: float) -> None:
         """Records a commit. It continues the series however long the disks took, because its client can write again only now."""

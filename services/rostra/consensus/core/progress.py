@@ -38,9 +38,9 @@ class Progress:
         "awaited_index",
         "cannot_write",
         "contact_at",
+        "delayed_since",
         "entries_sent",
         "heartbeat_took_s",
-        "kept_since",
         "last_append_round",
         "leaving_at",
         "match_index",
@@ -60,7 +60,7 @@ class Progress:
         self.sent_commit = 0
         self.awaited_index = 0
         """The highest index whose commit a request at the peer is waiting for."""
-        self.kept_since = math.inf
+        self.delayed_since = math.inf
         """Since when entries or a commit index have been waiting to be sent to the peer."""
         self.snapshot_index = 0
         """The end of the snapshot that the peer is receiving, or has received. 0 if there was none, or if the connection broke since."""
@@ -127,12 +127,12 @@ class Progress:
         """Records that the peer has everything up to ``match_index`` on disk. Returns True if the match index increased."""
         while self._inflight and self._inflight[0][0] <= match_index:
             self._inflight_bytes -= self._inflight.popleft()[1]
-        news = match_index > self.match_index
-        if news:
+        has_advanced = match_index > self.match_index
+        if has_advanced:
             self.match_index = match_index
             self.append_took_s = self._took_s
             self.next_index = max(self.next_index, match_index + 1)
-        return news
+        return has_advanced
 
     def conflicts(self, round_: int) -> bool:
         """Whether a rejection of that round is relevant. It is not if the append was sent before the last change of state."""

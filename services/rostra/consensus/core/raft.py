@@ -56,7 +56,7 @@ from rostra.consensus.core.quorum import majority, quorum_value
 from rostra.consensus.core.read_index import ReadContext, ReadQueue
 from rostra.consensus.core.ready import Options, Ready
 from rostra.consensus.core.retention import compaction_index
-from rostra.consensus.core.timing import LEARNER_TIMEOUT_S, READ_PATIENCE_S, Timing
+from rostra.consensus.core.timing import LEARNER_TIMEOUT_S, READ_FALLBACK_S, Timing
 from rostra.errors import Busy, Conflict, NotFound, NotLeader, NotReady, Unsupported
 
 
@@ -120,7 +120,7 @@ class Core:
         """Whether the disk is full. The driver sets it, and the responses to the leader report it."""
         self.has_diverged = False
         """Whether the leader lacks entries that are committed here. It is reset when a leader has all of them."""
-        self.holds_back_s = 0.0
+        self.election_delay_s = 0.0
         """An extra delay before an election. The driver sets it while this server makes no progress, so that another one wins."""
 
         # A restarted server does not remember when it last promised not to vote, so it keeps the longest promise that it may have made. It
@@ -151,10 +151,10 @@ class Core:
         """When an unconfirmed read round is sent to all peers."""
         self._send_times = SendTimes(timing.heartbeat_timeout_s * 2)
         self._heartbeat_at = math.inf
-        self._cut_off_at = math.inf
+        self._step_down_at = math.inf
         self._heartbeat_due = False
         self._pacing = Pacing(self.options.max_delay_s)
-        self._kept_until = math.inf
+        self._delayed_until = math.inf
         """When the earliest message that pacing has delayed is due."""
         self._reads = ReadQueue()
         self._forwarded_reads: set[int] = set()
@@ -175,12 +175,12 @@ class Core:
         self._pending_compaction = 0
         self._pending_shrink = False
         self._acknowledgement: messages.AppendResponse | None = None
-        self._unheld: list[Message] = []
+        self._to_hold: list[Message] = []
         """The messages of this turn that must wait for the disk."""
         self._held: deque[tuple[int, Message]] = deque()
         """The messages that wait for the disk, each with the number of the write that releases it."""
         self._outbox: list[Message] = []
-        self._heard_itself = False
+        self._stepped_own_message = False
         self._snapshots: list[tuple[PeerId, SnapshotMeta]] = []
         self._restored: SnapshotMeta | None = None
         self._delivered_index = -1
@@ -211,11 +211,11 @@ class Core:
     def deadline(self) -> float:
         """When ``tick`` has something to do next; infinity if only other input can change anything."""
         if self.role is not Role.LEADER:
-            return self._election_at + self.holds_back_s if self._may_campaign() else self._forget_leader_at
+            return self._election_at + self.election_delay_s if self._may_campaign() else self._forget_leader_at
         if not self._progress:
             return math.inf
         transfer_at = math.inf if self._transfer is None else self._transfer.until
-        return min(self._heartbeat_at, self._read_fallback_at, self._cut_off_at, self._kept_until, transfer_at)
+        return min(self._heartbeat_at, self._read_fallback_at, self._step_down_at, self._delayed_until, transfer_at)
 
     @property
     def _forget_leader_at(self) -> float:
@@ -269,12 +269,12 @@ class Core:
             self._promise_goal_s = self.timing.heartbeat_timeout_s
         if self.role is Role.LEADER:
             self._tick_leader(now)
-        elif now >= self._election_at + self.holds_back_s and self._may_campaign():
+        elif now >= self._election_at + self.election_delay_s and self._may_campaign():
             if self.role is Role.FOLLOWER:
                 self._emit(events.HeartbeatTimedOut(self.leader, self.term))
             self._campaign(now, pre_vote=self.configuration.voters != {self.id})
         elif now >= self._forget_leader_at and not self._may_campaign():
-            self._lose_sight_of_leader()
+            self._forget_leader()
             self._emit(events.BecameFollower(self.term, None, "the leader is silent"))
 
     def _tick_leader(self, now: float) -> None:
@@ -284,13 +284,13 @@ class Core:
         if not self._progress:
             return
         # Check-quorum (section 6.2): a leader without contact to a quorum steps down, so that its clients look for another leader.
-        if now >= self._cut_off_at and now >= self._renew_cut_off():
-            self._become_follower(self.term, None, now, events.CUT_OFF)
+        if now >= self._step_down_at and now >= self._update_step_down_time():
+            self._become_follower(self.term, None, now, events.QUORUM_LOST)
         elif now >= min(self._heartbeat_at, self._read_fallback_at):
             self._heartbeat_due = True
             if self._grants:
                 self._advance_commit(now)  # an entry may have waited for a grant that has expired
-                self._grants.forget_ended(now)
+                self._grants.forget_expired(now)
 
     # -- input: proposals, reads, membership -------------------------------------------------------------------------
 
@@ -309,7 +309,7 @@ class Core:
         self._pacing.proposed(now)
         return index
 
-    def hurry(self, node_id: str, index: int) -> None:
+    def expedite(self, node_id: str, index: int) -> None:
         """Records that a request at that server waits for the commit of an entry. No message to it is delayed until it has that commit
         index."""
         for peer, progress in self._progress.items():
@@ -339,7 +339,7 @@ class Core:
             if understood < level:
                 raise Unsupported(f"a command of level {level}: server {name} understands level {understood}")
         try:
-            self._require_settled()
+            self._require_no_pending_change()
         except Conflict as error:
             raise NotReady(str(error)) from None  # this state is temporary, so the catalog proposes again
         self._append_configuration(self.configuration.with_level(level), now)
@@ -408,15 +408,15 @@ class Core:
         could make different changes to the same configuration, and their quorums might not share a server (Ongaro's correction of 2015).
         """
         self._require_leadership()
-        self._require_settled()
+        self._require_no_pending_change()
         if only_at_index and only_at_index != self.history.latest_index:
             raise Conflict(f"the configuration is of index {self.history.latest_index}, not {only_at_index}")
-        configuration = self._changed(action, member, now)
+        configuration = self._changed_configuration(action, member, now)
         if configuration == self.configuration:
             return self.history.latest_index
         return self._append_configuration(configuration, now)
 
-    def _require_settled(self) -> None:
+    def _require_no_pending_change(self) -> None:
         if not self.term_confirmed:
             raise Conflict("no entry of this term is committed yet")
         if self.history.latest_index > self.commit_index:
@@ -432,7 +432,7 @@ class Core:
         self._advance_commit(now)
         return index
 
-    def _changed(self, action: ChangeAction, member: Member, now: float) -> Configuration:
+    def _changed_configuration(self, action: ChangeAction, member: Member, now: float) -> Configuration:
         match action:
             case ChangeAction.ADD_LEARNER:
                 return self.configuration.with_learner(member)
@@ -587,14 +587,14 @@ class Core:
             self._advance_commit(now)
 
     def _send_when_durable(self, message: Message) -> None:
-        self._unheld.append(message)
+        self._to_hold.append(message)
 
     def _release(self, message: Message, now: float) -> None:
         """Sends a message whose writes are on disk. Drops it if its term has passed, since nobody can use it any more."""
         if message.term != self.term:
             return
         if message.to == self.id:
-            self._heard_itself = True
+            self._stepped_own_message = True
             self.step(message, now)
         else:
             self._outbox.append(message)
@@ -604,15 +604,15 @@ class Core:
     def ready(self, now: float) -> Ready | None:
         """Returns all effects since the last call, or None. Called at the end of each turn, so that all input of a turn shares one append
         for each peer and one write."""
-        self._heard_itself = False
+        self._stepped_own_message = False
         if self.role is Role.LEADER:
             self._replicate(now)
         if self._acknowledgement is not None:
-            self._unheld.append(self._acknowledgement)
+            self._to_hold.append(self._acknowledgement)
             self._acknowledgement = None
         write = self._take_write()
-        if self._unheld:
-            held, self._unheld = self._unheld, []
+        if self._to_hold:
+            held, self._to_hold = self._to_hold, []
             if self._writes_made > self.writes_completed:
                 self._held.extend((self._writes_made, message) for message in held)
             else:
@@ -626,7 +626,14 @@ class Core:
         ):
             return None
         ready = Ready(
-            self._outbox, write, self._snapshots, self._restored, deliverable, self._read_results, self._events, again=self._heard_itself
+            self._outbox,
+            write,
+            self._snapshots,
+            self._restored,
+            deliverable,
+            self._read_results,
+            self._events,
+            again=self._stepped_own_message,
         )
         self._outbox, self._snapshots, self._restored, self._read_results, self._events = [], [], None, [], []
         self._delivered_index = deliverable
@@ -755,7 +762,7 @@ class Core:
             self.role = Role.CANDIDATE
             self.term += 1
             self.vote = self.id
-        self._lose_sight_of_leader()
+        self._forget_leader()
         self._votes = {}
         self._election_at = self._election_time(now, self.timing.election_timeout_s)
         term = self.term + pre_vote
@@ -848,19 +855,19 @@ class Core:
     def _handle_timeout_now(self, message: messages.TimeoutNow, now: float) -> None:
         if self.role is Role.LEADER or self.id not in self.configuration.voters:
             return
-        self._emit(events.AskedToStand(message.sender, self.term))
+        self._emit(events.AskedToCampaign(message.sender, self.term))
         self._campaign(now, pre_vote=False, leadership_transfer=True)
 
     def _become_follower(self, term: int, leader: PeerId | None, now: float, reason: str) -> None:
-        was, left = self.role, self.term
+        old_role, old_term = self.role, self.term
         if term > self.term:
             self.term, self.vote = term, None
         self.role = Role.FOLLOWER
-        self._lose_sight_of_leader()
+        self._forget_leader()
         self.leader = leader
-        if was is Role.LEADER:
-            self._stop_leading(left, now, reason)
-        if was is not Role.FOLLOWER:
+        if old_role is Role.LEADER:
+            self._stop_leading(old_term, now, reason)
+        if old_role is not Role.FOLLOWER:
             self._emit(events.BecameFollower(self.term, leader, reason))
         elif leader is not None:
             self._emit(events.LeaderKnown(self.term, leader))
@@ -896,7 +903,7 @@ class Core:
         self._append_no_op(now)
         self._emit(events.BecameLeader(self.term, index))
 
-    def _lose_sight_of_leader(self) -> None:
+    def _forget_leader(self) -> None:
         self.leader = None
         self._held_grant.drop()
         for context in sorted(self._forwarded_reads):
@@ -909,7 +916,7 @@ class Core:
 
     # -- followers (section 3.5) -------------------------------------------------------------------------------------
 
-    def _hear_leader(self, sender: PeerId, now: float) -> float:
+    def _on_leader_contact(self, sender: PeerId, now: float) -> float:
         """Handles the contact with the leader of this term. Returns the promise for the response: no vote for that long from now."""
         if self.role is Role.LEADER or self.leader not in (None, sender):
             raise messages.Contradiction(f"two leaders in term {self.term}: {self.leader} and {sender}")
@@ -928,12 +935,12 @@ class Core:
         if entries and not previous + 1 == entries[0].index == entries[-1].index + 1 - len(entries):
             self.dropped += 1
             return
-        promise_s = self._hear_leader(request.sender, now)
-        self._held_grant.stated(request.term, request.round, request.grant, now)
+        promise_s = self._on_leader_contact(request.sender, now)
+        self._held_grant.on_append(request.term, request.round, request.grant, now)
         self._common_level = request.common_level
         # Heartbeats of a leader up to version 0.11 announce only what this server has acknowledged. Its appends announce more.
         self._announced_index = request.needed_index or max(self._announced_index, request.commit_index, previous + len(entries))
-        self.wall.heard(request.sender, request.clock_ms, now)
+        self.wall.on_peer_clock(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
         if previous <= self.commit_index:
@@ -996,7 +1003,7 @@ class Core:
             if conflict <= self.commit_index:
                 raise messages.Contradiction(f"the leader of term {self.term} contradicts entry {conflict}, which is committed")
             if conflict <= last_index:
-                self.log.cut(conflict)
+                self.log.truncate(conflict)
                 self.history.truncate(conflict)
                 self._emit(events.LogTruncated(conflict, self.term))
             entries = entries[conflict - entries[0].index :]
@@ -1029,7 +1036,7 @@ class Core:
 
     def _handle_snapshot(self, message: messages.SnapshotInstalled, now: float) -> None:
         """Installs a snapshot (thesis figure 5.3). If the log already has the last entry of the snapshot, the entries after it are kept."""
-        promise_s = self._hear_leader(message.sender, now)
+        promise_s = self._on_leader_contact(message.sender, now)
         meta = message.meta
         configuration = decode_configuration(meta.configuration)
         configuration.require_level(self.options.command_level)
@@ -1091,7 +1098,7 @@ class Core:
             heartbeat_peers = self._progress.keys()
         elif self._reads.wants_round:
             heartbeat_peers = self._quickest_quorum()
-        last_index, self._kept_until = self.log.last_index, math.inf
+        last_index, self._delayed_until = self.log.last_index, math.inf
         needed = self.needed_to_commit() if self.commit_index < last_index else ()
         for peer, progress in self._progress.items():
             if progress.verify:
@@ -1105,9 +1112,9 @@ class Core:
             elif due_at <= now and progress.sent_commit < min(progress.match_index, self.commit_index):
                 self._send_heartbeat(peer, progress, NO_RESPONSE)
             if progress.next_index > last_index and progress.sent_commit >= min(progress.match_index, self.commit_index):
-                progress.kept_since = math.inf
+                progress.delayed_since = math.inf
             elif due_at > now:
-                self._kept_until = min(self._kept_until, due_at)
+                self._delayed_until = min(self._delayed_until, due_at)
         if len(self._outbox) > sent:
             self._round = round_
             self._send_times.sent(round_, now)
@@ -1118,12 +1125,12 @@ class Core:
             self._read_fallback_at = math.inf
         elif heartbeat_peers:
             self._read_peers, self._read_round = heartbeat_peers, round_
-            self._read_fallback_at = now + READ_PATIENCE_S
+            self._read_fallback_at = now + READ_FALLBACK_S
         if heartbeat_peers:
             self._reads.round_sent(round_)
         if self._transfer is not None:
             self._send_timeout_now(now)
-        self._dismiss_removed(now)
+        self._drop_removed_peers(now)
 
     def _due_at(self, progress: Progress, now: float) -> float:
         """Returns when a peer is due the messages that no commit needs (``pacing``).
@@ -1132,12 +1139,12 @@ class Core:
         peer is not pipelining or does not know that the term's first entry and the latest configuration are committed, or during a
         transfer.
         """
-        progress.kept_since = min(progress.kept_since, now)
+        progress.delayed_since = min(progress.delayed_since, now)
         awaited = max(progress.awaited_index, self._term_start_index, self.history.latest_index)
         if progress.sent_commit < awaited or progress.state is not PeerState.REPLICATE or self._transfer is not None:
             return now
         awaits_commit = self.commit_index < progress.next_index <= self.log.last_index
-        return progress.kept_since + (self._pacing.longest_s if awaits_commit else self._pacing.delay_s)
+        return progress.delayed_since + (self._pacing.longest_s if awaits_commit else self._pacing.delay_s)
 
     def _quickest_quorum(self) -> Sequence[PeerId]:
         """Returns the peers that get a read round: only as many as a quorum needs. They stay the same as before, unless others respond
@@ -1147,10 +1154,10 @@ class Core:
         """
         voters = self.configuration.voters
 
-        def takes(voter: PeerId) -> tuple[float, PeerId]:
+        def response_time(voter: PeerId) -> tuple[float, PeerId]:
             return self._progress[voter].response_s * (0.5 if voter in self._read_peers else 1.0), voter
 
-        others = sorted((voters & self._progress.keys()) - {self.id}, key=takes)
+        others = sorted((voters & self._progress.keys()) - {self.id}, key=response_time)
         return others[: majority(len(voters)) - (self.id in voters)]
 
     def needed_to_commit(self) -> Collection[PeerId]:
@@ -1262,11 +1269,11 @@ class Core:
             return
         self._levels[response.sender] = response.command_level
         progress.cannot_write = response.cannot_write
-        self.wall.heard(response.sender, response.clock_ms, now)
+        self.wall.on_peer_clock(response.sender, response.clock_ms, now)
         progress.on_response(response.round, now, self._send_times.sent_at(response.round), response.promise_s)
         if not response.success:
             if progress.conflicts(response.round):
-                self._step_back(response, progress)
+                self._backtrack(response, progress)
         elif progress.matched(min(response.match_index, self.log.last_index)):
             self._follow_match(response.sender, progress)
             self._advance_commit(now)
@@ -1280,7 +1287,7 @@ class Core:
         self._heartbeat_at = min(self._heartbeat_at, now + self._grants.renewal_s)
         self._confirm_reads()
 
-    def _step_back(self, response: messages.AppendResponse, progress: Progress) -> None:
+    def _backtrack(self, response: messages.AppendResponse, progress: Progress) -> None:
         """Restarts probing at the index where the two logs may agree: the leader's last entry of the follower's conflicting term, if it has
         one."""
         next_index = response.match_index
@@ -1346,11 +1353,11 @@ class Core:
     def quorum_contact_at(self) -> float:
         return quorum_value([math.inf if voter == self.id else self._progress[voter].contact_at for voter in self.configuration.voters])
 
-    def _renew_cut_off(self) -> float:
+    def _update_step_down_time(self) -> float:
         """Recalculates when this leader must step down if it gets no more responses. Each response can only move this time further away, so
         an old value may be too early, but never too late. It must be recalculated when the voters change."""
-        self._cut_off_at = self.quorum_contact_at() + self.timing.lease_timeout_s
-        return self._cut_off_at
+        self._step_down_at = self.quorum_contact_at() + self.timing.lease_timeout_s
+        return self._step_down_at
 
     def _require_active_leadership(self) -> None:
         """Raises ``NotLeader`` unless this server leads and may append entries. During a leadership transfer it may not."""
@@ -1397,7 +1404,7 @@ class Core:
         if reader is None:
             self._read_results.append(ReadResult(number, index))
         else:
-            self.hurry(reader.node_id, index)
+            self.expedite(reader.node_id, index)
             self._outbox.append(messages.ReadIndexReply(*self._header(reader), context=number, index=index))
 
     # -- membership (chapter 4) and transfer (section 3.10) ----------------------------------------------------------
@@ -1414,7 +1421,7 @@ class Core:
         self._emit(events.ConfigurationChanged(index, configuration))
 
     def _synchronise_progress(self, now: float) -> None:
-        """Creates a ``Progress`` for each other member. Removed members keep theirs for a while (``_dismiss_removed``)."""
+        """Creates a ``Progress`` for each other member. Removed members keep theirs for a while (``_drop_removed_peers``)."""
         options = self.options
         for peer in self.configuration.by_id:
             if peer != self.id and peer not in self._progress:
@@ -1425,9 +1432,9 @@ class Core:
             elif progress.leaving_at is None:
                 progress.leaving_at = self.history.latest_index
         self._heartbeat_at = min(self._heartbeat_at, now)
-        self._renew_cut_off()
+        self._update_step_down_time()
 
-    def _dismiss_removed(self, now: float) -> None:
+    def _drop_removed_peers(self, now: float) -> None:
         """Drops removed members once they know the commit index of their removal, or no longer respond. Informing them first keeps them
         from starting an election."""
         for peer in [peer for peer, progress in self._progress.items() if progress.leaving_at is not None]:

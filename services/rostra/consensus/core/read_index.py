@@ -21,13 +21,13 @@ class ReadQueue:
 
     def __init__(self) -> None:
         self._early: list[ReadContext] = []
-        self._filling: list[tuple[ReadContext, int]] = []
+        self._unsent: list[tuple[ReadContext, int]] = []
         self._sent: deque[tuple[int, list[tuple[ReadContext, int]]]] = deque()
 
     @property
     def wants_round(self) -> bool:
         """Whether reads wait for a new round, and no other round is in flight."""
-        return bool(self._filling) and not self._sent
+        return bool(self._unsent) and not self._sent
 
     @property
     def awaits_round(self) -> bool:
@@ -45,13 +45,13 @@ class ReadQueue:
 
     def add(self, context: ReadContext, commit_index: int) -> None:
         """Adds a read that needs the next round."""
-        self._filling.append((context, commit_index))
+        self._unsent.append((context, commit_index))
 
     def round_sent(self, round_: int) -> None:
         """Records that a round is being sent. It serves all reads that wait now, and none that arrives later."""
-        if self._filling:
-            self._sent.append((round_, self._filling))
-            self._filling = []
+        if self._unsent:
+            self._sent.append((round_, self._unsent))
+            self._unsent = []
 
     def confirmed(self, round_: int) -> Iterator[tuple[ReadContext, int]]:
         """Removes and yields the context and index of each read that ``round_`` confirms. A quorum's response to a round confirms every
@@ -62,8 +62,8 @@ class ReadQueue:
     def fail(self) -> list[ReadContext]:
         """Removes and returns all reads, which get no index. Called when leadership is lost."""
         contexts = self.take_early()
-        contexts += [context for context, _ in self._filling]
+        contexts += [context for context, _ in self._unsent]
         contexts += [context for _, reads in self._sent for context, _ in reads]
-        self._filling = []
+        self._unsent = []
         self._sent.clear()
         return contexts

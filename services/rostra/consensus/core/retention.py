@@ -15,19 +15,19 @@ from rostra.consensus.core.ready import Options
 
 MARGIN_BYTES: Final = 32 * 1024**2
 """The free disk space needed in addition to the next snapshot: for the store's reserve, and for the entries that arrive meanwhile."""
-WORTH_BYTES: Final = 1024**2
+MIN_RECLAIM_BYTES: Final = 1024**2
 """A snapshot that replaces fewer bytes of entries is not taken to make room."""
 
 
-def is_short(free_bytes: float, snapshot_bytes: int, unsaved_bytes: int) -> bool:
+def is_low_on_space(free_bytes: float, snapshot_bytes: int, unsaved_bytes: int) -> bool:
     """Whether the next snapshot may soon not fit on the disk. At most, it is about as large as the latest snapshot plus the entries
     since."""
     return free_bytes < snapshot_bytes + unsaved_bytes + MARGIN_BYTES
 
 
-def due_bytes(options: Options, snapshot_bytes: int, *, short: bool) -> int:
+def due_bytes(options: Options, snapshot_bytes: int, *, low_on_space: bool) -> int:
     """Returns the size of the entries after the latest snapshot at which the next one is due."""
-    return snapshot_bytes // 4 if short else _allowance(options, snapshot_bytes)
+    return snapshot_bytes // 4 if low_on_space else _allowance(options, snapshot_bytes)
 
 
 def compaction_index(log: Log, options: Options, snapshot_index: int, snapshot_bytes: int, peers: Iterable[Progress]) -> int:

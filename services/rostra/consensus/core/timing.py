@@ -26,7 +26,7 @@ class Timing(Struct, frozen=True):
         assert self.heartbeat_interval_s * 2 <= self.heartbeat_timeout_s
 
 
-READ_PATIENCE_S: Final = 0.02
+READ_FALLBACK_S: Final = 0.02
 """A read round, which confirms the leadership for waiting reads, first goes only to as many peers as a quorum needs. After this time
 without their responses, it goes to all peers."""
 LEARNER_TIMEOUT_S: Final = 5.0

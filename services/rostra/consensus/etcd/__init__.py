@@ -11,7 +11,7 @@ The log:
 ``write``        group commit
 ``reads``        linearizable reads
 ``servers``      whether this server can reach the other servers, and belongs to their cluster
-``office``       the lease of a server, and leadership
+``lease``       the lease of a server, and leadership
 ``levels``       the highest command level (format version) that the log may hold
 ``snapshots``    snapshots in etcd, and trimming
 
@@ -22,7 +22,7 @@ The services on top of it:
 ``membership``   the servers, for operators
 ``troubles``     reports the persistent problems that ``driver`` and ``health`` detect
 ``role``         the role, used instead of ``rostra.consensus.raft.role``
-``visitor``      reads the log before the role starts, and appends the first command to an empty log
+``startup_client``      reads the log before the role starts, and appends the first command to an empty log
 
 The calls to etcd:
 

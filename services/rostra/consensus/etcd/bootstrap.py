@@ -34,6 +34,6 @@ def create_request(keys: Keys, cluster: Cluster, nonce: bytes, now_ns: int, *, f
     return transaction([is_missing(keys.cluster)], writes)
 
 
-def name_request(keys: Keys, cluster: Cluster) -> wire_pb2.TxnRequest:
+def assign_cluster_id_request(keys: Keys, cluster: Cluster) -> wire_pb2.TxnRequest:
     """Returns the transaction that gives a new cluster ID to a log whose ID was deleted."""
     return transaction([is_missing(keys.cluster)], [put(keys.cluster, encode_record(cluster))])

@@ -22,7 +22,7 @@ class Clocks:
         self._clock = LogClock(0, time.monotonic())
         self._own_nonce = self._seen_nonce = b""
         self._check = ClockCheck(SERVER_GRACE_S)
-        self._other_s: float | None = None
+        self._other_clock_offset_s: float | None = None
         """The wall clock in the last batch from another server, minus this server's monotonic clock at that moment."""
 
     def follow(self) -> None:
@@ -35,8 +35,8 @@ class Clocks:
             return
         self._clock.set(log.last_time_ns, now)
         if log.last_clock_ms and self._state.is_current:
-            self._other_s = log.last_clock_ms / 1000 - now
-            self._check.compare(time.time() - now - self._other_s, now)
+            self._other_clock_offset_s = log.last_clock_ms / 1000 - now
+            self._check.compare(time.time() - now - self._other_clock_offset_s, now)
 
     def for_commands(self, nonce: bytes) -> tuple[int, int]:
         """Returns the log time and the wall clock, in nanoseconds, for a batch of commands that is created now."""
@@ -60,7 +60,7 @@ class Clocks:
     def recheck_skew(self, *, leads: bool) -> None:
         """Clears ``clock_off`` if this server is the leader or the clocks agree again, without waiting for a new batch. It never raises the
         problem: the last batch may just have arrived late, so only new batches do that."""
-        if leads or self._other_s is None or abs(time.time() - time.monotonic() - self._other_s) <= BOUND_S:
+        if leads or self._other_clock_offset_s is None or abs(time.time() - time.monotonic() - self._other_clock_offset_s) <= BOUND_S:
             self._check.clear()
 
     def close(self) -> None:

@@ -22,12 +22,12 @@ from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.clocks import Clocks
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Server
+from rostra.consensus.etcd.lease import LeaseHolder
 from rostra.consensus.etcd.levels import raise_level
 from rostra.consensus.etcd.machines import StateMachines
-from rostra.consensus.etcd.office import Office
 from rostra.consensus.etcd.reads import ATTEMPT_S, Reads
+from rostra.consensus.etcd.servers.cluster_guard import ClusterGuard
 from rostra.consensus.etcd.servers.contacts import Contacts
-from rostra.consensus.etcd.servers.entrance import Entrance
 from rostra.consensus.etcd.servers.pool import Pool
 from rostra.consensus.etcd.snapshots import Snapshots
 from rostra.consensus.etcd.state import State
@@ -42,11 +42,11 @@ from rostra.errors import Conflict, NoLeader, NotLeader, RostraError, Timeout, U
 
 log = logging.getLogger("rostra.consensus")
 
-DUTIES_S: Final = 0.5
+CHECK_INTERVAL_S: Final = 0.5
 """Interval of the periodic checks, such as whether a snapshot is due and whether etcd still responds."""
 UNKNOWN_END: Final = 2**63
 """The ``needed_index`` while the end of the log is unknown. No state machine ever reaches it."""
-NOBODY: Final = Leadership(0, None, "", "", is_leader=False)
+NO_LEADER: Final = Leadership(0, None, "", "", is_leader=False)
 
 
 class EtcdConsensus:
@@ -74,19 +74,19 @@ class EtcdConsensus:
         self._peers = peers
         self._limits = limits
         self._follower = Follower(state, access, level=own.level, first_index=first_index, rng=rng)
-        self._follower.on_change = self._changed
+        self._follower.on_change = self._on_state_changed
         self._clocks = Clocks(state)
         self._writer = Writer(self._follower, access, limits, self._clocks)
         self._reads = Reads(self._follower)
         self.state_machines = StateMachines(state, Snapshots(state, access, trailing=trailing, compact=compact), limits)
         self.contacts = Contacts(state, pool, peers.get_status_of)
-        self._entrance = Entrance(own, pool, self.contacts)
-        self._office = Office(own, self._follower, self._writer, access, self._entrance, self._is_fit_to_lead, rng)
+        self._cluster_guard = ClusterGuard(own, pool, self.contacts)
+        self._lease_holder = LeaseHolder(own, self._follower, self._writer, access, self._cluster_guard, self._is_fit_to_lead, rng)
         self._admitted = asyncio.Event()
         self._started_at = math.inf
-        self._knew_end_at = -math.inf
-        self._leadership = Watched(NOBODY)
-        self._vacant_since = -math.inf
+        self._end_known_at = -math.inf
+        self._leadership = Watched(NO_LEADER)
+        self._leaderless_since = -math.inf
         self._seen_history = ("", 0)
 
     async def run(self) -> None:
@@ -97,16 +97,16 @@ class EtcdConsensus:
                 tasks.create_task(self._follower.run(), name="etcd: follow the log")
                 tasks.create_task(self._writer.run(), name="etcd: group commit")
                 tasks.create_task(self._reads.run(), name="etcd: reads")
-                tasks.create_task(self._office.run(), name="etcd: lease")
+                tasks.create_task(self._lease_holder.run(), name="etcd: lease")
                 tasks.create_task(self.contacts.run(), name="etcd: contacts")
-                tasks.create_task(self._resign_when_cut_off(), name="etcd: resign")
-                tasks.create_task(self._do_duties(), name="etcd: duties")
-                tasks.create_task(self._keep_date(), name="etcd: date")
+                tasks.create_task(self._resign_when_partitioned(), name="etcd: resign")
+                tasks.create_task(self._run_periodic_checks(), name="etcd: duties")
+                tasks.create_task(self._record_date_changes(), name="etcd: date")
         finally:
             self._clocks.close()
             self.state_machines.close()
 
-    def _changed(self) -> None:
+    def _on_state_changed(self) -> None:
         """Reacts to a change of the state that was read from etcd. It is called after each batch, so it must be cheap."""
         state = self.view
         if (history := (state.cluster_id, state.gaps)) != self._seen_history:
@@ -117,20 +117,20 @@ class EtcdConsensus:
                 self._admitted.set()
         self._clocks.follow()
         self.state_machines.wake()
-        self._office.on_state_changed()
+        self._lease_holder.on_state_changed()
         self._update_leadership()
         self.state_machines.check(asyncio.get_running_loop().time(), leads=self.leadership.is_leader)
 
-    def watch_anew(self) -> None:
+    def restart_watch(self) -> None:
         """Closes the watch on etcd without logging a warning, and starts a new one."""
         self._follower.catch_up_again()
 
     def _update_leadership(self) -> None:
         """Recomputes and publishes the current leader. A server that cannot use etcd or cannot reach the leader reports no leader, so that
         its clients move to a better server."""
-        state, leader, leads = self.view, self.view.leader, self._office.leads
+        state, leader, leads = self.view, self.view.leader, self._lease_holder.leads
         if leader is not None:
-            self._vacant_since = asyncio.get_running_loop().time()
+            self._leaderless_since = asyncio.get_running_loop().time()
         has_etcd = not (self._access.refusal or self._access.is_stuck) and self.last_contact_s <= HOLD_S
         serves = has_etcd and bool(state.cluster_id) and not state.is_restored
         if leader is not None and self.contacts.has_lost(leader.process):
@@ -148,27 +148,27 @@ class EtcdConsensus:
         if new.is_leader != former.is_leader:
             log.info("entering leader state" if new.is_leader else "entering follower state", extra={"term": new.term})
 
-    async def _do_duties(self) -> None:
+    async def _run_periodic_checks(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
-            await asyncio.sleep(DUTIES_S)
+            await asyncio.sleep(CHECK_INTERVAL_S)
             if self._knows_end:
-                self._knew_end_at = clock()
+                self._end_known_at = clock()
             self._update_leadership()
-            self._entrance.update(is_inside=self.view.is_admitted)
-            self.state_machines.check(clock(), leads=self._office.leads)
+            self._cluster_guard.update(is_admitted=self.view.is_admitted)
+            self.state_machines.check(clock(), leads=self._lease_holder.leads)
 
-    async def _resign_when_cut_off(self) -> None:
+    async def _resign_when_partitioned(self) -> None:
         while True:
-            await asyncio.sleep(DUTIES_S)
-            if self.contacts.is_cut_off and self._office.leads:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            if self.contacts.is_partitioned and self._lease_holder.leads:
                 log.warning("the leader is cut off from the other servers: resigning", extra={"reason": self.contacts.reason})
                 with contextlib.suppress(RostraError):
-                    await self._office.resign()
+                    await self._lease_holder.resign()
 
     def troubles(self) -> dict[str, str]:
         """Returns this server's persistent problems (troubles), which ``rostra status`` shows, as a map from kind to details."""
-        state, entrance, found = self.view, self._entrance, {}
+        state, guard, found = self.view, self._cluster_guard, {}
         silent_s = asyncio.get_running_loop().time() - max(self._access.responded_at, self._started_at)
         if self._access.refusal:
             found["etcd_refuses"] = f"{self._access.refusal}."
@@ -178,25 +178,25 @@ class EtcdConsensus:
             found["etcd_silent"] = "It answers no call about keys."
         if state.is_restored:
             found["etcd_restored"] = f"It no longer has entry {state.log.last_index}. The key is {state.keys.cluster.decode()}."
-        elif other := entrance.stranger or entrance.awaited:
+        elif other := guard.foreign_server or guard.unmet_server:
             unmet = f"Server {other.name} at {other.address} uses the prefix {state.keys.prefix} in etcd, and gossip has not met it."
             waits = "" if state.is_admitted else " This server does not serve reads from that log or write to it."
-            if entrance.stays_out:
+            if guard.stays_out:
                 waits += " It stays out after rostra leave. To return, keep its data, and run rostra join or restart it with -rejoin."
-            found["other_cluster" if entrance.stranger else "cut_off"] = unmet + waits
-        elif self.contacts.is_cut_off and self.contacts.reason and not found:  # if etcd has a problem, the server list may be outdated
+            found["other_cluster" if guard.foreign_server else "cut_off"] = unmet + waits
+        elif self.contacts.is_partitioned and self.contacts.reason and not found:  # if etcd has a problem, the server list may be outdated
             found["cut_off"] = f"Here, {self.contacts.reason}."
         return found
 
-    async def _keep_date(self) -> None:
+    async def _record_date_changes(self) -> None:
         """On the leader, records the date in the log again whenever the wall clock has been changed."""
         while True:
-            await asyncio.sleep(DUTIES_S)
+            await asyncio.sleep(CHECK_INTERVAL_S)
             leadership = self._leadership.value
             self._clocks.recheck_skew(leads=leadership.is_leader)
             if leadership.is_leader and self._clocks.needs_date():
                 try:
-                    await self._writer.state_date(leadership.term)
+                    await self._writer.record_date(leadership.term)
                 except RostraError:
                     self._clocks.forget_date()
 
@@ -206,11 +206,11 @@ class EtcdConsensus:
         A partitioned server never may. A server that has no primary state machine, or is failing to make progress, leaves the election to
         the others for ``primary_grace_s``. If that grace period is infinite, a leader needs no state machine.
         """
-        if self.contacts.is_cut_off:
+        if self.contacts.is_partitioned:
             return False
-        grace_s, vacant_s = self._limits.primary_grace_s, asyncio.get_running_loop().time() - self._vacant_since
-        is_fit = self.state_machines.has_primary and self.state_machines.stalls.hindrance is None
-        return is_fit or len(self.view.servers) < 2 or grace_s == math.inf or vacant_s > grace_s
+        grace_s, leaderless_s = self._limits.primary_grace_s, asyncio.get_running_loop().time() - self._leaderless_since
+        is_fit = self.state_machines.has_primary and self.state_machines.stalls.fault is None
+        return is_fit or len(self.view.servers) < 2 or grace_s == math.inf or leaderless_s > grace_s
 
     # -- proposals ---------------------------------------------------------------------------------------------------
 
@@ -225,7 +225,7 @@ class EtcdConsensus:
     ) -> list[Outcome]:
         """As ``Engine.propose``."""
         self._require_log()
-        await self._be_admitted(timeout_s)
+        await self._wait_until_admitted(timeout_s)
         size = self._writer.check(commands)
         if level > self.view.level:
             await raise_level(self.view, self._access, level, self.command_level)
@@ -253,9 +253,9 @@ class EtcdConsensus:
         return self._writer.add(commands, self._writer.check(commands), only_in_term)
 
     def _leads_in(self, term: int) -> bool:
-        return self._office.leads and self.view.log.last_term == term
+        return self._lease_holder.leads and self.view.log.last_term == term
 
-    async def _be_admitted(self, timeout_s: float) -> None:
+    async def _wait_until_admitted(self, timeout_s: float) -> None:
         if self.view.is_admitted:
             return
         try:
@@ -268,7 +268,7 @@ class EtcdConsensus:
         """Raises ``NoLeader`` immediately if this server cannot use the log, so that the request does not wait for its timeout."""
         if self.view.is_restored:
             raise NoLeader("No cluster leader: etcd was restored from an older backup (see the log of the server)")
-        if not self.view.is_admitted and (self._entrance.stranger or self._entrance.awaited):
+        if not self.view.is_admitted and (self._cluster_guard.foreign_server or self._cluster_guard.unmet_server):
             raise NoLeader("No cluster leader: this server has not met the servers of its log in etcd (run rostra status on it)")
 
     def _reachable_leader(self, forwarded_by: str) -> PeerId | None:
@@ -288,7 +288,7 @@ class EtcdConsensus:
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
         """As ``Engine.read_index``. Both modes are the same here."""
         self._require_log()
-        await self._be_admitted(timeout_s)
+        await self._wait_until_admitted(timeout_s)
         return await self._reads.read_index(timeout_s)
 
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
@@ -321,7 +321,7 @@ class EtcdConsensus:
         term = self._leadership.value.term
         if len(self.view.servers) < 2:
             raise Conflict("there is no other server")
-        await self._office.resign()
+        await self._lease_holder.resign()
         try:
             async with asyncio.timeout(HOLD_S):
                 async for leadership in self.watch_leadership():
@@ -348,7 +348,7 @@ class EtcdConsensus:
         ``UNKNOWN_END``. If etcd has not responded at all since the end was last known, that end is still correct for the time of the last
         contact.
         """
-        is_known = self._knows_end or self._access.responded_at <= self._knew_end_at + DUTIES_S
+        is_known = self._knows_end or self._access.responded_at <= self._end_known_at + CHECK_INTERVAL_S
         return self.view.log.last_index if is_known else UNKNOWN_END
 
     @property
@@ -364,21 +364,21 @@ class EtcdConsensus:
 
     def stats(self) -> Mapping[str, str]:
         """Returns the values of ``Engine.stats``, plus the key ``engine``."""
-        state, held, newest = self.view, self.view.log, self.view.newest
+        state, local_log, newest = self.view, self.view.log, self.view.newest
         applied, contact_s = self.state_machines.applied_index, self.last_contact_s
         return {
             "applied_index": str(applied),
-            "commit_index": str(held.last_index),
+            "commit_index": str(local_log.last_index),
             "engine": "etcd",
-            "fsm_pending": str(max(0, held.last_index - max(applied, held.base_index))),
+            "fsm_pending": str(max(0, local_log.last_index - max(applied, local_log.base_index))),
             "last_contact": "0" if not contact_s else "never" if contact_s == math.inf else f"{contact_s * 1000:.3f}ms",
-            "last_log_index": str(held.last_index),
-            "last_log_term": str(held.last_term),
+            "last_log_index": str(local_log.last_index),
+            "last_log_term": str(local_log.last_term),
             "last_snapshot_index": str(newest.index if newest is not None else 0),
             "last_snapshot_term": str(newest.term if newest is not None else 0),
             "latest_configuration": describe_configuration(state.configuration),
             "latest_configuration_index": "0",
             "num_peers": str(len(state.servers.keys() - {self._own.node_id})),
             "state": self.state.capitalize(),
-            "term": str(held.last_term),
+            "term": str(local_log.last_term),
         }

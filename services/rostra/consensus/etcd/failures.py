@@ -42,25 +42,25 @@ class Compacted(Declined):
         self.revision = revision
 
 
-class Finding(Enum):
+class FailureKind(Enum):
     """What a failure means for the request, and what to do next."""
 
     REFUSED = auto()
     """Nothing was done. Report the error to the caller."""
-    LOGIN = auto()
+    NEEDS_LOGIN = auto()
     """Nothing was done, because the token is missing or no longer valid. Log in and retry."""
     NOT_DONE = auto()
     """Nothing was done, and the cause is temporary. Retry."""
-    OVER = auto()
+    MAYBE_APPLIED = auto()
     """The request may have been applied, but is no longer in progress. Report the error to the caller."""
-    OPEN = auto()
+    MAYBE_PENDING = auto()
     """The request may have been applied, or may still be applied later. Retry if that is harmless."""
 
 
-_RESPONSE: Final = "etcdserver: "
+_ETCD_ERROR_PREFIX: Final = "etcdserver: "
 """The prefix of every error text from etcd. Other texts come from gRPC, which uses the same status codes."""
-_LOGIN: Final = ("invalid auth token", "user name is empty", "revision of auth store is old")
-_PASSING: Final = ("too many requests", "no leader")
+_LOGIN_ERRORS: Final = ("invalid auth token", "user name is empty", "revision of auth store is old")
+_TEMPORARY_ERRORS: Final = ("too many requests", "no leader")
 _NEVER_SENT: Final = "failed to connect to all addresses"
 _TOO_LARGE: Final = "grpc: received message larger than max"
 """The error of etcd's gRPC server, which does not even read a request far above the limit. Our gRPC library uses a different text."""
@@ -78,36 +78,36 @@ _REFUSALS: Final[Mapping[type[Declined], Sequence[str]]] = {
 class Failure(Exception):
     """One failed attempt of a call to etcd."""
 
-    def __init__(self, message: str, finding: Finding = Finding.OPEN) -> None:
+    def __init__(self, message: str, kind: FailureKind = FailureKind.MAYBE_PENDING) -> None:
         super().__init__(message)
-        self.finding = finding
+        self.kind = kind
 
     @classmethod
-    def of(cls, error: aio.AioRpcError) -> Failure:
+    def from_rpc_error(cls, error: aio.AioRpcError) -> Failure:
         """Classifies a gRPC error. Unless the error proves otherwise, the request may have been applied."""
         text = error.details() or error.code().name
         if text.startswith(_TOO_LARGE):
-            return cls(text, Finding.REFUSED)
-        if not text.startswith(_RESPONSE):
-            return cls(text, Finding.NOT_DONE if text.startswith(_NEVER_SENT) else Finding.OPEN)
+            return cls(text, FailureKind.REFUSED)
+        if not text.startswith(_ETCD_ERROR_PREFIX):
+            return cls(text, FailureKind.NOT_DONE if text.startswith(_NEVER_SENT) else FailureKind.MAYBE_PENDING)
         return cls.from_etcd_text(text)
 
     @classmethod
     def from_etcd_text(cls, text: str) -> Failure:
         """Classifies an error text from etcd."""
-        reason = text.rpartition(_RESPONSE)[2]
-        if reason in _LOGIN:
-            return cls(reason, Finding.LOGIN)
-        if reason in _PASSING:
-            return cls(reason, Finding.NOT_DONE)
+        reason = text.rpartition(_ETCD_ERROR_PREFIX)[2]
+        if reason in _LOGIN_ERRORS:
+            return cls(reason, FailureKind.NEEDS_LOGIN)
+        if reason in _TEMPORARY_ERRORS:
+            return cls(reason, FailureKind.NOT_DONE)
         if _FULL in reason:
-            return cls(reason, Finding.OVER)
-        return cls(reason, Finding.OPEN if _refusal(reason) is None else Finding.REFUSED)
+            return cls(reason, FailureKind.MAYBE_APPLIED)
+        return cls(reason, FailureKind.MAYBE_PENDING if _refusal(reason) is None else FailureKind.REFUSED)
 
     @property
     def is_final(self) -> bool:
         """Whether etcd responded, and a retry would get the same error."""
-        return self.finding in (Finding.REFUSED, Finding.OVER)
+        return self.kind in (FailureKind.REFUSED, FailureKind.MAYBE_APPLIED)
 
     @property
     def is_wrong_login(self) -> bool:
@@ -116,7 +116,7 @@ class Failure(Exception):
 
     def error(self) -> Unavailable:
         """Returns the error to raise to the caller after a final failure."""
-        kind = OutOfSpace if self.finding is Finding.OVER else _refusal(str(self)) or Declined
+        kind = OutOfSpace if self.kind is FailureKind.MAYBE_APPLIED else _refusal(str(self)) or Declined
         return kind(f"etcd refuses: {self}")
 
 

@@ -1,6 +1,6 @@
 """Keeps this server's copy of the log up to date: reads the log in etcd up to its end, then watches for new batches of entries.
 
-Batches also arrive in the responses to writes and reads, often before the watch reports them. ``take`` adds each batch exactly once,
+Batches also arrive in the responses to writes and reads, often before the watch reports them. ``add_batches`` adds each batch exactly once,
 whichever way it arrives.
 """
 
@@ -19,17 +19,17 @@ from rostra.common.loop.back_off import BackOff
 from rostra.common.model.cluster_ids import as_renamed
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd.access import Access, Changes
-from rostra.consensus.etcd.bootstrap import create_request, name_request
+from rostra.consensus.etcd.bootstrap import assign_cluster_id_request, create_request
 from rostra.consensus.etcd.failures import Compacted
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch, Cluster, decode_batch
 from rostra.consensus.etcd.log import PAGE, Behind, Unproven, read_request
-from rostra.consensus.etcd.state import Found, Restored, State
+from rostra.consensus.etcd.state import PageResult, Restored, State
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.etcd import wire_pb2
 
 log = logging.getLogger("rostra.consensus")
 
-RESTORED_S: Final = 1.0
+RESTORED_POLL_INTERVAL_S: Final = 1.0
 """Polling interval after etcd was found to be restored from an older backup."""
 
 
@@ -46,24 +46,24 @@ class Follower:
         self._caught_up = asyncio.Event()
         self._changes: Changes | None = None
         self._problem = ""
-        self._page = PAGE
+        self._page_size = PAGE
 
     @property
     def is_following(self) -> bool:
         """Whether this server has read the whole log, and a watch delivers new batches."""
         return self.state.is_current and self._changes is not None
 
-    async def caught_up(self) -> None:
+    async def wait_until_caught_up(self) -> None:
         """Waits until this server has read the log to its end, which it must do before it can append."""
         while not self.state.is_current:
             self._caught_up.clear()
             await self._caught_up.wait()
 
-    async def take(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
-        """Adds batches from a response of etcd, as ``State.take_batches``. If that fails, this server catches up again."""
+    async def add_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
+        """Adds batches from a response of etcd, as ``State.add_batches``. If that fails, this server catches up again."""
         try:
             try:
-                self.state.take_batches(kvs, is_proven=is_proven)
+                self.state.add_batches(kvs, is_proven=is_proven)
             except Unproven:
                 await self.read_to_end(HOLD_S)
         except (Behind, RostraError):  # ``run`` then hits the same error, and reports it
@@ -81,15 +81,15 @@ class Follower:
                 break
             found = response.responses[0].response_range
             if found.kvs:
-                await self.take(found.kvs, is_proven=True)
+                await self.add_batches(found.kvs, is_proven=True)
             if not found.more:
                 break
         return state.is_current
 
-    def take_own(self, first: int, batch: Batch, value: bytes) -> None:
+    def add_own_batch(self, first: int, batch: Batch, value: bytes) -> None:
         """Adds a batch that this server has just appended, unless the watch was faster."""
         try:
-            self.state.take_batch(first, batch, value)
+            self.state.add_batch(first, batch, value)
         except (Behind, Unsupported):  # ``run`` then hits the same error, and raises it
             self.catch_up_again()
         self.on_change()
@@ -111,7 +111,7 @@ class Follower:
             except Restored as error:
                 self._report_restored(error)
                 self.on_change()
-                await asyncio.sleep(RESTORED_S)
+                await asyncio.sleep(RESTORED_POLL_INTERVAL_S)
             except Unsupported:
                 raise
             except RostraError as error:
@@ -120,14 +120,14 @@ class Follower:
 
     async def _catch_up(self) -> None:
         state = self.state
-        while (found := state.take_page(await self._read_page())) is not Found.ALL:
-            if found is Found.MORE:
+        while (found := state.apply_page(await self._read_page())) is not PageResult.ALL:
+            if found is PageResult.MORE:
                 self.on_change()
                 continue
             cluster = Cluster(str(uuid.uuid4()), 1)
-            if found is Found.NAMELESS:
+            if found is PageResult.NO_CLUSTER_ID:
                 cluster = Cluster(as_renamed(cluster.id), await self._last_level())
-                request = name_request(state.keys, cluster)
+                request = assign_cluster_id_request(state.keys, cluster)
             else:
                 nonce = secrets.token_bytes(NONCE_BYTES)
                 request = create_request(state.keys, cluster, nonce, time.time_ns(), first_index=self._first_index)
@@ -148,11 +148,11 @@ class Follower:
         """Reads the next page of batches. After a failure the page shrinks, because a busy etcd may be too slow for many large batches. It
         has room for at least two: the last known batch and the next one."""
         try:
-            response = await self._access.txn(self.state.page_request(self._page))
+            response = await self._access.txn(self.state.page_request(self._page_size))
         except RostraError:
-            self._page = max(2, self._page // 4)
+            self._page_size = max(2, self._page_size // 4)
             raise
-        self._page = min(PAGE, self._page * 2)
+        self._page_size = min(PAGE, self._page_size * 2)
         return response
 
     async def _watch(self) -> None:
@@ -176,10 +176,10 @@ class Follower:
 
     async def _take_events(self, response: wire_pb2.WatchResponse) -> None:
         try:
-            self.state.take_events(response)
+            self.state.apply_events(response)
         except Unproven:
             if await self.read_to_end(HOLD_S):
-                self.state.take_events(response)
+                self.state.apply_events(response)
         finally:
             self.on_change()
 
@@ -189,7 +189,7 @@ class Follower:
             log.warning("not following the log in etcd", extra={"reason": problem})
 
     def _report_restored(self, error: Restored) -> None:
-        held, cluster = self.state.log, self.state.keys.cluster.decode()
+        local_log, cluster = self.state.log, self.state.keys.cluster.decode()
         if error.is_empty:
             reason = "was emptied"
             remedy = "restore a backup of etcd, or restart a server to start with an empty catalog"
@@ -197,7 +197,7 @@ class Follower:
             reason = "was restored from an older backup"
             remedy = f"to continue with the data in etcd, delete the key {cluster}; every catalog then restarts from there"
         problem = (
-            f"etcd no longer has entry {held.last_index} of term {held.last_term}: it {reason}. Nothing is written or read until an "
+            f"etcd no longer has entry {local_log.last_index} of term {local_log.last_term}: it {reason}. Nothing is written or read until an "
             f"administrator intervenes: {remedy}. First save this server's newer copy with rostra snapshot save -stale FILE"
         )
         if problem != self._problem:

@@ -18,14 +18,14 @@ from prometheus_client import Gauge
 from prometheus_client.metrics_core import Metric
 
 from rostra.consensus.etcd.failures import Declined
-from rostra.consensus.etcd.members import STATUS_S, Members
+from rostra.consensus.etcd.members import STATUS_TIMEOUT_S, Members
 from rostra.errors import Unavailable, Unsupported
 from rostra.etcd.wire_pb2 import StatusResponse
 
 log = logging.getLogger("rostra.consensus")
 
 INTERVAL_S: Final = 10.0
-LEAST_VERSION: Final = (3, 5, 14)
+MIN_VERSION: Final = (3, 5, 14)
 """In older versions, watches lose events after a compaction, and leases expire early (etcd's CHANGELOG-3.5)."""
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
 """etcd's own default. Versions before 3.6 do not report their quota."""
@@ -61,10 +61,10 @@ class Health:
     def __init__(self, members: Members, interval_s: float = INTERVAL_S) -> None:
         self._members = members
         self._interval_s = interval_s
-        self._found: Mapping[str, StatusResponse] = {}
+        self._statuses: Mapping[str, StatusResponse] = {}
         self._refusing: Mapping[str, Declined] = {}
         self._reported: set[tuple[str, str]] = set()
-        self._warned_at = 0.0
+        self._warned_at_share = 0.0
         self._missed: set[str] = set()
         """The members that did not respond to the last poll."""
         self._down: set[str] = set()
@@ -79,7 +79,7 @@ class Health:
         is_first = True
         while True:
             await self._poll_members()
-            await self._try_space()
+            await self._probe_free_space()
             self._check_versions(is_first=is_first)
             if self._fullest is not None:
                 is_first = False
@@ -89,22 +89,22 @@ class Health:
 
     @property
     def _fullest(self) -> StatusResponse | None:
-        return max(self._found.values(), key=_share, default=None)
+        return max(self._statuses.values(), key=_quota_share, default=None)
 
     @property
     def _responding_count(self) -> int:
-        return len(self._found) + len(self._refusing)
+        return len(self._statuses) + len(self._refusing)
 
     @property
     def _is_full(self) -> bool:
-        return self._members.is_full or any(NO_SPACE in problem for status in self._found.values() for problem in status.errors)
+        return self._members.is_full or any(NO_SPACE in problem for status in self._statuses.values() for problem in status.errors)
 
-    async def _try_space(self) -> None:
+    async def _probe_free_space(self) -> None:
         """Checks whether a full etcd has space again, by requesting a lease. etcd grants one only if it has space, and may hide its alarms
         from this user."""
         if self._members.is_full:
             with contextlib.suppress(Unavailable):
-                await self._members.lease_grant(1, within_s=STATUS_S)
+                await self._members.lease_grant(1, within_s=STATUS_TIMEOUT_S)
 
     def troubles(self) -> dict[str, str]:
         """Returns the persistent problems (troubles) of the etcd cluster, as a map from kind to details."""
@@ -131,26 +131,26 @@ class Health:
             advice = "newer versions of etcd report it only to the role root: watch etcd's own metric etcd_mvcc_db_total_size_in_bytes"
             extra = {"reason": str(next(iter(refusing.values()))), "advice": advice}
             log.warning("etcd does not tell its size and version, so rostra cannot warn before it is full", extra=extra)
-        self._found, self._refusing = found, refusing
+        self._statuses, self._refusing = found, refusing
         missed = set(endpoints) - found.keys() - refusing.keys()
         self._down, self._missed = self._missed & missed, missed
 
     def _check_versions(self, *, is_first: bool) -> None:
-        for endpoint, status in self._found.items():
+        for endpoint, status in self._statuses.items():
             if not is_too_old(status.version) or (endpoint, status.version) in self._reported:
                 continue
             self._reported.add((endpoint, status.version))
-            problem = f"etcd at {endpoint} has version {status.version}; rostra needs {'.'.join(map(str, LEAST_VERSION))} or later"
+            problem = f"etcd at {endpoint} has version {status.version}; rostra needs {'.'.join(map(str, MIN_VERSION))} or later"
             if is_first:
                 raise Unsupported(problem)
             log.error(problem)
 
     def _check_size(self, fullest: StatusResponse) -> None:
-        share = 1.0 if self._is_full else _share(fullest)
+        share = 1.0 if self._is_full else _quota_share(fullest)
         if share < WARN_AT:
-            self._warned_at = 0.0
-        elif share >= self._warned_at + WARN_STEP:
-            self._warned_at = share
+            self._warned_at_share = 0.0
+        elif share >= self._warned_at_share + WARN_STEP:
+            self._warned_at_share = share
             size = {"size": _size(fullest), "in_use": f"{fullest.db_size_in_use / MIB:.1f} MiB"}
             if self._is_full:
                 log.error("the database of etcd is full: it takes no writes until somebody makes space and ends the alarm", extra=size)
@@ -165,19 +165,19 @@ class Health:
             "database": UNKNOWN if fullest is None else _size(fullest),
             "last_answer": "never" if age_s == math.inf else f"{age_s:.1f} s ago",
             "space": self._space(),
-            "version": ", ".join(sorted({status.version for status in self._found.values()})) or UNKNOWN,
+            "version": ", ".join(sorted({status.version for status in self._statuses.values()})) or UNKNOWN,
         }
 
     def _space(self) -> str:
         if self._fullest is None:
             return UNKNOWN
-        return "full" if self._is_full else "enough" if _share(self._fullest) < WARN_AT else "nearly full"
+        return "full" if self._is_full else "enough" if _quota_share(self._fullest) < WARN_AT else "nearly full"
 
 
 def is_too_old(version: str) -> bool:
-    """Whether the version is older than ``LEAST_VERSION``. A version that cannot be parsed counts as new enough."""
+    """Whether the version is older than ``MIN_VERSION``. A version that cannot be parsed counts as new enough."""
     numbers = re.match(r"(\d+)\.(\d+)\.(\d+)", version)
-    return numbers is not None and tuple(map(int, numbers.groups())) < LEAST_VERSION
+    return numbers is not None and tuple(map(int, numbers.groups())) < MIN_VERSION
 
 
 def _quota(status: StatusResponse) -> int:
@@ -189,5 +189,5 @@ def _size(status: StatusResponse) -> str:
     return f"{status.db_size / MIB:.1f} MiB of {_quota(status) / MIB:.0f} MiB{assumed}"
 
 
-def _share(status: StatusResponse) -> float:
+def _quota_share(status: StatusResponse) -> float:
     return status.db_size / _quota(status)

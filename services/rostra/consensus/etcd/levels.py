@@ -13,13 +13,13 @@ from rostra.consensus.etcd.state import State
 from rostra.errors import NotReady, Unsupported
 
 
-async def raise_level(state: State, access: Access, level: int, understood: int) -> None:
+async def raise_level(state: State, access: Access, level: int, supported_level: int) -> None:
     """Sets the level of the log to ``level`` if every running server understands it. Otherwise raises ``Unsupported``."""
     while level > state.level:
         if state.cluster is None:
             raise NotReady("this server has not read the log in etcd yet")
-        if level > understood:
-            raise Unsupported(f"a command of level {level}: this server understands level {understood}")
+        if level > supported_level:
+            raise Unsupported(f"a command of level {level}: this server understands level {supported_level}")
         for server in state.servers.values():
             if server.level < level:
                 raise Unsupported(f"a command of level {level}: server {server.name} understands level {server.level}")

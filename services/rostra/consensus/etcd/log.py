@@ -56,9 +56,9 @@ class Log:
 
     def __init__(self) -> None:
         self._entries: list[Entry] = []
-        self._firsts: list[int] = []
+        self._batch_starts: list[int] = []
         self._bytes_before: list[int] = []
-        """For each batch of ``_firsts``, the value of ``_bytes`` before it was added."""
+        """For each batch of ``_batch_starts``, the value of ``_bytes`` before it was added."""
         self.last: LastBatch | None = None
         self.base_index = 0
         self.base_term: int | None = 0
@@ -68,11 +68,11 @@ class Log:
         self.last_clock_ms = 0
         self._bytes = 0
         """The total size of all entries that were ever added."""
-        self._sought = b""
-        self.found: tuple[int, int] | None = None
-        """The first index and the term of the batch that was passed to ``seek``, or None if that batch has not been added since."""
+        self._tracked_nonce = b""
+        self.tracked_position: tuple[int, int] | None = None
+        """The first index and the term of the batch that was passed to ``track``, or None if that batch has not been added since."""
         self.has_skipped = False
-        """Whether the log has skipped entries since ``seek``. The tracked batch may have been among them."""
+        """Whether the log has skipped entries since ``track``. The tracked batch may have been among them."""
 
     def term(self, index: int) -> int | None:
         """Returns the term of an entry, or None if the log does not have the entry or does not know its term."""
@@ -99,30 +99,30 @@ class Log:
                 return entries[:count]
         return entries
 
-    def take(self, first: int, batch: Batch, value: bytes) -> bool:
+    def add_batch(self, first: int, batch: Batch, value: bytes) -> bool:
         """Adds the next batch, whose encoding in etcd is ``value``. Returns False if batches are missing before it, or if its predecessor
         is not the last batch of this log."""
         if first != self.last_index + 1 or (self.last is not None and batch.after not in (b"", self.last.nonce)):
             return False
         entries = batch.entries(first)
         self._entries += entries
-        self._firsts.append(first)
+        self._batch_starts.append(first)
         self._bytes_before.append(self._bytes)
         self.last = LastBatch(first, batch.nonce, value[: min(HEAD_BYTES, len(value) - 1)])
         self.last_index, self.last_term, self.last_time_ns = entries[-1].index, batch.term, batch.time_ns
         self.last_clock_ms = batch.clock_ms
         self._bytes += size_of(entries)
-        if batch.nonce == self._sought:
-            self.found = first, batch.term
+        if batch.nonce == self._tracked_nonce:
+            self.tracked_position = first, batch.term
         return True
 
-    def seek(self, nonce: bytes) -> None:
+    def track(self, nonce: bytes) -> None:
         """Starts to track the batch with this nonce. When that batch is added, from any source, its index and term are recorded."""
-        self._sought, self.found, self.has_skipped = nonce, None, False
+        self._tracked_nonce, self.tracked_position, self.has_skipped = nonce, None, False
 
     def reset_to(self, first: int, base_term: int | None) -> None:
         """Drops all entries. The next batch starts at ``first``. ``base_term`` is the term of the entry before it, if known."""
-        self._entries, self._firsts, self._bytes_before, self.last = [], [], [], None
+        self._entries, self._batch_starts, self._bytes_before, self.last = [], [], [], None
         self.base_index = self.last_index = first - 1
         self.base_term = base_term
         self.last_term = self.last_time_ns = 0
@@ -135,13 +135,13 @@ class Log:
             self.base_term = self._entries[count - 1].term
             self.base_index += count
             del self._entries[:count]
-            batches = bisect_right(self._firsts, self.base_index)
-            del self._firsts[:batches], self._bytes_before[:batches]
+            batches = bisect_right(self._batch_starts, self.base_index)
+            del self._batch_starts[:batches], self._bytes_before[:batches]
 
     def batch_start(self, index: int) -> int:
         """Returns the first index of the last known batch that starts at or before ``index``, or the start of the log if there is none."""
-        position = bisect_right(self._firsts, index)
-        return self._firsts[position - 1] if position else self.base_index + 1
+        position = bisect_right(self._batch_starts, index)
+        return self._batch_starts[position - 1] if position else self.base_index + 1
 
     def bytes_between(self, low: int, high: int) -> int:
         """Returns the size of the batches that start after ``low`` and at or before ``high``."""
@@ -151,11 +151,11 @@ class Log:
         """Returns the earliest batch start from which the log up to ``index`` has at most ``size`` bytes. The result is never later than
         the start of the batch that contains ``index``."""
         position = bisect_left(self._bytes_before, self._bytes_up_to(index) - size)
-        return min([*self._firsts[position : position + 1], self.batch_start(index)])
+        return min([*self._batch_starts[position : position + 1], self.batch_start(index)])
 
     def _bytes_up_to(self, index: int) -> int:
-        position = bisect_right(self._firsts, index)
-        return self._bytes_before[position] if position < len(self._firsts) else self._bytes
+        position = bisect_right(self._batch_starts, index)
+        return self._bytes_before[position] if position < len(self._batch_starts) else self._bytes
 
 
 class Election(NamedTuple):
@@ -167,15 +167,15 @@ class Election(NamedTuple):
 
 def next_batch(log: Log, nonce: bytes, commands: Sequence[bytes], level: int, time_ns: int, wall_ns: int = 0) -> Batch:
     """Returns the next batch with these commands, in the current term. Its time is never earlier than that of the last batch."""
-    return _after(log, nonce, log.last_term, level, EntryKind.COMMAND, list(commands), time_ns, wall_ns)
+    return _build_next_batch(log, nonce, log.last_term, level, EntryKind.COMMAND, list(commands), time_ns, wall_ns)
 
 
 def no_op(log: Log, nonce: bytes, term: int, level: int, time_ns: int, wall_ns: int) -> Batch:
     """Returns a no-op batch that records the date (the leader's wall clock). Each term starts with one."""
-    return _after(log, nonce, term, level, EntryKind.NO_OP, [encode_date(wall_ns)], time_ns, wall_ns)
+    return _build_next_batch(log, nonce, term, level, EntryKind.NO_OP, [encode_date(wall_ns)], time_ns, wall_ns)
 
 
-def _after(log: Log, nonce: bytes, term: int, level: int, kind: int, commands: list[bytes], time_ns: int, wall_ns: int) -> Batch:
+def _build_next_batch(log: Log, nonce: bytes, term: int, level: int, kind: int, commands: list[bytes], time_ns: int, wall_ns: int) -> Batch:
     after = b"" if log.last is None else log.last.nonce
     return Batch(nonce, term, max(time_ns, log.last_time_ns), level, kind, commands, wall_ns // 10**6, after)
 

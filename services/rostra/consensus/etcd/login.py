@@ -6,14 +6,14 @@ import asyncio
 import math
 from typing import Final
 
-from rostra.consensus.etcd.failures import Failure, Finding, Forbidden
+from rostra.consensus.etcd.failures import Failure, FailureKind, Forbidden
 from rostra.consensus.etcd.member import Member
 from rostra.consensus.etcd.methods import AUTHENTICATE
 from rostra.etcd import wire_pb2
 
-LOGIN_S: Final = 2.0
+LOGIN_TIMEOUT_S: Final = 2.0
 """Timeout of a login. All calls wait for the login, including those to other members."""
-LONGEST_LOGIN_S: Final = 8.0
+MAX_LOGIN_TIMEOUT_S: Final = 8.0
 """The timeout doubles after each failure, up to this value. etcd also hashes the password of an abandoned login, which delays the next
 one."""
 
@@ -26,26 +26,26 @@ class Login:
         self._user = user
         self.password = password
         self._running: asyncio.Task[Failure | None] | None = None
-        self._limit_s = LOGIN_S
+        self._limit_s = LOGIN_TIMEOUT_S
         self._logged_in_at = -math.inf
         self.token = ""
 
-    def may_help(self, failure: Failure, token: str) -> bool:
+    def may_fix(self, failure: Failure, token: str) -> bool:
         """Whether logging in may fix this failure of a request that was sent with ``token``. Without a token, etcd uses the name in the
         client certificate as the user, and then reports that permission is denied."""
-        if failure.finding is Finding.REFUSED:
+        if failure.kind is FailureKind.REFUSED:
             return bool(self._user) and not token and isinstance(failure.error(), Forbidden)
-        return failure.finding is Finding.LOGIN
+        return failure.kind is FailureKind.NEEDS_LOGIN
 
     async def renew(self, refused: str, member: Member) -> None:
         """Replaces the token that etcd refused. All calls that used that token share one login, which continues even if they are
         cancelled."""
         if not self._user:
-            raise Failure("it wants a user name, and the configuration has none", Finding.REFUSED)
+            raise Failure("it wants a user name, and the configuration has none", FailureKind.REFUSED)
         if self.token != refused:
             return
         if failure := await asyncio.shield(self._start_login(member)):
-            raise Failure(str(failure), failure.finding)
+            raise Failure(str(failure), failure.kind)
 
     def renew_if_suspect(self, member: Member) -> None:
         """Logs in again in the background after a call got no response, because the token may be the cause.
@@ -53,7 +53,7 @@ class Login:
         A token contains an index of etcd's own log, and etcd blocks a call until it has applied that index. After a restore from a backup
         it never does. A recent token is not suspected: etcd is then only slow.
         """
-        if self.token and asyncio.get_running_loop().time() - self._logged_in_at > LONGEST_LOGIN_S:
+        if self.token and asyncio.get_running_loop().time() - self._logged_in_at > MAX_LOGIN_TIMEOUT_S:
             self._start_login(member)
 
     def _start_login(self, member: Member) -> asyncio.Task[Failure | None]:
@@ -66,7 +66,7 @@ class Login:
         try:
             self.token = (await member.send(AUTHENTICATE, request, self._limit_s, "")).token
         except Failure as failure:
-            self._limit_s = min(2 * self._limit_s, LONGEST_LOGIN_S)
+            self._limit_s = min(2 * self._limit_s, MAX_LOGIN_TIMEOUT_S)
             return failure
-        self._limit_s, self._logged_in_at = LOGIN_S, asyncio.get_running_loop().time()
+        self._limit_s, self._logged_in_at = LOGIN_TIMEOUT_S, asyncio.get_running_loop().time()
         return None

@@ -37,7 +37,7 @@ class StateMachines(Attachments):
         self._snapshots = snapshots
         self._limits = limits
         self._next_check_at = -math.inf
-        self._covered: Snapshot | None = None
+        self._seen_snapshot: Snapshot | None = None
         self._retry_at = -math.inf
         self._is_saving = False
 
@@ -58,15 +58,15 @@ class StateMachines(Attachments):
         interval, it is also due if the primary advises one, or if those entries reach the threshold count and are larger than the last
         snapshot. So small changes do not cause a large snapshot to be rewritten repeatedly.
         """
-        held, newest, primary = self._state.log, self._state.newest, self._primary
+        local_log, newest, primary = self._state.log, self._state.newest, self._primary
         if not leads or primary is None or self._is_saving:
             return
-        if newest != self._covered:
-            self._covered, self._retry_at = newest, -math.inf
+        if newest != self._seen_snapshot:
+            self._seen_snapshot, self._retry_at = newest, -math.inf
         if now < self._retry_at:
             return
-        index, size = (held.base_index, 0) if newest is None else (newest.index, newest.size)
-        unsaved = held.bytes_between(index, primary.applied_index)
+        index, size = (local_log.base_index, 0) if newest is None else (newest.index, newest.size)
+        unsaved = local_log.bytes_between(index, primary.applied_index)
         is_due = unsaved >= allowance(size)
         if now >= self._next_check_at:
             self._next_check_at = now + self._limits.snapshot_interval_s

@@ -33,7 +33,7 @@ class Member:
     def __init__(self, endpoint: str, connect: Callable[[str], aio.Channel]) -> None:
         self.endpoint = endpoint
         self._channel = connect(endpoint)
-        self._former: dict[aio.Channel, asyncio.Task[None]] = {}
+        self._old_channels: dict[aio.Channel, asyncio.Task[None]] = {}
         self._calls: dict[str, Any] = {}
         self._watches: weakref.WeakSet[Watch] = weakref.WeakSet()
         self._is_silent = False
@@ -41,21 +41,21 @@ class Member:
     def reconnect(self, connect: Callable[[str], aio.Channel]) -> None:
         """Replaces the channel, and cancels the watches."""
         former, self._channel, self._calls = self._channel, connect(self.endpoint), {}
-        self._end_watches()
-        self._former[former] = asyncio.create_task(self._close_later(former), name="etcd: close a channel")
+        self._cancel_watches()
+        self._old_channels[former] = asyncio.create_task(self._close_later(former), name="etcd: close a channel")
 
     async def _close_later(self, channel: aio.Channel) -> None:
         """Closes a replaced channel once all its calls have timed out. Closing it earlier would make gRPC cancel the tasks of those
         calls."""
         await asyncio.sleep(2 * HOLD_S)
-        del self._former[channel]
+        del self._old_channels[channel]
         await channel.close()
 
     async def close(self) -> None:
         """Closes the channels."""
-        for task in self._former.values():
+        for task in self._old_channels.values():
             task.cancel()
-        await asyncio.gather(*(channel.close() for channel in (self._channel, *self._former)))
+        await asyncio.gather(*(channel.close() for channel in (self._channel, *self._old_channels)))
 
     async def send(self, method: Method[Request, Response], request: Request, timeout_s: float, token: str) -> Response:
         """Sends the request and returns the response. Raises ``Failure`` on an error or a timeout."""
@@ -63,7 +63,7 @@ class Member:
         try:
             response = await call
         except aio.AioRpcError as error:
-            raise Failure.of(error) from None
+            raise Failure.from_rpc_error(error) from None
         except aio.UsageError as error:  # the channel is closed
             raise Failure(str(error)) from None
         if not isinstance(response, method.response):
@@ -77,7 +77,7 @@ class Member:
             await call.write(wire_pb2.LeaseKeepAliveRequest(id=lease))
             response = await call.read()
         except aio.AioRpcError as error:
-            raise Failure.of(error) from None
+            raise Failure.from_rpc_error(error) from None
         except (asyncio.InvalidStateError, aio.UsageError):  # what gRPC raises for a write to a broken stream
             raise Failure(f"{self.endpoint} ended the call") from None
         finally:
@@ -92,20 +92,20 @@ class Member:
         self._watches.add(watch)
         return watch
 
-    def is_heard(self) -> None:
+    def record_response(self) -> None:
         """Records that the member has responded."""
         if self._is_silent:
             self._is_silent = False
             log.info("etcd member answers again", extra={"address": self.endpoint})
 
-    def is_silent(self, reason: str) -> None:
+    def record_failure(self, reason: str) -> None:
         """Records that the member has failed to respond, and cancels its watches, which may hang as well."""
         if not self._is_silent:
             self._is_silent = True
             log.warning("etcd member does not answer", extra={"address": self.endpoint, "reason": reason})
-        self._end_watches()
+        self._cancel_watches()
 
-    def _end_watches(self) -> None:
+    def _cancel_watches(self) -> None:
         for watch in tuple(self._watches):
             watch.give_up()
         self._watches.clear()

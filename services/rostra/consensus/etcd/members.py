@@ -19,7 +19,7 @@ from grpc import aio
 from rostra.common.loop.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
-from rostra.consensus.etcd.failures import Declined, Failure, Finding, Forbidden, OutOfSpace
+from rostra.consensus.etcd.failures import Declined, Failure, FailureKind, Forbidden, OutOfSpace
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.member import Member
 from rostra.consensus.etcd.methods import Method
@@ -27,12 +27,12 @@ from rostra.consensus.etcd.watching import Watch
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd import wire_pb2
 
-MOVE_ON_S: Final = 0.7
+FAILOVER_S: Final = 0.7
 """How long to wait for a member before the request is also sent to the next one. The first attempt stays open: if etcd is only slow, its
 response may still arrive first."""
 BYTES_PER_S: Final = 2 << 20
 """A large request gets extra time before failover, at this rate. Duplicates of it would only slow etcd down further."""
-STATUS_S: Final = 1.0
+STATUS_TIMEOUT_S: Final = 1.0
 
 Request = TypeVar("Request", bound=Message)
 Response = TypeVar("Response", bound=Message)
@@ -118,7 +118,7 @@ class Members:
 
     async def lease_keep_alive(self, lease: int, *, within_s: float = HOLD_S) -> int:
         """Renews a lease. Returns its TTL in seconds, or 0 if the lease has already expired."""
-        return (await self._repeat(partial(_keep_alive, lease), within_s, changes=False)).ttl
+        return (await self._send_with_retries(partial(_keep_alive, lease), within_s, changes=False)).ttl
 
     def watch(self, request: wire_pb2.WatchCreateRequest) -> Watch:
         """Returns a watch on the current member: ``async with members.watch(…) as watch: await watch.read()``. The watch breaks when calls
@@ -130,15 +130,19 @@ class Members:
         respond."""
         member = next(member for member in self._members if member.endpoint == endpoint)
         try:
-            return await self._logged_in(partial(_send_request, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
+            return await self._send_authenticated(
+                partial(_send_request, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_TIMEOUT_S
+            )
         except Failure as failure:
             if failure.is_wrong_login:
                 self.refusal = str(failure.error())
             raise failure.error() if failure.is_final else Unavailable(f"{endpoint} does not answer: {failure}") from None
 
     async def _request(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
-        move_on_s = MOVE_ON_S + request.ByteSize() / BYTES_PER_S
-        return await self._repeat(partial(_send_request, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
+        failover_s = FAILOVER_S + request.ByteSize() / BYTES_PER_S
+        return await self._send_with_retries(
+            partial(_send_request, method, request), within_s, changes=method.changes, failover_s=failover_s
+        )
 
     async def _request_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         """Sends a key request, and updates ``is_stuck`` and ``refusal``. Key requests need the login, so only they show whether this server
@@ -157,33 +161,33 @@ class Members:
         self._key_responses, self.is_stuck = self._key_responses + 1, False
         return response
 
-    async def _repeat(self, send: Send[Response], within_s: float, *, changes: bool, move_on_s: float = MOVE_ON_S) -> Response:
-        """Returns the first successful response. The next attempt starts when one fails, or has no response for ``move_on_s``."""
+    async def _send_with_retries(self, send: Send[Response], within_s: float, *, changes: bool, failover_s: float = FAILOVER_S) -> Response:
+        """Returns the first successful response. The next attempt starts when one fails, or has no response for ``failover_s``."""
         clock = asyncio.get_running_loop().time
-        end = clock() + within_s
+        deadline = clock() + within_s
         running: set[asyncio.Task[Response]] = set()
-        pause, failures, is_open, reason = BackOff(self._rng), 0, False, "no answer"
+        pause, failures, may_be_applied, reason = BackOff(self._rng), 0, False, "no answer"
         try:
-            while (left_s := end - clock()) > 0:
+            while (left_s := deadline - clock()) > 0:
                 member = self._members[self._current]
                 running.add(asyncio.create_task(self._attempt(send, member, left_s), name="etcd: request"))
-                done, running = await asyncio.wait(running, timeout=min(move_on_s, left_s), return_when=asyncio.FIRST_COMPLETED)
+                done, running = await asyncio.wait(running, timeout=min(failover_s, left_s), return_when=asyncio.FIRST_COMPLETED)
                 if not done:
-                    self._leave(member, "no answer")
+                    self._fail_over(member, "no answer")
                     self._login.renew_if_suspect(self._members[self._current])
                 if succeeded := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
                     return succeeded[0].result()
                 found = [_failure(task) for task in done]
-                is_open |= changes and any(failure.finding is Finding.OPEN for failure in found)
+                may_be_applied |= changes and any(failure.kind is FailureKind.MAYBE_PENDING for failure in found)
                 for failure in found:
                     failures, reason = failures + 1, str(failure)
-                    if failure.is_final and (is_open or (changes and running)):
+                    if failure.is_final and (may_be_applied or (changes and running)):
                         raise UnknownOutcome(f"etcd refused a repetition: {reason}")
                     if failure.is_final:
                         raise failure.error()
                 if done and failures >= len(self._members):
                     await asyncio.sleep(pause.next_delay_s())
-            if is_open or (changes and running):
+            if may_be_applied or (changes and running):
                 raise UnknownOutcome(f"etcd did not answer in time: {reason}")
             raise NoLeader(f"No cluster leader: etcd did not answer in time: {reason}")
         finally:
@@ -194,31 +198,31 @@ class Members:
     async def _attempt(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """Makes one attempt. If the member fails, the next attempt goes to another member."""
         try:
-            response = await self._logged_in(send, member, timeout_s)
+            response = await self._send_authenticated(send, member, timeout_s)
         except Failure as failure:
-            if failure.finding is Finding.OVER:
+            if failure.kind is FailureKind.MAYBE_APPLIED:
                 self.responded_at, self.is_full = asyncio.get_running_loop().time(), True
-            elif failure.finding in (Finding.NOT_DONE, Finding.OPEN):
-                self._leave(member, str(failure))
+            elif failure.kind in (FailureKind.NOT_DONE, FailureKind.MAYBE_PENDING):
+                self._fail_over(member, str(failure))
             raise
         self.responded_at = asyncio.get_running_loop().time()
-        member.is_heard()
+        member.record_response()
         return response
 
-    async def _logged_in(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
+    async def _send_authenticated(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """Sends the request. If etcd rejects the token, logs in and sends the request again."""
         token = self._login.token
         try:
             return await send(member, timeout_s, token)
         except Failure as failure:
-            if not self._login.may_help(failure, token):
+            if not self._login.may_fix(failure, token):
                 raise
         await self._login.renew(token, member)
         return await send(member, timeout_s, self._login.token)
 
-    def _leave(self, member: Member, reason: str) -> None:
+    def _fail_over(self, member: Member, reason: str) -> None:
         """Records the failure of ``member``, and switches to the next member if ``member`` is still the current one."""
-        member.is_silent(reason)
+        member.record_failure(reason)
         if member is self._members[self._current]:
             self._current = (self._current + 1) % len(self._members)
 

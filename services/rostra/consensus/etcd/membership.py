@@ -17,10 +17,10 @@ from rostra.consensus.service.convert import configuration_to_proto, peer_to_pro
 from rostra.errors import BadRequest, NoLeader, NotFound, RostraError, Unsupported
 from rostra.v1 import consensus_pb2
 
-STATUS_S: Final = 0.5
-SILENT_MS: Final = 2000
+STATUS_TIMEOUT_S: Final = 0.5
+MIN_REPORTED_SILENCE_MS: Final = 2000
 """An idle server contacts etcd only occasionally, so a shorter time since its last contact is reported as 0."""
-NOT_HERE: Final = "is not possible with the log in etcd: a server joins automatically when it starts (docs/guides/operate/etcd.md)"
+NOT_SUPPORTED: Final = "is not possible with the log in etcd: a server joins automatically when it starts (docs/guides/operate/etcd.md)"
 
 
 class EtcdMembership:
@@ -54,10 +54,10 @@ class EtcdMembership:
         """Requests another server's commit index and last contact, which the leader has no other way to learn. Returns None if the server
         does not respond."""
         try:
-            leadership = (await self._peers.get_status_of(peer, STATUS_S)).leadership
+            leadership = (await self._peers.get_status_of(peer, STATUS_TIMEOUT_S)).leadership
         except RostraError:
             return None
-        silent_ms = leadership.last_contact_ms if leadership.last_contact_ms > SILENT_MS else 0
+        silent_ms = leadership.last_contact_ms if leadership.last_contact_ms > MIN_REPORTED_SILENCE_MS else 0
         return consensus_pb2.MemberProgress(id=peer_to_proto(peer), match_index=leadership.commit_index, last_contact_ms=silent_ms)
 
     async def change_member(self, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
@@ -65,7 +65,7 @@ class EtcdMembership:
         if request.action == consensus_pb2.MEMBER_CHANGE_ACTION_UNSPECIFIED:
             raise BadRequest("action is required: add learner, promote or remove", field="action")
         if request.action != consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE:
-            raise Unsupported(f"adding or promoting a server {NOT_HERE}")
+            raise Unsupported(f"adding or promoting a server {NOT_SUPPORTED}")
         state, node_id = self._consensus.view, request.member.id.node_id
         if node_id not in state.servers:
             raise NotFound(f"node {node_id} is not a member")

@@ -17,7 +17,7 @@ from rostra.errors import NoLeader, RostraError
 
 ATTEMPT_S: Final = 2.0
 """A round without a response for this long has failed. Its readers retry."""
-PAUSE_S: Final = 0.02
+RETRY_S: Final = 0.02
 
 
 class Reads:
@@ -51,7 +51,7 @@ class Reads:
                 while True:
                     if index := await asyncio.shield(self.join()):
                         return index
-                    await asyncio.sleep(PAUSE_S)
+                    await asyncio.sleep(RETRY_S)
         except TimeoutError:
             raise NoLeader from None
 
@@ -76,7 +76,7 @@ class Reads:
     async def _run_round(self) -> int:
         try:
             async with asyncio.timeout(ATTEMPT_S):
-                await self._follower.caught_up()
+                await self._follower.wait_until_caught_up()
                 return self._follower.state.log.last_index if await self._follower.read_to_end(ATTEMPT_S) else 0
         except (RostraError, TimeoutError):
             return 0

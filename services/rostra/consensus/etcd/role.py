@@ -118,7 +118,7 @@ class EtcdRole:
         RAFT.watch("raft.last_index", lambda: float(consensus.view.log.last_index))
         RAFT.watch("raft.peers", lambda: float(len(consensus.view.servers)))
         RAFT.watch("server.isLeader", lambda: float(consensus.leadership.is_leader))
-        hide = expose_stats(self.name, self.stats)
+        unexpose_stats = expose_stats(self.name, self.stats)
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._peers.run(), name="consensus: peers")
@@ -129,7 +129,7 @@ class EtcdRole:
                 tasks.create_task(self._report_leaders(), name="consensus: report leaders")
                 await consensus.run()
         finally:
-            hide()
+            unexpose_stats()
             await self._members.close()
 
     async def stop(self) -> None:

@@ -33,15 +33,15 @@ log = logging.getLogger("rostra.consensus")
 
 CHUNK_BYTES: Final = 256 * 1024
 """Maximum size of one decompressed chunk for a state machine."""
-LEAST_PART_BYTES: Final = 16 * 1024
-LEAST_LOG_BYTES: Final = 4 << 20
+MIN_PART_BYTES: Final = 16 * 1024
+MIN_LOG_BYTES: Final = 4 << 20
 AMPLE_LOG_BYTES: Final = 64 << 20
 
 
 def allowance(snapshot_bytes: int) -> int:
     """Returns how many bytes of log entries make the next snapshot due, given the compressed size of the last one. The result does not
     depend on etcd's quota, which etcd may not report. A small catalog is cheap to save, so its log is kept small."""
-    return max(LEAST_LOG_BYTES, min(4 * snapshot_bytes, AMPLE_LOG_BYTES), snapshot_bytes)
+    return max(MIN_LOG_BYTES, min(4 * snapshot_bytes, AMPLE_LOG_BYTES), snapshot_bytes)
 
 
 class _Parts(Struct):
@@ -63,7 +63,7 @@ class Snapshots:
         self._trailing = trailing
         self._compact = compact
         self._part_bytes = PART_BYTES
-        self._not_compacted = ""
+        self._compaction_error = ""
 
     async def save(self, index: int, chunks: AsyncIterator[bytes]) -> Snapshot:
         """Stores a snapshot of the state after ``index``, which must still be in the log.
@@ -71,19 +71,19 @@ class Snapshots:
         Raises ``Conflict`` if there is a newer snapshot already, and ``StorageFull`` if etcd is full. After any error but ``Conflict``, the
         snapshot may have been stored anyway.
         """
-        state, held, parts = self._state, self._state.log, _Parts(f"{index:016x}-{secrets.token_hex(4)}")
-        if index <= held.base_index:
-            raise Conflict(f"a snapshot has replaced the log up to entry {held.base_index}")
-        (last,) = held.slice(index, index + 1)
+        state, local_log, parts = self._state, self._state.log, _Parts(f"{index:016x}-{secrets.token_hex(4)}")
+        if index <= local_log.base_index:
+            raise Conflict(f"a snapshot has replaced the log up to entry {local_log.base_index}")
+        (last,) = local_log.slice(index, index + 1)
         previous, previous_revision = state.newest, state.newest_revision
         if previous is not None and previous.index >= index:
             raise Conflict(f"there is a snapshot of entry {previous.index} already")
         try:
             await self._write(parts, chunks)
-            trailing_bytes = max(LEAST_LOG_BYTES, allowance(parts.size) // 2)
-            log_from = max(held.batch_start(max(1, index - self._trailing + 1)), held.start_within(trailing_bytes, index))
+            trailing_bytes = max(MIN_LOG_BYTES, allowance(parts.size) // 2)
+            log_from = max(local_log.batch_start(max(1, index - self._trailing + 1)), local_log.start_within(trailing_bytes, index))
             snapshot = Snapshot(parts.snapshot_id, index, last.term, last.time_ns, parts.count, parts.size, parts.crc32, log_from)
-            await self._name(snapshot, parts.revision, previous, previous_revision)
+            await self._publish(snapshot, parts.revision, previous, previous_revision)
         except OutOfSpace as error:
             await self._discard(parts, previous_revision, covered=previous)
             raise StorageFull(str(error)) from None
@@ -95,37 +95,37 @@ class Snapshots:
         return snapshot
 
     async def _write(self, parts: _Parts, chunks: AsyncIterator[bytes]) -> None:
-        packer, waiting = zlib.compressobj(1), bytearray()
+        compressor, buffer = zlib.compressobj(1), bytearray()
         async for chunk in chunks:
-            waiting += packer.compress(chunk)
-            while len(waiting) > self._part_bytes:
-                await self._write_part(parts, waiting)
-        waiting += packer.flush()
-        while waiting:
-            await self._write_part(parts, waiting)
+            buffer += compressor.compress(chunk)
+            while len(buffer) > self._part_bytes:
+                await self._write_part(parts, buffer)
+        buffer += compressor.flush()
+        while buffer:
+            await self._write_part(parts, buffer)
 
-    async def _write_part(self, parts: _Parts, waiting: bytearray) -> None:
-        """Writes the next part from ``waiting``. If etcd rejects the part as too large, only halves the part size, and the caller
+    async def _write_part(self, parts: _Parts, buffer: bytearray) -> None:
+        """Writes the next part from ``buffer``. If etcd rejects the part as too large, only halves the part size, and the caller
         retries."""
-        part = bytes(waiting[: self._part_bytes])
+        part = bytes(buffer[: self._part_bytes])
         try:
             response = await self._access.put(wire_pb2.PutRequest(key=self._state.keys.part(parts.snapshot_id, parts.count), value=part))
         except TooLarge:
-            if len(part) <= LEAST_PART_BYTES:
+            if len(part) <= MIN_PART_BYTES:
                 raise
             self._part_bytes = len(part) // 2
             return
-        del waiting[: len(part)]
+        del buffer[: len(part)]
         parts.count, parts.size, parts.crc32 = parts.count + 1, parts.size + len(part), zlib.crc32(part, parts.crc32)
         parts.revision = parts.revision or response.header.revision
 
-    async def _name(self, snapshot: Snapshot, parts_revision: int, previous: Snapshot | None, previous_revision: int) -> None:
+    async def _publish(self, snapshot: Snapshot, parts_revision: int, previous: Snapshot | None, previous_revision: int) -> None:
         """Makes the snapshot the newest one, and deletes what it replaces: older entries, and the snapshots before the previous one."""
-        keys, held = self._state.keys, self._state.log
-        if not held.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
+        keys, local_log = self._state.keys, self._state.log
+        if not local_log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
             raise Conflict("the log in etcd has been replaced")
         first = keys.part(snapshot.id, 0)  # a delayed write may create it again after all parts were deleted
-        conditions = [is_unchanged(keys.snapshot, previous_revision), *has_last(keys, held), exists(first)]
+        conditions = [is_unchanged(keys.snapshot, previous_revision), *has_last(keys, local_log), exists(first)]
         conditions.append(is_created_by(first, parts_revision))
         writes = [put(keys.snapshot, encode_record(snapshot)), delete(keys.log_start, keys.log(snapshot.log_from))]
         if previous is not None:
@@ -142,12 +142,12 @@ class Snapshots:
         If ``covered`` is given, also frees space by deleting the entries and the snapshots that are older than it. Later snapshots delete
         anything that remains.
         """
-        keys, held = self._state.keys, self._state.log
+        keys, local_log = self._state.keys, self._state.log
         deletions = [delete(keys.part(parts.snapshot_id, 0), keys.part(parts.snapshot_id, 999_999))]
         conditions = [is_unchanged(keys.snapshot, previous_revision)]
-        if covered is not None and previous_revision and held.has_entry(covered.index, covered.term, covered.time_ns):
-            conditions += has_last(keys, held)
-            deletions.append(delete(keys.log_start, keys.log(held.batch_start(covered.index))))
+        if covered is not None and previous_revision and local_log.has_entry(covered.index, covered.term, covered.time_ns):
+            conditions += has_last(keys, local_log)
+            deletions.append(delete(keys.log_start, keys.log(local_log.batch_start(covered.index))))
             deletions.append(delete(keys.parts_start, keys.part(covered.id, 0)))
         with contextlib.suppress(RostraError):
             await self._access.txn(transaction(conditions, deletions))
@@ -160,15 +160,15 @@ class Snapshots:
             pass  # another client has already compacted
         except RostraError as error:
             problem = str(error)
-        if problem and problem != self._not_compacted:
+        if problem and problem != self._compaction_error:
             advice = "newer versions of etcd allow only the root role to do this: start etcd with --auto-compaction-retention"
             log.warning("etcd was not compacted, so its database grows", extra={"reason": problem, "advice": advice})
-        self._not_compacted = problem
+        self._compaction_error = problem
 
     async def read(self, snapshot: Snapshot) -> AsyncIterator[bytes]:
         """Yields the decompressed data in chunks. Raises ``Unavailable`` if a part is missing, because newer snapshots have replaced this
         one."""
-        unpacker, crc32 = zlib.decompressobj(), 0
+        decompressor, crc32 = zlib.decompressobj(), 0
         corrupt = f"the snapshot of entry {snapshot.index} in etcd is damaged"
         for number in range(snapshot.parts):
             response = await self._access.range(wire_pb2.RangeRequest(key=self._state.keys.part(snapshot.id, number)))
@@ -178,11 +178,11 @@ class Snapshots:
             crc32 = zlib.crc32(part, crc32)
             while part:
                 try:
-                    chunk = unpacker.decompress(part, CHUNK_BYTES)
+                    chunk = decompressor.decompress(part, CHUNK_BYTES)
                 except zlib.error:
                     raise Unavailable(corrupt) from None
                 if chunk:
                     yield chunk
-                part = unpacker.unconsumed_tail
-        if crc32 != snapshot.crc32 or (snapshot.parts and not unpacker.eof):
+                part = decompressor.unconsumed_tail
+        if crc32 != snapshot.crc32 or (snapshot.parts and not decompressor.eof):
             raise Unavailable(corrupt)

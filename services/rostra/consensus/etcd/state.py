@@ -27,12 +27,12 @@ class Restored(Exception):
         self.is_empty = is_empty
 
 
-class Found(enum.Enum):
+class PageResult(enum.Enum):
     """The result of one page of a catch-up."""
 
     EMPTY = enum.auto()
     """etcd has nothing below the prefix."""
-    NAMELESS = enum.auto()
+    NO_CLUSTER_ID = enum.auto()
     """There is a log, but the cluster ID is gone: an administrator has deleted it, so that every catalog reloads its state."""
     MORE = enum.auto()
     """Another page is needed."""
@@ -41,14 +41,14 @@ class Found(enum.Enum):
 
 
 class State:
-    """The cluster state as read from etcd. It changes only through ``take_page``, ``take_events`` and ``take_batches``, and is consistent
+    """The cluster state as read from etcd. It changes only through ``apply_page``, ``apply_events`` and ``add_batches``, and is consistent
     between calls."""
 
-    def __init__(self, keys: Keys, own: PeerId, understood: int) -> None:
-        """``understood`` is the highest command level (format version) that this version of rostra can apply."""
+    def __init__(self, keys: Keys, own: PeerId, supported_level: int) -> None:
+        """``supported_level`` is the highest command level (format version) that this version of rostra can apply."""
         self.keys = keys
         self.id: Final = own
-        self._understood = understood
+        self._supported_level = supported_level
         self.log = Log()
         self.cluster: Cluster | None = None
         self.cluster_revision = 0
@@ -132,39 +132,39 @@ class State:
         )
         return transaction((), [wire_pb2.RequestOp(request_range=each) for each in ranges])
 
-    def take_page(self, response: wire_pb2.TxnResponse) -> Found:
+    def apply_page(self, response: wire_pb2.TxnResponse) -> PageResult:
         """Applies the response to the last ``page_request``. Raises ``Restored`` if etcd has lost entries that this server has."""
         if self.log.last != self._last_at_page_request:  # the page may be older than the log, so it proves nothing
             self.is_current = False  # freeze the log until the next page arrives
-            return Found.MORE
+            return PageResult.MORE
         batches, oldest, head, tail = (each.response_range for each in response.responses)
-        small = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
-        record = small.get(self.keys.cluster)
+        metadata = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
+        record = metadata.get(self.keys.cluster)
         cluster = None if record is None else decode_record(record, Cluster)
         if cluster is None and not oldest.kvs:
             if self.cluster is None:
-                return Found.EMPTY
-            self._stop_restored(is_empty=True)
+                return PageResult.EMPTY
+            self._raise_restored(is_empty=True)
         if self.cluster is not None and (cluster is None or cluster.id != self.cluster.id):
             self._forget_cluster()
-            return Found.MORE  # this page started where the log of the former cluster ended
+            return PageResult.MORE  # this page started where the log of the former cluster ended
         if cluster is None:
-            return Found.NAMELESS
+            return PageResult.NO_CLUSTER_ID
         if not batches.kvs:
-            self._stop_restored()
+            self._raise_restored()
         if not self._is_continued(batches.kvs[0], oldest.kvs[0]):
-            self._reset_log(self.keys.first_index(batches.kvs[0].key), small.get(self.keys.snapshot))
+            self._reset_log(self.keys.first_index(batches.kvs[0].key), metadata.get(self.keys.snapshot))
         self.leader, self.cluster_revision, self.newest_revision = None, 0, 0
         self.servers.clear()
-        for kv in small.values():
-            self._take_small(kv)
+        for kv in metadata.values():
+            self._apply_metadata(kv)
         self.is_restored = False
-        self.take_batches(batches.kvs, is_proven=True)
-        self._forget()
+        self.add_batches(batches.kvs, is_proven=True)
+        self._trim_log()
         if batches.more:
-            return Found.MORE
+            return PageResult.MORE
         self.revision, self.is_current = response.header.revision, True
-        return Found.ALL
+        return PageResult.ALL
 
     def _forget_cluster(self) -> None:
         """Resets the state, so that the next page is read as on a new server."""
@@ -187,7 +187,7 @@ class State:
         if after == last.nonce:
             return True
         if after or not is_trimmed or self.is_restored:  # a trim does not make a restored log the right one
-            self._stop_restored()
+            self._raise_restored()
         return False
 
     def _reset_log(self, first: int, record: wire_pb2.KeyValue | None) -> None:
@@ -202,17 +202,17 @@ class State:
             self.log.reset_to(first, None)  # no state machine may resume here without the snapshot, whatever its term
             self.gaps += 1
 
-    def _stop_restored(self, *, is_empty: bool = False) -> NoReturn:
+    def _raise_restored(self, *, is_empty: bool = False) -> NoReturn:
         self.is_current, self.is_restored, self.leader = False, True, None
         raise Restored(is_empty=is_empty)
 
     # -- changes -----------------------------------------------------------------------------------------------------
 
-    def take_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
+    def add_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
         """Adds the batches in these keys, skipping known ones.
 
         ``is_proven`` means that the same etcd response proves that they continue the local log. Without it, raises ``Unproven`` for a batch
-        that does not name its predecessor. Also raises the errors of ``take_batch``.
+        that does not name its predecessor. Also raises the errors of ``add_batch``.
         """
         log, first_index = self.log, self.keys.first_index
         for kv in kvs:
@@ -221,17 +221,17 @@ class State:
                 batch = decode_batch(kv)
                 if not (is_proven or batch.after):
                     raise Unproven
-                self.take_batch(first, batch, kv.value)
+                self.add_batch(first, batch, kv.value)
 
-    def take_batch(self, first: int, batch: Batch, value: bytes) -> None:
+    def add_batch(self, first: int, batch: Batch, value: bytes) -> None:
         """Adds a batch, unless it is known. Raises ``Behind`` if it does not follow the last one, and ``Unsupported`` if its command level
         is too new."""
-        if batch.level > self._understood:
+        if batch.level > self._supported_level:
             raise Unsupported(
-                f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level {self._understood}: "
+                f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level {self._supported_level}: "
                 "run the version that the other servers run"
             )
-        if first > self.log.last_index and not self.log.take(first, batch, value):
+        if first > self.log.last_index and not self.log.add_batch(first, batch, value):
             self._raise_behind()
 
     def _raise_behind(self) -> NoReturn:
@@ -239,17 +239,17 @@ class State:
         self.is_current = False
         raise Behind
 
-    def take_events(self, response: wire_pb2.WatchResponse) -> None:
-        """Applies the changes that a watch reports. Raises the errors of ``take_batches``. After ``Unproven``, the same response may be
+    def apply_events(self, response: wire_pb2.WatchResponse) -> None:
+        """Applies the changes that a watch reports. Raises the errors of ``add_batches``. After ``Unproven``, the same response may be
         applied again."""
         keys = self.keys
         for event in response.events:
             kv = event.kv
             if not keys.log_start <= kv.key < keys.log_end:
-                self._take_changed(kv) if event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED else self._drop_small(kv.key)
+                self._apply_watched_metadata(kv) if event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED else self._delete_metadata(kv.key)
             elif event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED:
-                self.take_batches((kv,))
-        self._forget()
+                self.add_batches((kv,))
+        self._trim_log()
         self.revision = max(self.revision, response.header.revision)
 
     def cluster_changed(self, cluster: Cluster, revision: int) -> None:
@@ -257,16 +257,16 @@ class State:
         if revision > self.cluster_revision:
             self.cluster, self.cluster_revision, self._configuration = cluster, revision, None
 
-    def _take_changed(self, kv: wire_pb2.KeyValue) -> None:
+    def _apply_watched_metadata(self, kv: wire_pb2.KeyValue) -> None:
         """Applies a metadata key from a watch. etcd may have been restored before the watch started, so a snapshot must match the local
         log."""
         if kv.key == self.keys.snapshot:
             snapshot = decode_record(kv, Snapshot)
             if not self.log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
                 self._raise_behind()
-        self._take_small(kv)
+        self._apply_metadata(kv)
 
-    def _take_small(self, kv: wire_pb2.KeyValue) -> None:
+    def _apply_metadata(self, kv: wire_pb2.KeyValue) -> None:
         keys = self.keys
         if kv.key == keys.cluster:
             cluster = decode_record(kv, Cluster)
@@ -285,7 +285,7 @@ class State:
             self.servers[server.node_id] = server
         self._configuration = None
 
-    def _drop_small(self, key: bytes) -> None:
+    def _delete_metadata(self, key: bytes) -> None:
         if key == self.keys.cluster:
             self._raise_behind()
         elif key == self.keys.leader:
@@ -296,7 +296,7 @@ class State:
             self.servers.pop(key.removeprefix(self.keys.servers_start).decode(), None)
         self._configuration = None
 
-    def _forget(self) -> None:
+    def _trim_log(self) -> None:
         """Drops the entries that the newest snapshot has trimmed from etcd. Every server does this, or its memory would grow without
         limit."""
         if self.newest is not None:

@@ -69,7 +69,7 @@ class Watch:
         try:
             reply = await self._wait_for(self._call.read())
         except aio.AioRpcError as error:
-            raise _error(Failure.of(error)) from None
+            raise _error(Failure.from_rpc_error(error)) from None
         if reply is aio.EOF or reply is None:
             raise Unavailable("etcd ended the watch")
         response: wire_pb2.WatchResponse = reply

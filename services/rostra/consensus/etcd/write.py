@@ -42,7 +42,7 @@ ATTEMPTS: Final = Counter("rostra_etcd_append_attempts_total", "Transactions tha
 LOST: Final = Counter("rostra_etcd_append_lost_total", "Such transactions that failed because another server had appended a batch first")
 
 
-class _Waiting(Struct):
+class _PendingWrite(Struct):
     commands: Sequence[bytes]
     size: int
     only_in_term: int
@@ -58,11 +58,11 @@ class Writer:
         self._access = access
         self._limits = limits
         self._clocks = clocks
-        self._waiting: deque[_Waiting] = deque()
+        self._waiting: deque[_PendingWrite] = deque()
         self._count = 0
         self._size = 0
         self._arrived = asyncio.Event()
-        self._turn = asyncio.Lock()
+        self._append_lock = asyncio.Lock()
 
     @property
     def _level(self) -> int:
@@ -83,7 +83,7 @@ class Writer:
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int = 0) -> asyncio.Future[list[Outcome]]:
         """Adds the commands to the next batch. They are dropped if the future is cancelled before that."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Waiting(commands, size, only_in_term, future))
+        self._waiting.append(_PendingWrite(commands, size, only_in_term, future))
         self._count += len(commands)
         self._size += size
         self._arrived.set()
@@ -91,23 +91,23 @@ class Writer:
 
     async def run(self) -> None:
         """Appends batches until cancelled. Commands without an outcome then fail with ``UnknownOutcome`` or ``NotReady``."""
-        sent: list[_Waiting] = []
+        sent: list[_PendingWrite] = []
         try:
             while True:
                 await self._arrived.wait()
-                async with self._turn:
+                async with self._append_lock:
                     if sent := self._next_group():
                         await self._append(sent)
         finally:
-            for one in sent:
-                _decide(one, UnknownOutcome("this server stopped"))
-            for one in self._waiting:
-                _decide(one, NotReady("this server is stopping"))
+            for pending in sent:
+                _set_outcome(pending, UnknownOutcome("this server stopped"))
+            for pending in self._waiting:
+                _set_outcome(pending, NotReady("this server is stopping"))
 
-    async def stand(self, leader: Callable[[int], bytes], lease: int) -> int:
+    async def campaign(self, leader: Callable[[int], bytes], lease: int) -> int:
         """Tries to become the leader by appending the first entry of the next term together with the ``leader`` key. The callback
         ``leader`` builds the key's value for a term. Returns the term, or 0 if there is already a leader."""
-        async with self._turn:
+        async with self._append_lock:
             nonce = secrets.token_bytes(NONCE_BYTES)
             position = await self._commit(
                 nonce,
@@ -117,7 +117,7 @@ class Writer:
             )
             return 0 if position is None else position[1]
 
-    async def state_date(self, term: int) -> None:
+    async def record_date(self, term: int) -> None:
         """Appends a no-op entry that records the wall clock, as the leader of ``term``. Raises ``RostraError``."""
 
         def make() -> Batch:
@@ -125,38 +125,38 @@ class Writer:
                 raise NotLeader
             return no_op(self._log, nonce, term, self._level, *self._clocks.for_no_op(nonce))
 
-        async with self._turn:
+        async with self._append_lock:
             nonce = secrets.token_bytes(NONCE_BYTES)
             await self._commit(nonce, make, lambda: True)
 
-    def _next_group(self) -> list[_Waiting]:
+    def _next_group(self) -> list[_PendingWrite]:
         """Dequeues as many waiting writes as fit into one batch. All writes of a group have the same ``only_in_term``."""
-        group: list[_Waiting] = []
+        group: list[_PendingWrite] = []
         size = 0
         while self._waiting and size < BATCH_BYTES:
-            one = self._waiting[0]
-            if group and (one.only_in_term != group[0].only_in_term or size + one.size > BATCH_BYTES):
+            pending = self._waiting[0]
+            if group and (pending.only_in_term != group[0].only_in_term or size + pending.size > BATCH_BYTES):
                 break
             self._waiting.popleft()
-            self._count -= len(one.commands)
-            self._size -= one.size
-            if not one.future.done():
-                group.append(one)
-                size += one.size
+            self._count -= len(pending.commands)
+            self._size -= pending.size
+            if not pending.future.done():
+                group.append(pending)
+                size += pending.size
         if not self._waiting:
             self._arrived.clear()
         return group
 
-    async def _append(self, group: list[_Waiting]) -> None:
-        commands = [command for one in group for command in one.commands]
-        outcomes = await self._outcomes(commands, group[0].only_in_term, lambda: any(not one.future.done() for one in group))
+    async def _append(self, group: list[_PendingWrite]) -> None:
+        commands = [command for pending in group for command in pending.commands]
+        outcomes = await self._append_commands(commands, group[0].only_in_term, lambda: any(not pending.future.done() for pending in group))
         start = 0
-        for one in group:
-            own = outcomes[start : start + len(one.commands)]
-            _decide(one, own[0] if isinstance(own[0], RostraError) and own[0] is own[-1] else own)
+        for pending in group:
+            own = outcomes[start : start + len(pending.commands)]
+            _set_outcome(pending, own[0] if isinstance(own[0], RostraError) and own[0] is own[-1] else own)
             start += len(own)
 
-    async def _outcomes(self, commands: Sequence[bytes], only_in_term: int, is_wanted: Callable[[], bool]) -> list[Outcome]:
+    async def _append_commands(self, commands: Sequence[bytes], only_in_term: int, is_wanted: Callable[[], bool]) -> list[Outcome]:
         """Appends the commands in order, and returns their outcomes. Uses one batch, and splits it if etcd rejects it as too large."""
         nonce, started = secrets.token_bytes(NONCE_BYTES), time.perf_counter()
 
@@ -169,8 +169,8 @@ class Writer:
             position = await self._commit(nonce, make, is_wanted)
         except TooLarge as error:
             if half := len(commands) // 2:
-                before = await self._outcomes(commands[:half], only_in_term, is_wanted)
-                return before + await self._outcomes(commands[half:], only_in_term, is_wanted)
+                before = await self._append_commands(commands[:half], only_in_term, is_wanted)
+                return before + await self._append_commands(commands[half:], only_in_term, is_wanted)
             advice = f"raise --max-request-bytes of every member of etcd to {MAX_MESSAGE_BYTES}"
             return [BadRequest(f"{error}: the write has {len(commands[0])} bytes; {advice}", field="value")]  # clients do not retry this
         except RostraError as error:
@@ -191,57 +191,57 @@ class Writer:
     ) -> tuple[int, int] | None:
         """Retries until the batch is in the log, and returns its first index and term. Returns None if another server is already the
         leader, or if no caller is waiting any more. Any error except ``UnknownOutcome`` means that the batch will never be appended."""
-        held, state = self._log, self._follower.state
-        open_at = 0  # the index at which an earlier attempt may have succeeded, or still may
+        local_log, state = self._log, self._follower.state
+        undecided_index = 0  # the index at which an earlier attempt may have succeeded, or still may
         while True:
-            await self._follower.caught_up()  # until then, the last known batch may be gone, and every attempt would fail
-            if open_at and held.found:
-                return held.found
+            await self._follower.wait_until_caught_up()  # until then, the last known batch may be gone, and every attempt would fail
+            if undecided_index and local_log.tracked_position:
+                return local_log.tracked_position
             if not is_wanted():
                 return None
-            if open_at and held.has_skipped:
+            if undecided_index and local_log.has_skipped:
                 raise UnknownOutcome("the answer of etcd was lost, and the log has been trimmed since")
-            if open_at <= held.last_index:
-                open_at = 0  # another batch has that index, so the attempt has failed permanently
-                held.seek(nonce)
-            batch, first = make(), held.last_index + 1
-            request = append_request(state.keys, held, batch, None if election is None else election(batch))
+            if undecided_index <= local_log.last_index:
+                undecided_index = 0  # another batch has that index, so the attempt has failed permanently
+                local_log.track(nonce)
+            batch, first = make(), local_log.last_index + 1
+            request = append_request(state.keys, local_log, batch, None if election is None else election(batch))
             ATTEMPTS.inc()
             try:
                 response = await self._access.txn(request)
             except OutOfSpace as error:
-                if await self._is_absent() and not open_at:
+                if await self._is_absent() and not undecided_index:
                     raise Refused(str(error)) from None  # every server would get this error
-                open_at = first
+                undecided_index = first
                 await asyncio.sleep(RETRY_S)
             except UnknownOutcome:
-                open_at = first
+                undecided_index = first
             except (Declined, NoLeader):
-                if not open_at:
+                if not undecided_index:
                     raise
                 await asyncio.sleep(RETRY_S)
             else:
                 if response.succeeded:
-                    self._follower.take_own(first, batch, appended_value(request))
+                    self._follower.add_own_batch(first, batch, appended_value(request))
                     return first, batch.term
                 LOST.inc()
-                if await self._learn(response):
+                if await self._handle_conflict(response):
                     return None
-                open_at = first  # the request may have been sent twice, and the first copy may have succeeded
+                undecided_index = first  # the request may have been sent twice, and the first copy may have succeeded
 
     async def _is_absent(self) -> bool:
         """Whether it is certain that etcd does not have the batch now."""
         try:
-            return await self._follower.read_to_end(HOLD_S) and not (self._log.found or self._log.has_skipped)
+            return await self._follower.read_to_end(HOLD_S) and not (self._log.tracked_position or self._log.has_skipped)
         except RostraError:
             return False
 
-    async def _learn(self, response: wire_pb2.TxnResponse) -> bool:
+    async def _handle_conflict(self, response: wire_pb2.TxnResponse) -> bool:
         """Handles a failed append by adding the batches that other servers appended first. Returns True if the only obstacle was an
         existing leader."""
         found, *leader = (each.response_range.kvs for each in response.responses)
         if found:
-            await self._follower.take(found)
+            await self._follower.add_batches(found)
         elif leader and leader[0]:
             return True
         else:
@@ -249,10 +249,10 @@ class Writer:
         return False
 
 
-def _decide(one: _Waiting, outcome: list[Outcome] | RostraError) -> None:
-    if one.future.done():
+def _set_outcome(pending: _PendingWrite, outcome: list[Outcome] | RostraError) -> None:
+    if pending.future.done():
         return
     if isinstance(outcome, RostraError):
-        one.future.set_exception(outcome)
+        pending.future.set_exception(outcome)
     else:
-        one.future.set_result(outcome)
+        pending.future.set_result(outcome)

@@ -121,7 +121,7 @@ class Link:
                 await self._arrived.wait()
                 self._arrived.clear()
                 while self._waiting and not reader.done():
-                    await stream.send(self._take())
+                    await stream.send(self._next_batch())
 
     async def _read(self, stream: ExchangeStream) -> None:
         try:
@@ -131,7 +131,7 @@ class Link:
         finally:
             self._arrived.set()
 
-    def _take(self) -> list[Message]:
+    def _next_batch(self) -> list[Message]:
         batch = [self._waiting.popleft()]
         size = size_of(batch[0]) if self._waiting else 0
         while self._waiting and (size := size + size_of(self._waiting[0])) <= MAX_BATCH_BYTES:

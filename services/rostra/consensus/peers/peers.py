@@ -187,7 +187,7 @@ class Peers:
 
     async def get_status_of(self, peer: PeerId, timeout_s: float) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         """Returns the status of a known server, using the persistent connection to it."""
-        return await _await_rpc(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
+        return await _await_rpc(self._consensus_stub(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
 
     def gossip_of(self, peer: PeerId) -> GossipClient:
         """Returns a client that reads the member list of a known server through its server port."""
@@ -203,25 +203,25 @@ class Peers:
         """Requests the peer's status in order to verify a ticket, the secret with which a server proves that it is one. Waits for the
         connection, because a restarted server may call before this one has reconnected to it."""
         request = consensus_pb2.ConsensusServiceGetStatusRequest(ticket_for=self.identity.id)
-        return await _await_rpc(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+        return await _await_rpc(self._consensus_stub(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
 
     async def forward_member_change(self, leader: PeerId, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
         """Forwards a membership change to the leader."""
-        return await _await_rpc(self._consensus_of(leader).ChangeMember(request, timeout=HOLD_S))
+        return await _await_rpc(self._consensus_stub(leader).ChangeMember(request, timeout=HOLD_S))
 
     async def forward_leadership_transfer(
         self, leader: PeerId, request: consensus_pb2.TransferLeadershipRequest
     ) -> consensus_pb2.TransferLeadershipResponse:
         """Forwards a leadership transfer to the leader."""
-        return await _await_rpc(self._consensus_of(leader).TransferLeadership(request, timeout=HOLD_S))
+        return await _await_rpc(self._consensus_stub(leader).TransferLeadership(request, timeout=HOLD_S))
 
     async def get_leader_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
         """Returns the Raft configuration as the leader knows it."""
         return await _await_rpc(
-            self._consensus_of(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S)
+            self._consensus_stub(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S)
         )
 
-    def _consensus_of(self, leader: PeerId) -> ConsensusServiceAsyncStub:
+    def _consensus_stub(self, leader: PeerId) -> ConsensusServiceAsyncStub:
         channel = self.channel(leader)
         if channel is None:
             raise NotLeader(leader.node_id)
@@ -252,7 +252,7 @@ class Peers:
 
     def with_ticket(self, channel: aio.Channel, node_id: str) -> aio.Channel:
         """Wraps the channel so that every call carries a ticket, a secret that proves to the receiver that the caller is a server."""
-        return MetadataChannel(channel, TICKET_KEY, self.tickets.to(node_id))
+        return MetadataChannel(channel, TICKET_KEY, self.tickets.ticket_for(node_id))
 
     def address(self, peer: PeerId) -> str:
         """The address of the peer, or empty."""

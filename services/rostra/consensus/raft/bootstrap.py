@@ -60,7 +60,7 @@ FIRST_INDEX_LEVEL: Final = 6
 WAS_ADMITTED: Final = "this server was admitted to an existing cluster, and starts no other"
 
 
-class _Stored(Configuration, frozen=True):
+class _StoredPromise(Configuration, frozen=True):
     """The content of the promise file. It can also be decoded as a ``Configuration``."""
 
     first_index: int = 1
@@ -74,9 +74,15 @@ class Promises:
     """This server's promise to take part in one bootstrap only. It is stored on disk if the server has a data directory."""
 
     def __init__(
-        self, consensus: Consensus, directory: Path | None, expect: int, *, was_admitted: bool = False, remembered: Callable[[], str] = str
+        self,
+        consensus: Consensus,
+        directory: Path | None,
+        expect: int,
+        *,
+        was_admitted: bool = False,
+        remembered_cluster: Callable[[], str] = str,
     ) -> None:
-        self._remembered = remembered
+        self._remembered_cluster = remembered_cluster
         self._was_admitted = was_admitted
         self._consensus = consensus
         self._path = directory / "bootstrap-promise" if directory is not None else None
@@ -91,7 +97,7 @@ class Promises:
 
     def require_new_server(self) -> None:
         """Raises ``Conflict`` if gossip remembers that this server has belonged to a cluster, which means that it has lost its log."""
-        if cluster := self._remembered():
+        if cluster := self._remembered_cluster():
             raise Conflict(f"a server has lost the Raft log of cluster {cluster}, and starts no other: run rostra status on it")
 
     def promise(self, configuration: Configuration | None, expect: int, first_index: int = 1) -> tuple[Configuration | None, str]:
@@ -139,12 +145,14 @@ class Promises:
     def _load(self) -> tuple[Configuration | None, int]:
         if self._path is None or not self._path.exists():
             return None, 1
-        stored = msgspec.msgpack.decode(self._path.read_bytes(), type=_Stored)
+        stored = msgspec.msgpack.decode(self._path.read_bytes(), type=_StoredPromise)
         return Configuration(stored.cluster_id, stored.members, stored.level), stored.first_index
 
     def _save(self, configuration: Configuration, first_index: int) -> None:
         if self._path is not None:
-            replace_file(self._path, _Stored(configuration.cluster_id, configuration.members, configuration.level, first_index).encode())
+            replace_file(
+                self._path, _StoredPromise(configuration.cluster_id, configuration.members, configuration.level, first_index).encode()
+            )
 
 
 class Bootstrapper:
@@ -175,7 +183,7 @@ class Bootstrapper:
         self._waiting = WaitLog(logging.INFO)
 
     @property
-    def waits_for(self) -> str:
+    def waiting_reason(self) -> str:
         """The most recently logged reason why the bootstrap is waiting."""
         return self._waiting.text
 
@@ -183,14 +191,14 @@ class Bootstrapper:
         """Runs until this server belongs to a cluster."""
         while not self._consensus.core.cluster_id:
             try:
-                await self._try()
+                await self._attempt()
             except _TooFewServers as error:
                 self._waiting.report(f"bootstrap is waiting for {error}")
             except RostraError as error:
                 self._waiting.report(f"bootstrap is waiting: {error}")
             await asyncio.sleep(RETRY_S * self._rng.uniform(0.8, 1.2))
 
-    async def start_alone(self, *, is_dev: bool = False) -> None:
+    async def start_alone_unless_cluster_exists(self, *, is_dev: bool = False) -> None:
         """Starts a single-server cluster, unless gossip soon shows a server that already has a cluster, as it does when this server has
         lost its disk.
 
@@ -203,8 +211,8 @@ class Bootstrapper:
             try:
                 statuses = await self._statuses([each for each in others if is_dev or not each.is_joining_dev])
                 if is_dev:
-                    lasting = {each: status for each, status in statuses.items() if status.leadership.leader or not each.is_joining_dev}
-                    _refuse_second_cluster(lasting)
+                    relevant = {each: status for each, status in statuses.items() if status.leadership.leader or not each.is_joining_dev}
+                    _refuse_second_cluster(relevant)
                 elif member := next((server for server, status in statuses.items() if status.cluster_id), None):
                     about = {"server": member.name, "cluster": statuses[member].cluster_id}
                     log.warning("a cluster exists already: this server starts none, and waits until that one adds it", extra=about)
@@ -278,7 +286,7 @@ class Bootstrapper:
             raise Unavailable(min(failures))
         return dict(sorted(statuses.items()))
 
-    async def _try(self) -> None:
+    async def _attempt(self) -> None:
         """Makes one attempt. Raises a ``RostraError`` that says what is missing."""
         store, others = self._consensus.core.id, [each for each in self._servers.others() if not each.is_joining_dev]
         if await self._complete_promise(others):
@@ -319,7 +327,7 @@ class Bootstrapper:
     async def _propose(self, configuration: Configuration, servers: Mapping[PeerId, Server], levels: Mapping[PeerId, int]) -> None:
         """Completes an earlier proposal, even one without this server, or else ``configuration``. All proposers collect promises in the
         same order, so one of several concurrent proposals can always be completed."""
-        configuration, first_index = await self._promised_before(servers, configuration) or (configuration, 0)
+        configuration, first_index = await self._find_earlier_promise(servers, configuration) or (configuration, 0)
         if missing := [member.node_name for member in configuration.members if member.id not in servers]:
             raise Conflict(
                 f"an interrupted bootstrap needs {', '.join(missing)}. If that data directory is lost and there never was a leader, "
@@ -350,7 +358,7 @@ class Bootstrapper:
             if peer != own:
                 await self._commit(servers[peer].address, peer.node_id, configuration, common_level)
 
-    async def _promised_before(self, servers: Mapping[PeerId, Server], wanted: Configuration) -> tuple[Configuration, int] | None:
+    async def _find_earlier_promise(self, servers: Mapping[PeerId, Server], wanted: Configuration) -> tuple[Configuration, int] | None:
         """Returns a promised configuration that no promise of its members contradicts, and its first index; None if there are no promises.
         Raises ``Conflict`` if a server refuses to take part, or if all promised configurations are contradicted."""
         promises: dict[PeerId, tuple[Configuration, int]] = {}
@@ -420,7 +428,7 @@ def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]
         if len(numbers) == 1 and len(servers) >= own.expect:
             return servers
     if member := next((each for each in servers if each.cluster), None):
-        raise _belongs(member, member.cluster)
+        raise _in_cluster_error(member, member.cluster)
     if own.expect == 1:
         raise Conflict("the cluster that this server found has not added it yet")
     if not numbers:
@@ -432,27 +440,27 @@ def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]
         raise _TooFewServers(
             f"{max(numbers) - len(servers)} more servers: found {len(servers)} of {max(numbers)} servers: {_names(servers)}"
         )
-    raise _proposes(min(each for each in servers if each.expect))
+    raise _other_proposer_error(min(each for each in servers if each.expect))
 
 
 def _check_proposer(own: Server, servers: Sequence[Server]) -> None:
     proposer = min((each for each in servers if each.expect), default=own)
     if proposer != own:
         member = next((each for each in servers if each.cluster), None)
-        raise _proposes(proposer) if member is None else _belongs(member, member.cluster)
+        raise _other_proposer_error(proposer) if member is None else _in_cluster_error(member, member.cluster)
 
 
 def _refuse_second_cluster(statuses: Mapping[Server, Status]) -> None:
     for server, status in statuses.items():
         if status.cluster_id:
-            raise _belongs(server, status.cluster_id)
+            raise _in_cluster_error(server, status.cluster_id)
 
 
-def _belongs(server: Server, cluster: str) -> Conflict:
+def _in_cluster_error(server: Server, cluster: str) -> Conflict:
     return Conflict(f"server {server.name} belongs to cluster {cluster}, whose leader must add this server")
 
 
-def _proposes(server: Server) -> Conflict:
+def _other_proposer_error(server: Server) -> Conflict:
     return Conflict(f"server {server.name} must start the cluster; see its log")
 
 

@@ -44,10 +44,10 @@ def cluster_to_join(own_cluster: str, servers: Sequence[SeenServer]) -> str:
     def oldest_ms(cluster_id: str) -> int:
         return min(each.joined_ms for each in servers if each.cluster_id == cluster_id)
 
-    led = {each.cluster_id for each in servers if each.has_leader}
-    if not own_cluster or not led or (own_cluster in led and not oldest_ms(own_cluster)):
+    with_leader = {each.cluster_id for each in servers if each.has_leader}
+    if not own_cluster or not with_leader or (own_cluster in with_leader and not oldest_ms(own_cluster)):
         return ""
-    best = min(sorted(led, reverse=True), key=oldest_ms)
+    best = min(sorted(with_leader, reverse=True), key=oldest_ms)
     return "" if best == own_cluster else best
 
 

@@ -56,7 +56,7 @@ __all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
 
 log = logging.getLogger("rostra.consensus")
 
-HINT_S: Final = 1.0
+MAX_HINT_VALIDITY_S: Final = 1.0
 """The longest time for which a published read index is valid. A limit is needed because the lease of a single voter never expires."""
 
 
@@ -104,8 +104,8 @@ class Consensus:
 
         self._inbox: list[Message] = []
         self.last_submitted_write = 0
-        self._completed = 0
-        self._full: StorageFull | None = None
+        self._last_completed_write = 0
+        self._disk_full: StorageFull | None = None
         self._proposer = Proposer(self.core, self._limits)
         self._reads = ReadBatches(self._limits.max_pending_reads)
 
@@ -113,7 +113,7 @@ class Consensus:
         self._elections = Elections()
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
-        self._contradiction = ""
+        self._last_contradiction = ""
         self._hint = hint
 
     # -- start and stop ----------------------------------------------------------------------------------------------
@@ -137,7 +137,7 @@ class Consensus:
             self._stop()
 
     def _start_thread(self, loop: asyncio.AbstractEventLoop) -> StorageThread:
-        def hand_over(call: Callable[..., None], *values: object) -> None:
+        def call_in_loop(call: Callable[..., None], *values: object) -> None:
             try:
                 loop.call_soon_threadsafe(call, *values)
             except RuntimeError:
@@ -145,9 +145,9 @@ class Consensus:
 
         thread = StorageThread(
             self._store,
-            on_completed=lambda number, seconds: hand_over(self._on_completed, number, seconds),
-            on_full=lambda error: hand_over(self._on_full, error),
-            on_failed=lambda error: hand_over(self._on_failed, error),
+            on_completed=lambda number, seconds: call_in_loop(self._on_completed, number, seconds),
+            on_full=lambda error: call_in_loop(self._on_full, error),
+            on_failed=lambda error: call_in_loop(self._on_failed, error),
         )
         thread.start()
         return thread
@@ -166,12 +166,12 @@ class Consensus:
             self._store.close()
 
     def _on_completed(self, number: int, seconds: float) -> None:
-        self._completed = max(self._completed, number)
+        self._last_completed_write = max(self._last_completed_write, number)
         RAFT.observe("raft.leader.dispatchLog" if self.core.role is Role.LEADER else "raft.rpc.appendEntries.storeLogs", seconds)
         self.wake()
 
     def _on_full(self, error: StorageFull | None) -> None:
-        self._full = error
+        self._disk_full = error
         self.core.cannot_write = error is not None
         self.state_machines.check_now()
         if error is None:
@@ -208,7 +208,7 @@ class Consensus:
     def _arm_timer(self, loop: asyncio.AbstractEventLoop) -> None:
         """Sets the timer for the next deadline. Each message from the leader moves a follower's deadline, so to save work an existing timer
         is kept if it is not late and covers at least half of the wait."""
-        deadline = min(self.core.deadline, self.state_machines.deadline, self._gathers_until() if self._proposer.waiting else math.inf)
+        deadline = min(self.core.deadline, self.state_machines.deadline, self._batch_deadline() if self._proposer.waiting else math.inf)
         if deadline == math.inf:
             return
         now, wait_s = loop.time(), max(0.0, deadline - self._clock())
@@ -217,8 +217,8 @@ class Consensus:
                 self._timer.cancel()
             self._timer = loop.call_at(now + wait_s, self._on_timer)
 
-    def _gathers_until(self) -> float:
-        return self._proposer.gathers_until(0.0 if self._thread is None else self._thread.sync_s)
+    def _batch_deadline(self) -> float:
+        return self._proposer.batch_deadline(0.0 if self._thread is None else self._thread.sync_s)
 
     def _on_timer(self) -> None:
         self._timer = None
@@ -237,13 +237,13 @@ class Consensus:
                     core.step(message, now)
                 except Contradiction as error:
                     self._report_contradiction(message, str(error))
-                ended = time.perf_counter()
-                observe_step(message, ended - started)
-                started = ended
-        if self._completed:
-            number, self._completed = self._completed, 0
+                finished = time.perf_counter()
+                observe_step(message, finished - started)
+                started = finished
+        if self._last_completed_write:
+            number, self._last_completed_write = self._last_completed_write, 0
             core.persisted(number, now)
-        if self._proposer.waiting and now >= self._gathers_until():
+        if self._proposer.waiting and now >= self._batch_deadline():
             self._proposer.append_all(now)
         self._reads.submit(core, self._clock)
         if (late_s := now - core.heartbeat_at) >= 0:
@@ -252,15 +252,15 @@ class Consensus:
         if core.has_diverged != self.leadership.has_diverged:
             self._report_divergence()
         self.publish_hint()
-        self.state_machines.do_duties(now)
+        self.state_machines.run_maintenance(now)
         while (ready := core.ready(now)) is not None:
             self._perform(ready, now)
             if self._thread is not None and not ready.again:
                 break
 
     def _report_contradiction(self, message: Message, text: str) -> None:
-        if text != self._contradiction:  # a server may repeat it with every heartbeat
-            self._contradiction = text
+        if text != self._last_contradiction:  # a server may repeat it with every heartbeat
+            self._last_contradiction = text
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
 
     def _report_divergence(self) -> None:
@@ -275,7 +275,7 @@ class Consensus:
         if self._hint is not None:
             index, deadline = self.core.read_hint(self._hint.take_reads())
             scope = read_scope(self.core.cluster_id, self._hint.process_id)
-            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + HINT_S), scope)
+            self._hint.publish(0 if self._stopped else index, min(deadline, self._clock() + MAX_HINT_VALIDITY_S), scope)
 
     def _perform(self, ready: Ready, now: float) -> None:
         self.publish_hint()
@@ -289,7 +289,7 @@ class Consensus:
             self._elections.record(event, now)
             count_event(event)
             report.log_event(log, event, self.core.configuration)
-        self._proposer.settle(now)
+        self._proposer.complete_decided(now)
         self._update_leadership()
         if ready.reads:
             self._reads.deliver_results(ready.reads)
@@ -348,7 +348,7 @@ class Consensus:
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
     ) -> asyncio.Future[list[Outcome]] | None:
         """Non-blocking ``propose``. Returns None if this server is not the leader. The caller enforces the timeout."""
-        self._require_service()
+        self._require_writable()
         size = self._proposer.check(commands)
         if self.core.role is not Role.LEADER:
             return None
@@ -359,13 +359,13 @@ class Consensus:
     def deliver_directly(self, apply: ApplyEntries) -> None:
         """Registers a callback through which the in-process catalog receives committed entries directly (implements ``InProcessLog``)."""
         if self.state_machines.in_process is not None:
-            self.state_machines.in_process.take = apply
+            self.state_machines.in_process.deliver_directly = apply
 
-    def _require_service(self) -> None:
+    def _require_writable(self) -> None:
         if self._stopped:
             raise NotReady("this server is stopping")
-        if self._full is not None:
-            raise Busy(str(self._full), retry_after_s=1.0)
+        if self._disk_full is not None:
+            raise Busy(str(self._disk_full), retry_after_s=1.0)
         stalls = self.state_machines.stalls
         if stalls.stalled is LOG_WRITE and stalls.stalled_s > HOLD_S:  # this server would not apply the write in time
             raise Busy(LOG_WRITE.text, retry_after_s=1.0)
@@ -544,7 +544,7 @@ class Consensus:
             await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # returns once the new leader has committed an entry of its term
         index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)
         self.publish_hint()  # a smaller quorum can commit entries
-        future = self._proposer.follow(index, self._clock())
+        future = self._proposer.track_entry(index, self._clock())
         self.wake()
         if index <= self.core.commit_index:
             return index
@@ -578,7 +578,7 @@ class Consensus:
     def stats(self) -> dict[str, str]:
         """The ``raft`` block of ``rostra info``."""
         stats = report.stats_of(self.core, self.state_machines.applied_index, self._clock())
-        if self._full is not None:
+        if self._disk_full is not None:
             stats["disk_full"] = "true"
         if self.state_machines.stalls.stalled is LOG_WRITE:
             stats["disk_hangs"] = "true"

@@ -16,13 +16,13 @@ from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import Batch, Outcome, PendingProposals
 from rostra.errors import BadRequest, Busy, NotLeader, NotReady, RostraError
 
-GATHER_PART: Final = 0.5
+BATCH_WAIT_FRACTION: Final = 0.5
 """The leader waits for further proposals for at most this fraction of the duration of an fsync."""
-GATHER_S: Final = 0.002
+MAX_BATCH_WAIT_S: Final = 0.002
 """Upper limit of that wait."""
 
 
-class _Waiting(Struct):
+class _QueuedProposal(Struct):
     commands: Sequence[bytes]
     size: int
     only_in_term: int
@@ -37,7 +37,7 @@ class Proposer:
     def __init__(self, core: Core, limits: Limits) -> None:
         self._core = core
         self._limits = limits
-        self.waiting: list[_Waiting] = []
+        self.waiting: list[_QueuedProposal] = []
         """The proposals to append to the log."""
         self._waiting_count = 0
         self._waiting_size = 0
@@ -62,18 +62,18 @@ class Proposer:
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int, forwarded_by: str) -> asyncio.Future[list[Outcome]]:
         """Adds the commands to the next turn."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
-        self.waiting.append(_Waiting(commands, size, only_in_term, level, forwarded_by, future))
+        self.waiting.append(_QueuedProposal(commands, size, only_in_term, level, forwarded_by, future))
         self._waiting_count += len(commands)
         self._waiting_size += size
         return future
 
-    def follow(self, index: int, now: float) -> asyncio.Future[list[Outcome]]:
+    def track_entry(self, index: int, now: float) -> asyncio.Future[list[Outcome]]:
         """Returns a future for the outcome of one entry that is already in the log."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
         self._pending.add(Batch(index, 1, self._core.term, 0, future, now))
         return future
 
-    def gathers_until(self, sync_s: float) -> float:
+    def batch_deadline(self, sync_s: float) -> float:
         """Returns the time at which to append the waiting proposals to the log. Minus infinity means now.
 
         Callers whose proposals have just completed are likely to propose again immediately, so the leader waits briefly for all of them,
@@ -82,48 +82,48 @@ class Proposer:
         """
         if self._waiting_count >= self._completed_count:
             return -math.inf
-        return self._completed_at + min(sync_s * GATHER_PART, GATHER_S)
+        return self._completed_at + min(sync_s * BATCH_WAIT_FRACTION, MAX_BATCH_WAIT_S)
 
     def append_all(self, now: float) -> None:
         """Appends all waiting proposals to the log, in one batch."""
         waiting, self.waiting = self.waiting, []
         self._waiting_count = self._waiting_size = self._completed_count = 0
         core = self._core
-        accepted: list[_Waiting] = []
-        for one in waiting:
-            if one.only_in_term and one.only_in_term != core.term:
-                _fail(one.future, NotLeader("" if core.leader is None else core.leader.node_id))
-            elif not one.future.done() and self._is_understood(one, now):
-                accepted.append(one)
+        accepted: list[_QueuedProposal] = []
+        for proposal in waiting:
+            if proposal.only_in_term and proposal.only_in_term != core.term:
+                _fail(proposal.future, NotLeader("" if core.leader is None else core.leader.node_id))
+            elif not proposal.future.done() and self._is_understood(proposal, now):
+                accepted.append(proposal)
         if not accepted:
             return
-        commands = [command for one in accepted for command in one.commands]
+        commands = [command for proposal in accepted for command in proposal.commands]
         try:
             first = core.propose(commands, now)
         except RostraError as error:
-            for one in accepted:
-                _fail(one.future, error)
+            for proposal in accepted:
+                _fail(proposal.future, error)
             return
-        for one in accepted:
-            self._pending.add(Batch(first, len(one.commands), core.term, one.size, one.future, now))
-            first += len(one.commands)
-            if one.forwarded_by:  # that server responds to its client only when its own log shows the commit
-                core.hurry(one.forwarded_by, first - 1)
+        for proposal in accepted:
+            self._pending.add(Batch(first, len(proposal.commands), core.term, proposal.size, proposal.future, now))
+            first += len(proposal.commands)
+            if proposal.forwarded_by:  # that server responds to its client only when its own log shows the commit
+                core.expedite(proposal.forwarded_by, first - 1)
         RAFT.count("raft.apply", len(commands))
         RAFT.set("raft.leader.dispatchNumLogs", len(commands))
 
-    def _is_understood(self, one: _Waiting, now: float) -> bool:
+    def _is_understood(self, proposal: _QueuedProposal, now: float) -> bool:
         """Whether every server understands the command level (format version) of the proposal. If not, the proposal fails."""
-        if one.level <= self._core.configuration.level:
+        if proposal.level <= self._core.configuration.level:
             return True
         try:
-            self._core.require_level(one.level, now)
+            self._core.require_level(proposal.level, now)
         except RostraError as error:
-            _fail(one.future, error)
+            _fail(proposal.future, error)
             return False
         return True
 
-    def settle(self, now: float) -> None:
+    def complete_decided(self, now: float) -> None:
         """Completes the proposals whose outcome follows from the current commit index."""
         core, before = self._core, self._pending.count
         is_leader = core.role is Role.LEADER

@@ -19,33 +19,33 @@ class ReadBatches:
 
     def __init__(self, max_pending: int) -> None:
         self._max_pending = max_pending
-        self._filling: dict[ReadMode, asyncio.Future[int]] = {}
+        self._open: dict[ReadMode, asyncio.Future[int]] = {}
         self._in_flight: dict[int, asyncio.Future[int]] = {}
-        self._count = secrets.randbits(48)
+        self._last_request_id = secrets.randbits(48)
         """The ID of the last request. It starts at a random value, so that after a restart no late reply to an old request matches a new
         one."""
 
     def join(self, mode: ReadMode) -> asyncio.Future[int]:
         """Returns the future of the open batch. Its result is the read index, or 0 if there is no response. Other callers share the future:
         do not cancel it."""
-        future = self._filling.get(mode)
+        future = self._open.get(mode)
         if future is None:
             if len(self._in_flight) >= self._max_pending:
                 raise Busy("too many reads are waiting")
-            future = self._filling[mode] = asyncio.get_running_loop().create_future()
+            future = self._open[mode] = asyncio.get_running_loop().create_future()
         return future
 
     def submit(self, core: Core, clock: Callable[[], float]) -> None:
         """Closes the batches, then reads the clock, then requests a read index from the core. This order matters (docs/architecture.md,
         "A read")."""
-        if not self._filling:
+        if not self._open:
             return
-        closed, self._filling = self._filling, {}
+        closed, self._open = self._open, {}
         now = clock()
         for mode, future in closed.items():
-            self._count += 1
-            self._in_flight[self._count] = future
-            core.read_index(self._count, mode, now)
+            self._last_request_id += 1
+            self._in_flight[self._last_request_id] = future
+            core.read_index(self._last_request_id, mode, now)
             if mode is ReadMode.QUORUM:
                 RAFT.count("raft.verify_leader")
 
@@ -68,8 +68,8 @@ class ReadBatches:
 
     def give_up(self) -> None:
         """Gives all readers the result 0, because the server is stopping."""
-        for future in [*self._filling.values(), *self._in_flight.values()]:
+        for future in [*self._open.values(), *self._in_flight.values()]:
             if not future.done():
                 future.set_result(0)
-        self._filling.clear()
+        self._open.clear()
         self._in_flight.clear()

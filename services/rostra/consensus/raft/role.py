@@ -36,7 +36,7 @@ from rostra.consensus.service.metrics import RAFT, Replication
 from rostra.consensus.service.proposals import CheckCommand, accept_any
 from rostra.consensus.service.servicer import ConsensusServicer
 from rostra.consensus.service.succession import Succession
-from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck, refusal
+from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck, corruption_error
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.recovery import FILE, recover_from_file
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
@@ -47,7 +47,7 @@ from rostra.v1.raft_pb2 import SUFFRAGE_VOTER
 
 log = logging.getLogger("rostra.consensus")
 
-CONTACT_S: Final = 0.5
+POLL_INTERVAL_S: Final = 0.5
 MAX_UINT32: Final = 2**32 - 1
 DUPLICATE_ID_LIMIT_S: Final = 10.0
 """How long gossip may show another server with this node's ID before that is an error. It may be this node under its previous name."""
@@ -84,7 +84,7 @@ class ConsensusSettings(Struct, frozen=True):
     trailing_logs: int = 10_240
     primary_grace_s: float = 2.0
     check_command: CheckCommand = accept_any
-    remembered: Callable[[], str] = str
+    remembered_cluster: Callable[[], str] = str
     """Returns the ID of the cluster that gossip remembers for this server, or an empty string."""
 
 
@@ -131,7 +131,11 @@ class ConsensusRole:
         self._peers.by_gossip = self._servers.node_ids
         self.ticket_check = self._peers.ticket_check
         promises = Promises(
-            self.consensus, settings.directory, settings.expect, was_admitted=settings.was_admitted, remembered=settings.remembered
+            self.consensus,
+            settings.directory,
+            settings.expect,
+            was_admitted=settings.was_admitted,
+            remembered_cluster=settings.remembered_cluster,
         )
         self._bootstrapper = Bootstrapper(
             consensus=self.consensus,
@@ -172,12 +176,12 @@ class ConsensusRole:
             await self._bootstrapper.start_alone_now()
 
     async def run(self) -> None:
-        hide = expose_stats(self.name, self.stats)
+        unexpose_stats = expose_stats(self.name, self.stats)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._report_leaders(), name="consensus: report leaders")
                 group.create_task(self._report_no_leader(), name="consensus: report a missing leader")
-                group.create_task(self._watch_contact(), name="consensus: contact with a quorum")
+                group.create_task(self._record_metrics(), name="consensus: contact with a quorum")
                 group.create_task(self._succession.run(), name="consensus: progress")
                 group.create_task(self._peers.run(), name="consensus: peers")
                 group.create_task(self._servers.run(), name="consensus: servers")
@@ -185,19 +189,21 @@ class ConsensusRole:
                 if self._settings.expect != 1:
                     group.create_task(self._bootstrapper.run(), name="consensus: bootstrap")
                 elif self._settings.searches_first:
-                    group.create_task(self._bootstrapper.start_alone(is_dev=self._settings.is_dev), name="consensus: bootstrap")
+                    group.create_task(
+                        self._bootstrapper.start_alone_unless_cluster_exists(is_dev=self._settings.is_dev), name="consensus: bootstrap"
+                    )
                 if self._check is not None:
                     group.create_task(self._check.wait_for_result(), name="consensus: check of the log")
                 await self.consensus.run()
         finally:
             if self._check is not None:
                 self._check.stop()
-            hide()
+            unexpose_stats()
 
     async def stop(self) -> None:
         """Does nothing: the store closes when ``run`` exits."""
 
-    async def _watch_contact(self) -> None:
+    async def _record_metrics(self) -> None:
         """Periodically updates Consul's metrics for replication and for the last contact with a quorum, and republishes the read index in
         shared memory (the hint)."""
         consensus, core = self.consensus, self.consensus.core
@@ -208,7 +214,7 @@ class ConsensusRole:
         RAFT.watch("server.isLeader", lambda: float(core.term_confirmed))
         replication = Replication()
         while True:
-            await next_beat(CONTACT_S)
+            await next_beat(POLL_INTERVAL_S)
             consensus.publish_hint()  # a single voter has no heartbeats that would extend it
             replication.record(core.progress)
             age_s = consensus.quorum_contact_s()
@@ -220,7 +226,7 @@ class ConsensusRole:
         server whose address is in the Raft configuration; the other one must exit."""
         since = math.inf
         while True:
-            await next_beat(CONTACT_S)
+            await next_beat(POLL_INTERVAL_S)
             now, duplicate = asyncio.get_running_loop().time(), self._servers.duplicate()
             member = self.consensus.core.configuration.by_id.get(self.consensus.core.id)
             if duplicate is None or (member is not None and member.address == self._settings.server_address):
@@ -247,7 +253,7 @@ class ConsensusRole:
         core, timing, clock = self.consensus.core, self._settings.timing, asyncio.get_running_loop().time
         waiting, since = WaitLog(logging.WARNING), clock()
         while True:
-            await next_beat(CONTACT_S)
+            await next_beat(POLL_INTERVAL_S)
             if self.ready or not core.cluster_id:
                 since = clock()
             elif clock() - since > 2 * (timing.heartbeat_timeout_s + timing.election_timeout_s):
@@ -262,7 +268,7 @@ class ConsensusRole:
             voters=[each for each in configuration_to_proto(core.configuration).members if each.suffrage == SUFFRAGE_VOTER],
             last_log_term=core.log.last_term,
             last_log_index=core.log.last_index,
-            bootstrap="" if core.cluster_id else self._bootstrapper.waits_for,
+            bootstrap="" if core.cluster_id else self._bootstrapper.waiting_reason,
             expected_servers=min(max([self._settings.expect, *(each.expect for each in others)]), MAX_UINT32),
             found_servers=1 + len(others),
         )
@@ -277,7 +283,7 @@ def _open(directory: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
     try:
         store, snapshots = DiskStore(directory), FileSnapshots(directory / SNAPSHOTS)
     except StorageDamaged as error:
-        raise refusal(directory, str(error)) from None
+        raise corruption_error(directory, str(error)) from None
     for path in (directory.parent / "raft" / FILE, directory / FILE):  # the first is Consul's location
         recover_from_file(path, store, snapshots, node_id)
     return store, snapshots

@@ -88,22 +88,22 @@ class Servers:
         while True:
             try:
                 async for event in self._gossip.watch_members("lan"):
-                    self._take(event)
+                    self._apply_event(event)
             except RostraError:
                 pass  # gossip is not available: the last known servers stay
             self.is_current = False
             await asyncio.sleep(self._rng.uniform(*RETRY_S))
 
-    def _take(self, event: MemberEvent) -> None:
+    def _apply_event(self, event: MemberEvent) -> None:
         if isinstance(event, Members):
             self.is_current = True
             self._alive.clear()
             for member in event.members:
-                self._follow(member)
+                self._update_member(member)
         elif isinstance(event, MemberChange):
-            self._follow(event.member)
+            self._update_member(event.member)
 
-    def _follow(self, member: Member) -> None:
+    def _update_member(self, member: Member) -> None:
         if not is_server(member.tags, self._identity.datacenter) or not member.tags.get("id"):
             self._alive.pop(member.name, None)  # a server may return as a client
             return

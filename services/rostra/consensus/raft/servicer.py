@@ -63,14 +63,14 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         self._check_command = check_command
 
     async def Exchange(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.ExchangeResponse]:
-        peer = await self._welcome(request_iterator)
+        peer = await self._read_hello(request_iterator)
         yield raft_pb2.ExchangeResponse(hello=self._hello())
         own = self._consensus.core.id
         async for request in request_iterator:
             delivered = []
             for each in request.batch.messages:
                 if (to := peer_from_proto(each.receiver)) != own:
-                    yield raft_pb2.ExchangeResponse(refusal=detail_from_error(_not_us(to, own, peer)))
+                    yield raft_pb2.ExchangeResponse(refusal=detail_from_error(_wrong_receiver_error(to, own, peer)))
                     continue
                 message = message_from_proto(each)
                 if isinstance(message, AppendRequest):
@@ -79,12 +79,12 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
             self._consensus.deliver(delivered)
 
     async def InstallSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.InstallSnapshotResponse]:
-        peer = await self._welcome(request_iterator)
+        peer = await self._read_hello(request_iterator)
         yield raft_pb2.InstallSnapshotResponse(hello=self._hello())
         offer = (await anext(request_iterator, raft_pb2.InstallSnapshotRequest())).offer
         check_count(offer.term)
         if peer_from_proto(offer.receiver) != self._consensus.core.id:
-            raise _not_us(peer_from_proto(offer.receiver), self._consensus.core.id, peer)
+            raise _wrong_receiver_error(peer_from_proto(offer.receiver), self._consensus.core.id, peer)
         meta = snapshot_meta_from_proto(offer.header)
         started = time.monotonic()
         writer = await self._consensus.state_machines.start_receiving_snapshot(meta, offer.size_bytes)
@@ -143,7 +143,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
     def _hello(self) -> common_pb2.Hello:
         return make_hello(self._identity, "consensus", self._consensus.core.cluster_id)
 
-    async def _welcome(self, requests: AsyncIterator[Any]) -> str:
+    async def _read_hello(self, requests: AsyncIterator[Any]) -> str:
         try:
             first = await anext(requests)
         except StopAsyncIteration:
@@ -160,5 +160,5 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
             raise Conflict(f"{describe(hello)} is in datacenter {hello.node.datacenter}, this server is in {self._identity.datacenter}")
 
 
-def _not_us(to: PeerId, own: PeerId, peer: str) -> Conflict:
+def _wrong_receiver_error(to: PeerId, own: PeerId, peer: str) -> Conflict:
     return Conflict(f"a message of {peer} for store {to.store_id} of node {to.node_id} reached store {own.store_id} of node {own.node_id}")

@@ -1,6 +1,7 @@
 """Manages the state machines (catalogs) that are attached to the Raft log, their snapshots, and the size of the log.
 
-At most one state machine is the *primary*, which takes the snapshots. The Raft driver calls ``do_duties`` in each iteration of its loop (a
+At most one state machine is the *primary*, which takes the snapshots. The Raft driver calls ``run_maintenance`` in each iteration of its
+loop (a
 *turn*). That method requests a snapshot from the primary when the log has too many entries or bytes, and frees space when the disk is
 nearly full.
 """
@@ -75,7 +76,7 @@ class StateMachines(Attachments):
         self._is_saving = False
         self._paused_until: float | None = None
         """Until this time, no snapshot is requested or removed."""
-        self._room_made_after: SnapshotMeta | None = None
+        self._space_freed_after: SnapshotMeta | None = None
         self._discarded_before = store.latest_snapshot, False
         """The latest snapshot at the time when older ones were last removed, and whether disk space was low then."""
         self._snapshot_bytes = 0
@@ -103,12 +104,12 @@ class StateMachines(Attachments):
             self._driver.wake()
         core = self.core
         holds_back_s = core.timing.heartbeat_timeout_s if self.stalls.stalled is not None and len(core.configuration.voters) > 1 else 0.0
-        if holds_back_s != core.holds_back_s:
-            core.holds_back_s = holds_back_s
+        if holds_back_s != core.election_delay_s:
+            core.election_delay_s = holds_back_s
             self._driver.wake()
 
     def _awaited(self) -> stalls.Awaited:
-        found: dict[stalls.Part, object] = {}
+        found: dict[stalls.StallKind, object] = {}
         if self.core.cannot_write:
             found[stalls.FULL_DISK] = None
         elif self._driver.last_submitted_write > self.core.writes_completed:
@@ -121,16 +122,16 @@ class StateMachines(Attachments):
 
     @property
     def deadline(self) -> float:
-        """The next time at which ``do_duties`` has work to do."""
+        """The next time at which ``run_maintenance`` has work to do."""
         if self._primary is None:
             return math.inf
         return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
 
     def check_now(self) -> None:
-        """Makes the next ``do_duties`` check everything, even if no check is due."""
-        self._next_check_at, self._room_made_after = 0.0, None
+        """Makes the next ``run_maintenance`` check everything, even if no check is due."""
+        self._next_check_at, self._space_freed_after = 0.0, None
 
-    def do_duties(self, now: float) -> None:
+    def run_maintenance(self, now: float) -> None:
         """Requests a snapshot if the log has too many entries or bytes, or if the primary advises one. Also frees disk space."""
         core = self.core
         self._limit_log(now)
@@ -151,9 +152,11 @@ class StateMachines(Attachments):
 
     def _is_due(self, unsaved: int) -> bool:
         core = self.core
-        if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_request_snapshot():
+        if unsaved < retention.MIN_RECLAIM_BYTES or self._snapshot_wanted_at is not None or not self._may_request_snapshot():
             return False
-        return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short(unsaved))
+        return core.cannot_write or unsaved >= retention.due_bytes(
+            core.options, self._snapshot_bytes, low_on_space=self._is_space_low(unsaved)
+        )
 
     def _may_request_snapshot(self) -> bool:
         """Whether the last snapshot is completely finished. Until the log store records it, the previous one still occupies disk space."""
@@ -165,21 +168,21 @@ class StateMachines(Attachments):
         saved = core.log.base_index if core.snapshot is None else core.snapshot.index
         return core.log.bytes_after(saved) - core.log.bytes_after(core.deliverable_index)
 
-    def _is_short(self, unsaved: int) -> bool:
-        return self.core.cannot_write or retention.is_short(self._store.room_bytes, self._snapshot_bytes, unsaved)
+    def _is_space_low(self, unsaved: int) -> bool:
+        return self.core.cannot_write or retention.is_low_on_space(self._store.room_bytes, self._snapshot_bytes, unsaved)
 
     def _limit_log(self, now: float) -> None:
         core, unsaved = self.core, self._unsaved_bytes()
-        short = self._is_short(unsaved)
+        space_low = self._is_space_low(unsaved)
         if self._paused_until is not None and now >= self._paused_until:
             self._paused_until = None
-        if short and self._room_made_after is not core.snapshot:
-            self._room_made_after = core.snapshot
+        if space_low and self._space_freed_after is not core.snapshot:
+            self._space_freed_after = core.snapshot
             core.make_room()
-        named = self._store.latest_snapshot
-        if named is not None and (named, short) != self._discarded_before and self._paused_until is None:
-            self._discarded_before = named, short
-            self._driver.spawn(self._discard_but(named, keeps_previous=not short), "consensus-discard-snapshots")
+        recorded = self._store.latest_snapshot
+        if recorded is not None and (recorded, space_low) != self._discarded_before and self._paused_until is None:
+            self._discarded_before = recorded, space_low
+            self._driver.spawn(self._discard_but(recorded, keeps_previous=not space_low), "consensus-discard-snapshots")
         if self._primary is not None and self._is_due(unsaved):
             self._primary.want_snapshot(core.deliverable_index)
             self._snapshot_wanted_at = now

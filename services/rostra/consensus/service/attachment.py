@@ -30,8 +30,8 @@ SLICE_BYTES = 256 * 1024
 """Maximum size of a delivery, unless a single entry is larger. A delivery becomes one message on a stream."""
 SLICE_ENTRIES = 1024
 DEFAULT_WINDOW_BYTES = 4 * 1024 * 1024
-FEW_ENTRIES = 32
-FEW_BYTES = 8 * 1024
+MAX_DIRECT_ENTRIES = 32
+MAX_DIRECT_BYTES = 8 * 1024
 """Limits of a direct delivery, which is a function call to an in-process state machine. They are small because the call blocks the event
 loop."""
 
@@ -98,9 +98,9 @@ class Attachment:
         self.unreached_servers: Sequence[str] = ()
         self.advised_snapshot_index = 0
         """The state machine recommends a snapshot, unless one already covers this index."""
-        self._goal = 0
+        self._catch_up_target = 0
         """The index that the state machine is catching up to. When it is reached, it moves to the current end of the log."""
-        self.take: ApplyEntries | None = None
+        self.deliver_directly: ApplyEntries | None = None
         """The callback for direct deliveries, if the state machine is in this process."""
 
     def __aiter__(self) -> AsyncIterator[Delivery]:
@@ -111,7 +111,7 @@ class Attachment:
         while True:
             if self._detached:
                 raise StopAsyncIteration
-            delivery = self._take()
+            delivery = self._next_delivery()
             if delivery is not None:
                 return delivery
             self._changed.clear()
@@ -122,10 +122,10 @@ class Attachment:
         """Whether only a snapshot can continue the state: the log no longer has the next entry."""
         return self._restore_due or self._sent_index < self._host.view.log.base_index
 
-    def _take(self) -> Delivery | None:
+    def _next_delivery(self) -> Delivery | None:
         log = self._host.view.log
         if self._needs_restore:
-            return self._take_restore()
+            return self._start_restore()
         if self._snapshot_wanted:
             wanted, self._snapshot_wanted = self._snapshot_wanted, 0
             return SnapshotWanted(wanted)
@@ -142,7 +142,7 @@ class Attachment:
         self._unapplied_bytes += size
         return Entries(entries, self._host.view.commit_index)
 
-    def _take_restore(self) -> Restore:
+    def _start_restore(self) -> Restore:
         meta = self._host.view.snapshot
         self._restore_due, self._is_loading = False, meta is not None
         self._sent_index = self.applied_index = 0 if meta is None else meta.index
@@ -168,17 +168,17 @@ class Attachment:
         self.unreached_servers = unreached_servers
         self.advised_snapshot_index = min(advised_snapshot_index, self.applied_index)
 
-    def awaited(self) -> dict[stalls.Part, object]:
+    def awaited(self) -> dict[stalls.StallKind, object]:
         """Returns the work that the server is waiting for from this state machine, as input for stall detection (``stalls.Awaited``)."""
-        end, found = self._host.view.deliverable_index, dict[stalls.Part, object]()
+        end, found = self._host.view.deliverable_index, dict[stalls.StallKind, object]()
         if self._pulses:
             found[stalls.SILENT_CATALOG] = self._pulses, self.applied_index
         if self._is_loading:
             found[stalls.LOADING] = None
         elif self.applied_index < end:
-            if self.applied_index >= self._goal:
-                self._goal = end
-            found[stalls.UNAPPLIED], found[stalls.BACKLOG] = self.applied_index, self._goal
+            if self.applied_index >= self._catch_up_target:
+                self._catch_up_target = end
+            found[stalls.UNAPPLIED], found[stalls.BACKLOG] = self.applied_index, self._catch_up_target
         if self._lacks_gossip:
             found[stalls.NO_GOSSIP] = None
         return found
@@ -203,15 +203,15 @@ class Attachment:
     def wake(self) -> None:
         """Delivers new entries, if there are any. Called by the driver."""
         end = self._host.view.deliverable_index
-        if end != self._sent_index and not self._is_taken(end):
+        if end != self._sent_index and not self._try_direct_delivery(end):
             self._changed.set()
 
-    def _is_taken(self, end: int) -> bool:
+    def _try_direct_delivery(self, end: int) -> bool:
         """Delivers the entries up to ``end`` by a direct call. Returns False if the stream must deliver them."""
-        if self.take is None or self._needs_restore or not 0 < end - self._sent_index <= FEW_ENTRIES:
+        if self.deliver_directly is None or self._needs_restore or not 0 < end - self._sent_index <= MAX_DIRECT_ENTRIES:
             return False
-        entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=FEW_BYTES)
-        if entries[-1].index != end or not self.take(committed(entries)):
+        entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=MAX_DIRECT_BYTES)
+        if entries[-1].index != end or not self.deliver_directly(committed(entries)):
             return False
         self._sent_index = end
         self.applied(end)

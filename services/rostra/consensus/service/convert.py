@@ -135,10 +135,10 @@ def snapshot_meta_from_proto(header: raft_pb2.SnapshotHeader) -> SnapshotMeta:
 
 def progress_to_proto(stalls: Stalls) -> consensus_pb2.ServerProgress:
     """Describes this server's progress, so that a stalled leader can decide whether it would be a good successor."""
-    part = stalls.hindrance
+    fault = stalls.fault
     return consensus_pb2.ServerProgress(
-        hindrance="" if part is None else part.text,
+        hindrance="" if fault is None else fault.text,
         unfit="" if stalls.stalled is None else stalls.stalled.text,
         longest_wait_ms=round(stalls.longest_s * 1000),
-        cannot_write=part is not None and part.stops_writes,
+        cannot_write=fault is not None and fault.stops_writes,
     )

@@ -24,7 +24,7 @@ from rostra.v1.consensus_pb2 import ServerLinks
 
 POLL_S: Final = 2.0
 """Interval of the polls while no server reports a fault."""
-DEAF_PROBES: Final = 2
+ISOLATION_PROBES: Final = 2
 """A node's gossip counts as isolated after this many consecutive probes without any response. That happens before it declares the first
 member failed."""
 RECONNECT_S: Final = 30.0
@@ -50,7 +50,7 @@ def is_partitioned(node_id: str, links: Mapping[str, ServerLinks]) -> bool:
     return bool(connected) and all(node_id in each.failed_in_gossip for each in connected)
 
 
-def link_faults(node_id: str, links: Mapping[str, ServerLinks]) -> list[stalls.Part]:
+def link_faults(node_id: str, links: Mapping[str, ServerLinks]) -> list[stalls.StallKind]:
     """Returns the faults of one server. A link to a server that does not respond at all does not count as a fault of this server."""
 
     def is_closed_to_catalogs(target: str) -> bool:
@@ -108,8 +108,8 @@ class Fitness(part.Part):
             links = self._all_links()
             faults = link_faults(self._engine.view.id.node_id, links)
             state_machines.link_faults[self.name] = dict.fromkeys(faults)
-            has_lasted = state_machines.stalls.stalled is stalls.PARTITIONED_GOSSIP
-            if has_lasted and not any(map(_hears_members, links.values())):
+            is_partition_confirmed = state_machines.stalls.stalled is stalls.PARTITIONED_GOSSIP
+            if is_partition_confirmed and not any(map(_has_working_gossip, links.values())):
                 self._all_isolated_at = asyncio.get_running_loop().time()
             await next_beat(stalls.POLL_INTERVAL_S if faults or self.unfit() else POLL_S)
 
@@ -141,7 +141,7 @@ class Fitness(part.Part):
         """Returns the servers whose member list is current. An isolated server lists dead members as alive for a long time."""
         if not self._statuses:
             return list(others)
-        return [peer for peer in others if peer in self._statuses and _hears_members(self._statuses[peer].links)]
+        return [peer for peer in others if peer in self._statuses and _has_working_gossip(self._statuses[peer].links)]
 
     def _others(self) -> dict[PeerId, str]:
         """Returns the node names of the other servers, or nothing if this server is not a member."""
@@ -162,7 +162,7 @@ class Fitness(part.Part):
         except RostraError:
             return ServerLinks(lacks_gossip=True)
         return ServerLinks(
-            gossip_isolated=int(pool.stats.get("unanswered_probes", 0)) >= DEAF_PROBES,
+            gossip_isolated=int(pool.stats.get("unanswered_probes", 0)) >= ISOLATION_PROBES,
             failed_in_gossip=[peer.node_id for peer, name in others.items() if name in failed],
         )
 
@@ -178,7 +178,7 @@ class Fitness(part.Part):
         return {peer: status for peer, status in zip(others, responses, strict=True) if status is not None}
 
 
-def _hears_members(links: ServerLinks) -> bool:
+def _has_working_gossip(links: ServerLinks) -> bool:
     return not (links.lacks_gossip or links.gossip_isolated)
 
 

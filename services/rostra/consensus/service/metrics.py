@@ -105,17 +105,17 @@ class Elections:
     """Measures how long the elections take that this server wins."""
 
     def __init__(self) -> None:
-        self._stood_at: float | None = None
+        self._campaign_started_at: float | None = None
 
     def record(self, event: events.Event, now: float) -> None:
         """Records an event of the core that happened at ``now``."""
         match event:
             case events.BecameCandidate(pre_vote=False):
-                self._stood_at = now
-            case events.ElectionWon() if self._stood_at is not None:
-                RAFT.observe("raft.candidate.electSelf", now - self._stood_at)
+                self._campaign_started_at = now
+            case events.ElectionWon() if self._campaign_started_at is not None:
+                RAFT.observe("raft.candidate.electSelf", now - self._campaign_started_at)
             case events.BecameFollower() | events.BecameLeader():
-                self._stood_at = None
+                self._campaign_started_at = None
             case _:
                 pass
 
@@ -133,7 +133,7 @@ def count_event(event: events.Event) -> None:
             RAFT.count("raft.state.follower")
         case events.HeartbeatTimedOut():
             RAFT.count("raft.transition.heartbeat_timeout")
-        case events.LeaderLost() if event.reason == events.CUT_OFF:
+        case events.LeaderLost() if event.reason == events.QUORUM_LOST:
             RAFT.count("raft.transition.leader_lease_timeout")
         case _:
             pass

@@ -33,7 +33,7 @@ class ReadRounds:
         try:
             batch = self._engine.join_read(mode_of(request))
         except RostraError as error:
-            self._responses.end(_result(request, 0, error))
+            self._responses.respond(_result(request, 0, error))
             return
         batch.add_done_callback(lambda batch: self._on_done(request, batch, now + timeout_s))
         self._deadlines.add(batch, now + min(timeout_s, self._engine.read_attempt_s))
@@ -48,7 +48,7 @@ class ReadRounds:
         if self._closed:
             return
         if index := batch.result():
-            self._responses.end(_result(request, index))
+            self._responses.respond(_result(request, index))
         else:
             self._responses.start(self._try_again(request, until))
 

@@ -14,7 +14,7 @@ T = TypeVar("T")
 class Responses(Generic[T]):
     """The responses of one stream, with at most ``limit`` requests in progress.
 
-    Each call of ``reserve`` must be matched by one response, either from ``end`` or from a job that is passed to ``start``.
+    Each call of ``reserve`` must be matched by one response, either from ``respond`` or from a job that is passed to ``start``.
     """
 
     def __init__(self, limit: int) -> None:
@@ -31,17 +31,17 @@ class Responses(Generic[T]):
         """Runs ``job`` in a task. Its result is the response to a request that has a slot."""
         self._tasks.start(self._run(job), "consensus: stream request")
 
-    def end(self, response: T, requests: int = 1) -> None:
+    def respond(self, response: T, requests: int = 1) -> None:
         """Queues one response that completes ``requests`` requests, and frees their slots."""
         self._done.put_nowait(response)
         for _ in range(requests):
             self._slots.release()
 
-    async def of(self, take: Coroutine[Any, Any, None]) -> AsyncGenerator[T, None]:
-        """Runs ``take``, which reads the requests, and yields the responses. Stops when it has returned and every request has its
+    async def stream(self, read_requests: Coroutine[Any, Any, None]) -> AsyncGenerator[T, None]:
+        """Runs ``read_requests``, which reads the requests, and yields the responses. Stops when it has returned and every request has its
         response."""
         async with self._tasks:
-            self._tasks.start(self._take(take), "consensus: stream requests")
+            self._tasks.start(self._read_and_drain(read_requests), "consensus: stream requests")
             while (response := await self._done.get()) is not None:
                 yield response
 
@@ -51,9 +51,9 @@ class Responses(Generic[T]):
         finally:
             self._slots.release()
 
-    async def _take(self, take: Coroutine[Any, Any, None]) -> None:
+    async def _read_and_drain(self, read_requests: Coroutine[Any, Any, None]) -> None:
         try:
-            await take
+            await read_requests
             for _ in range(self._limit):  # every request has its response when every slot is free again
                 await self._slots.acquire()
         finally:

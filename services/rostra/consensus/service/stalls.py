@@ -24,13 +24,13 @@ TROUBLE_S: Final = 10.0
 so they have failed by then."""
 
 
-class Part(Struct, frozen=True):
+class StallKind(Struct, frozen=True):
     """One way in which a server can be stalled.
 
     - ``text``: describes the problem. Clients see it, so it contains no path.
     - ``stall_s``: the time without progress after which the server is stalled, and a leader hands over.
     - ``trouble_s``: the time after which the server reports the trouble ``not_applying``.
-    - ``is_certain``: it is a fault from the first moment, rather than work that normally takes some time.
+    - ``is_immediate_fault``: it is a fault from the first moment, rather than work that normally takes some time.
     - ``stops_writes``: the server can store neither entries nor votes.
     - ``hinders_leader``: a leader with this fault hands over.
     """
@@ -38,48 +38,55 @@ class Part(Struct, frozen=True):
     text: str
     stall_s: float = STALL_S
     trouble_s: float = TROUBLE_S
-    is_certain: bool = False
+    is_immediate_fault: bool = False
     stops_writes: bool = False
     hinders_leader: bool = True
 
 
-FULL_DISK: Final = Part("the disk of the server is full", stall_s=0.0, is_certain=True, stops_writes=True)
-LOG_WRITE: Final = Part("the disk of the server does not complete a write to the log", stops_writes=True)
-SNAPSHOT_FILE: Final = Part("the disk of the server does not complete the work on a snapshot")
-NO_CATALOG: Final = Part("no catalog is attached to the log of the server", trouble_s=30.0, is_certain=True)
+FULL_DISK: Final = StallKind("the disk of the server is full", stall_s=0.0, is_immediate_fault=True, stops_writes=True)
+LOG_WRITE: Final = StallKind("the disk of the server does not complete a write to the log", stops_writes=True)
+SNAPSHOT_FILE: Final = StallKind("the disk of the server does not complete the work on a snapshot")
+NO_CATALOG: Final = StallKind("no catalog is attached to the log of the server", trouble_s=30.0, is_immediate_fault=True)
 """A catalog process may need some time to start. The ``stall_s`` of this kind is replaced by ``Limits.primary_grace_s``."""
-SILENT_CATALOG: Final = Part("the catalog process of the server does not answer")
-UNAPPLIED: Final = Part("the catalog of the server applies no entries")
-LOADING: Final = Part("the catalog of the server is loading a snapshot", trouble_s=math.inf, is_certain=True)
-NO_GOSSIP: Final = Part("the gossip of the server does not answer", trouble_s=math.inf, is_certain=True)
-GOSSIP_LINK: Final = Part("the gossip of the server does not answer its consensus", trouble_s=math.inf, is_certain=True)
-CATALOG_LINK: Final = Part("the consensus of the server cannot reach its catalog", trouble_s=math.inf, is_certain=True)
-PARTITIONED_GOSSIP: Final = Part("the gossip of the server is partitioned from the other members", trouble_s=math.inf, is_certain=True)
-CLOSED_TO_CATALOGS: Final = Part("no other server's catalog can reach the consensus of the server", trouble_s=math.inf, is_certain=True)
-PARTITIONED_CATALOG: Final = Part(
-    "the catalog of the server cannot reach the consensus of another server", trouble_s=math.inf, is_certain=True, hinders_leader=False
+SILENT_CATALOG: Final = StallKind("the catalog process of the server does not answer")
+UNAPPLIED: Final = StallKind("the catalog of the server applies no entries")
+LOADING: Final = StallKind("the catalog of the server is loading a snapshot", trouble_s=math.inf, is_immediate_fault=True)
+NO_GOSSIP: Final = StallKind("the gossip of the server does not answer", trouble_s=math.inf, is_immediate_fault=True)
+GOSSIP_LINK: Final = StallKind("the gossip of the server does not answer its consensus", trouble_s=math.inf, is_immediate_fault=True)
+CATALOG_LINK: Final = StallKind("the consensus of the server cannot reach its catalog", trouble_s=math.inf, is_immediate_fault=True)
+PARTITIONED_GOSSIP: Final = StallKind(
+    "the gossip of the server is partitioned from the other members", trouble_s=math.inf, is_immediate_fault=True
+)
+CLOSED_TO_CATALOGS: Final = StallKind(
+    "no other server's catalog can reach the consensus of the server", trouble_s=math.inf, is_immediate_fault=True
+)
+PARTITIONED_CATALOG: Final = StallKind(
+    "the catalog of the server cannot reach the consensus of another server",
+    trouble_s=math.inf,
+    is_immediate_fault=True,
+    hinders_leader=False,
 )
 """Only a follower needs this link, so making the leader a follower would only cause failures."""
-ANNOUNCED_PORT: Final = Part("a read through its announced port fails", stall_s=15.0, trouble_s=math.inf)
+ANNOUNCED_PORT: Final = StallKind("a read through its announced port fails", stall_s=15.0, trouble_s=math.inf)
 """The trouble ``unreachable`` is reported after the same time."""
-BACKLOG: Final = Part("the catalog of the server is behind the log", stall_s=math.inf, trouble_s=math.inf)
+BACKLOG: Final = StallKind("the catalog of the server is behind the log", stall_s=math.inf, trouble_s=math.inf)
 """The catalog is advancing, so this is not a stall. It only makes the server a worse successor to the leader."""
 
-Awaited: TypeAlias = Mapping[Part, object]
+Awaited: TypeAlias = Mapping[StallKind, object]
 """The progress marker of each kind of pending work. Causes are listed before their consequences."""
 
 
 class Stalls:
     """How long each kind of work on one server has been without progress, as of the last ``update``.
 
-    ``stalled`` is the first kind that has waited for its ``stall_s``. ``hindrance`` is that kind, or else one that is a fault from the
+    ``stalled`` is the first kind that has waited for its ``stall_s``. ``fault`` is that kind, or else one that is a fault from the
     first moment. A server with a fault is not fit to lead.
     """
 
     def __init__(self) -> None:
-        self.stalled: Part | None = None
-        self.hindrance: Part | None = None
-        self._waits: dict[Part, tuple[object, float]] = {}
+        self.stalled: StallKind | None = None
+        self.fault: StallKind | None = None
+        self._waits: dict[StallKind, tuple[object, float]] = {}
         self._longest: deque[float] = deque([0.0], maxlen=round(STALL_S / POLL_INTERVAL_S))
         self._updated_at = math.inf
 
@@ -91,13 +98,13 @@ class Stalls:
         """
         passed_s, self._updated_at = min(max(0.0, now - self._updated_at), 2 * POLL_INTERVAL_S), now
         before, self._waits = self._waits, {}
-        for part, mark in awaited.items():
-            stays = part in before and before[part][0] == mark
-            self._waits[part] = mark, before[part][1] + passed_s if stays else 0.0
+        for kind, mark in awaited.items():
+            is_unchanged = kind in before and before[kind][0] == mark
+            self._waits[kind] = mark, before[kind][1] + passed_s if is_unchanged else 0.0
         self._longest.append(max((waited_s for _, waited_s in self._waits.values()), default=0.0))
-        overdue = [part for part, (_, waited_s) in self._waits.items() if waited_s >= part.stall_s]
-        self.stalled = max(overdue, key=lambda part: part.hinders_leader, default=None)
-        self.hindrance = self.stalled or next((part for part in self._waits if part.is_certain), None)
+        overdue = [kind for kind, (_, waited_s) in self._waits.items() if waited_s >= kind.stall_s]
+        self.stalled = max(overdue, key=lambda kind: kind.hinders_leader, default=None)
+        self.fault = self.stalled or next((kind for kind in self._waits if kind.is_immediate_fault), None)
 
     @property
     def stalled_s(self) -> float:
@@ -110,10 +117,10 @@ class Stalls:
         return max(self._longest)
 
     @property
-    def trouble(self) -> Part | None:
+    def trouble(self) -> StallKind | None:
         """The stall to report as a trouble, or None. Once any kind has waited for its ``trouble_s``, this is the first stalled kind that
         can be reported."""
-        waits = [(part, waited_s) for part, (_, waited_s) in self._waits.items() if part.trouble_s < math.inf]
-        if not any(waited_s >= part.trouble_s for part, waited_s in waits):
+        waits = [(kind, waited_s) for kind, (_, waited_s) in self._waits.items() if kind.trouble_s < math.inf]
+        if not any(waited_s >= kind.trouble_s for kind, waited_s in waits):
             return None
-        return next((part for part, waited_s in waits if waited_s >= part.stall_s), None)
+        return next((kind for kind, waited_s in waits if waited_s >= kind.stall_s), None)

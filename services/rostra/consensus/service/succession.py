@@ -20,7 +20,7 @@ from rostra.common.telemetry import troubles
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.quorum import majority
 from rostra.consensus.service.engine import Engine
-from rostra.consensus.service.stalls import POLL_INTERVAL_S, STALL_S, Part
+from rostra.consensus.service.stalls import POLL_INTERVAL_S, STALL_S, StallKind
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2
 
@@ -67,53 +67,53 @@ class Succession:
                     self._engine.state_machines.update_stalls(asyncio.get_running_loop().time())
                     self._committed.append(self._engine.view.commit_index)
                     self._report_trouble()
-                    if (part := self._reason()) is None:
+                    if (stall := self._reason_to_hand_over()) is None:
                         self._logged.clear()
                     elif attempt is None or attempt.done():
-                        attempt = tasks.create_task(self._try(part), name="consensus: hand over")
+                        attempt = tasks.create_task(self._try_hand_over(stall), name="consensus: hand over")
         finally:
             troubles.clear(TROUBLE, source=self)
 
     def _report_trouble(self) -> None:
-        if (part := self._stalls.trouble) is None:
+        if (stall := self._stalls.trouble) is None:
             troubles.clear(TROUBLE, source=self)
         else:
-            troubles.report(TROUBLE, f"{part.text.capitalize()}.", source=self)
+            troubles.report(TROUBLE, f"{stall.text.capitalize()}.", source=self)
 
-    def _reason(self) -> Part | None:
+    def _reason_to_hand_over(self) -> StallKind | None:
         """Returns the stall that calls for a transfer, if this server is the leader and not the only voter."""
         leads = self._engine.state == "leader" and len(self._engine.view.configuration.voters) > 1
-        part = self._stalls.stalled
-        return part if leads and part is not None and part.hinders_leader else None
+        stall = self._stalls.stalled
+        return stall if leads and stall is not None and stall.hinders_leader else None
 
-    async def _try(self, part: Part) -> None:
-        successor = await self._successor(part)
-        if self._reason() is None:
+    async def _try_hand_over(self, stall: StallKind) -> None:
+        successor = await self._choose_successor(stall)
+        if self._reason_to_hand_over() is None:
             return
         if successor is None:
-            self._log_once("the leader makes no progress, and no other server can take over", part.text)
+            self._log_once("the leader makes no progress, and no other server can take over", stall.text)
             return
-        self._log_once("the leader makes no progress: handing over leadership", part.text)
+        self._log_once("the leader makes no progress: handing over leadership", stall.text)
         try:
             await self._hand_over(successor)
         except RostraError as error:
             self._log_once("leadership was not handed over: trying again", str(error))
 
-    async def _successor(self, part: Part) -> PeerId | None:
+    async def _choose_successor(self, stall: StallKind) -> PeerId | None:
         view = self._engine.view
         others = sorted(view.configuration.voters - {view.id})
-        long_committed, last_committed = self._committed[0], self._committed[max(0, len(self._committed) - 2)]
+        oldest_commit, recent_commit = self._committed[0], self._committed[max(0, len(self._committed) - 2)]
         responses = await asyncio.gather(*map(self._status_of, others))
         statuses = {peer: response for peer, response in zip(others, responses, strict=True) if response is not None}
-        found = {peer: _progress(status) for peer, status in statuses.items()}
-        votes = sum(not response.cannot_write for response in found.values()) + (not part.stops_writes)
+        progress = {peer: _progress(status) for peer, status in statuses.items()}
+        votes = sum(not response.cannot_write for response in progress.values()) + (not stall.stops_writes)
         if self._elects and votes < majority(len(others) + 1):
             return None
         limit_ms = max(self._stalls.stalled_s, STALL_S) * 1000 / 2
-        fit = [peer for peer, response in found.items() if not response.hindrance and response.longest_wait_ms <= limit_ms]
-        reached = {peer: statuses[peer].leadership.commit_index for peer in fit}
-        current = [peer for peer in fit if reached[peer] >= long_committed]
-        return min(current, key=lambda peer: (reached[peer] < last_committed, found[peer].longest_wait_ms), default=None)
+        fit = [peer for peer, response in progress.items() if not response.hindrance and response.longest_wait_ms <= limit_ms]
+        commit_indexes = {peer: statuses[peer].leadership.commit_index for peer in fit}
+        current = [peer for peer in fit if commit_indexes[peer] >= oldest_commit]
+        return min(current, key=lambda peer: (commit_indexes[peer] < recent_commit, progress[peer].longest_wait_ms), default=None)
 
     async def _status_of(self, peer: PeerId) -> Status | None:
         """Returns the status of a server, or None if it does not respond or does not follow this leader."""

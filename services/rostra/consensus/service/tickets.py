@@ -28,10 +28,10 @@ from rostra.v1 import consensus_pb2
 log = logging.getLogger("rostra.consensus")
 
 TICKET_KEY: Final = "x-rostra-ticket"
-OLD_S: Final = 1.0
+OLD_VERSION_GRACE_S: Final = 1.0
 """After a server has responded as an old version without tickets, calls without a ticket are accepted for this long. Then that server is
 queried again."""
-WARN_S: Final = 600.0
+WARNING_INTERVAL_S: Final = 600.0
 """Time between two warnings about such a server."""
 
 
@@ -41,13 +41,13 @@ class Tickets:
     def __init__(self) -> None:
         self._secret = secrets.token_bytes(32)
 
-    def to(self, node_id: str) -> str:
+    def ticket_for(self, node_id: str) -> str:
         """The ticket for calls to this node."""
         return hmac.digest(self._secret, node_id.encode(), "sha256").hex()
 
     def digest_for(self, node_id: str) -> bytes:
         """Returns the digest with which that node verifies the ticket that it receives. The digest is not secret."""
-        return _digest(self.to(node_id))
+        return _digest(self.ticket_for(node_id))
 
 
 class TicketCheck:
@@ -65,7 +65,7 @@ class TicketCheck:
         self._clock = clock
         self._digests: dict[str, bytes] = {}
         self._digest_requests: dict[str, asyncio.Task[None]] = {}
-        self._old_at = -math.inf
+        self._old_version_seen_at = -math.inf
         self._warned_at = -math.inf
 
     async def standing(self, context: Any, *, needs_ticket: bool = False) -> PeerStatus:
@@ -87,19 +87,21 @@ class TicketCheck:
     def _check_known_digests(self, digest: bytes) -> PeerStatus:
         if digest in self._digests.values():
             return PeerStatus.YES
-        return PeerStatus.FOR_NOW if self._clock() - self._old_at < OLD_S else PeerStatus.NO
+        return PeerStatus.FOR_NOW if self._clock() - self._old_version_seen_at < OLD_VERSION_GRACE_S else PeerStatus.NO
 
     def _request_digest(self, server: PeerId) -> asyncio.Task[None]:
         """Returns the task that fetches a server's digest. All callers share it. It outlives them, so that a caller that timed out is
         recognised at its next attempt."""
         if server.node_id not in self._digest_requests:
             # An empty context: the request must not carry the token of the caller.
-            task = asyncio.create_task(self._learn(server), name=f"consensus: ticket of {server.node_id}", context=contextvars.Context())
+            task = asyncio.create_task(
+                self._fetch_digest(server), name=f"consensus: ticket of {server.node_id}", context=contextvars.Context()
+            )
             task.add_done_callback(lambda _: self._digest_requests.pop(server.node_id))
             self._digest_requests[server.node_id] = task
         return self._digest_requests[server.node_id]
 
-    async def _learn(self, server: PeerId) -> None:
+    async def _fetch_digest(self, server: PeerId) -> None:
         try:
             status = await self._get_status(server)
         except (RostraError, aio.UsageError):  # it is down, or this server stops
@@ -108,9 +110,9 @@ class TicketCheck:
             return
         self._digests[server.node_id] = status.ticket_digest
         if not status.ticket_digest:
-            self._old_at = self._clock()
-            if self._old_at - self._warned_at >= WARN_S:
-                self._warned_at = self._old_at
+            self._old_version_seen_at = self._clock()
+            if self._old_version_seen_at - self._warned_at >= WARNING_INTERVAL_S:
+                self._warned_at = self._old_version_seen_at
                 log.warning(
                     "anyone who can connect to the server port can write to the log, until this older server is upgraded",
                     extra={"peer": server.node_id},

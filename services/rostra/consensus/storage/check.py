@@ -32,13 +32,13 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.consensus")
 
-WALKED_FIRST_BYTES: Final = 16 * 1024 * 1024
+MAX_CHECK_BEFORE_START_BYTES: Final = 16 * 1024 * 1024
 """A log file up to this size is read completely before the server starts."""
 OPENED: Final = "opened"
 SNAPSHOTS: Final = "snapshots"
 """The directory of the snapshots, beside the log."""
 PROMISE: Final = "bootstrap-promise"
-HEAD_BYTES: Final = 2 * 64 * 1024
+NEW_FILE_BYTES: Final = 2 * 64 * 1024
 """The most that LMDB writes when it creates a file: two pages."""
 
 
@@ -54,17 +54,17 @@ class StoreCheck:
         """Returns if the store can be opened, or if there is none yet. Otherwise raises ``StorageDamaged`` with the reason."""
         path = self._directory / LOG_FILE
         _check_promise(self._directory)
-        if _is_lost_head(self._directory):
+        if _is_zeroed_new_file(self._directory):
             path.unlink()
         if not path.exists() or not path.stat().st_size:
-            if later := _made_after_the_log(self._directory):
+            if later := _files_created_after_log(self._directory):
                 state = "empty" if path.exists() else "missing"
-                raise refusal(self._directory, f"{path} is {state}, but {later[0]} shows that this server had a log")
+                raise corruption_error(self._directory, f"{path} is {state}, but {later[0]} shows that this server had a log")
             return
         self._child = start_check("rostra.consensus.storage.check", self._directory)
         assert self._child.stdout is not None
         opened = self._child.stdout.readline().strip() == OPENED
-        if not opened or path.stat().st_size <= WALKED_FIRST_BYTES:
+        if not opened or path.stat().st_size <= MAX_CHECK_BEFORE_START_BYTES:
             self._conclude()
 
     async def wait_for_result(self) -> None:
@@ -83,12 +83,12 @@ class StoreCheck:
             return
         found = wait_for_result(self._child)
         if found.corruption:
-            raise refusal(self._directory, found.corruption)
+            raise corruption_error(self._directory, found.corruption)
         if found.interruption and not self._is_stopped:
             log.warning("the check of the log was ended before its end", extra={"folder": self._directory, "reason": found.interruption})
 
 
-def refusal(directory: Path, reason: str) -> StorageDamaged:
+def corruption_error(directory: Path, reason: str) -> StorageDamaged:
     """Returns the error with which the server exits. It has the reason, the name of the file, and how to recover."""
     named = reason if f"{directory}{os.sep}" in reason else f"{directory / LOG_FILE}: {reason}"
     return StorageDamaged(
@@ -117,7 +117,7 @@ def check_here(directory: Path) -> int:
         store.close()
 
 
-def _made_after_the_log(directory: Path) -> list[Path]:
+def _files_created_after_log(directory: Path) -> list[Path]:
     """Returns the existing paths among those that a first start creates only after the log is on disk. They prove that there was a log."""
     return [path for path in (directory / JOURNAL_FILE, directory / SNAPSHOTS) if path.exists()]
 
@@ -137,16 +137,18 @@ def _check_promise(directory: Path) -> None:
         ) from None
 
 
-def _is_lost_head(directory: Path) -> bool:
+def _is_zeroed_new_file(directory: Path) -> bool:
     """Whether a power cut during the first start has left a new log file that contains only zeros."""
     path = directory / LOG_FILE
-    return not _made_after_the_log(directory) and path.exists() and path.stat().st_size <= HEAD_BYTES and not any(path.read_bytes())
+    return (
+        not _files_created_after_log(directory) and path.exists() and path.stat().st_size <= NEW_FILE_BYTES and not any(path.read_bytes())
+    )
 
 
 def _is_unused(directory: Path) -> bool:
     """Whether a first start was interrupted after it created the file and before it wrote to it."""
     path = directory / LOG_FILE
-    if _made_after_the_log(directory):
+    if _files_created_after_log(directory):
         return False
     with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
         try:

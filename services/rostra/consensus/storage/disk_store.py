@@ -43,12 +43,12 @@ class DiskStore:
         self._pending_room = 0
         self._recent: tuple[int, list[Entry]] = 0, []
         """The entries that LMDB does not have yet, from this index on. Another thread reads them."""
-        self._tree = LmdbStore(directory, has_journal=True)
+        self._lmdb = LmdbStore(directory, has_journal=True)
         try:
             self._replay()
             self._journal = Journal(self._path, journal_bytes)
         except BaseException as error:
-            self._tree.close()
+            self._lmdb.close()
             if isinstance(error, OSError):
                 raise StorageFailed(f"{self._path}: {error}") from error
             raise
@@ -56,8 +56,8 @@ class DiskStore:
     def _replay(self) -> None:
         """Flushes to LMDB the writes that a crash left in the journal. They are already acknowledged, so they may use the disk reserve, and
         a server can start on a full disk."""
-        self._tree.recover()
-        mark = self._tree.journal
+        self._lmdb.recover()
+        mark = self._lmdb.journal
         if mark is None:
             return
         try:
@@ -66,24 +66,24 @@ class DiskStore:
             ]
         except msgspec.MsgspecError as error:
             raise StorageDamaged(f"{self._path} was not written by this version of rostra: {error}") from error
-        self._tree.perform_and_mark(writes, None, may_use_reserve=True)
+        self._lmdb.perform_and_mark(writes, None, may_use_reserve=True)
 
     @property
     def latest_snapshot(self) -> SnapshotMeta | None:
-        return self._tree.latest_snapshot
+        return self._lmdb.latest_snapshot
 
     @property
     def room_bytes(self) -> float:
-        return self._tree.room_bytes
+        return self._lmdb.room_bytes
 
     def recover(self) -> Recovered:
-        return self._tree.recover()
+        return self._lmdb.recover()
 
     def entries(self, low: int, high: int) -> list[Entry]:
         start, recent = self._recent
         if not recent or high <= start:
-            return self._tree.entries(low, high)
-        before = self._tree.entries(low, start) if low < start else []
+            return self._lmdb.entries(low, high)
+        before = self._lmdb.entries(low, start) if low < start else []
         return before + recent[max(low - start, 0) : high - start]
 
     def term(self, index: int) -> int:
@@ -95,10 +95,10 @@ class DiskStore:
             self._make_room(writes)
         room = room_for(writes)
         restores = any(write.restore for write in writes)  # the older snapshot and the log occupy disk space until this write is done
-        self._tree.require_room(self._pending_room + room, may_use_reserve=restores)
+        self._lmdb.require_room(self._pending_room + room, may_use_reserve=restores)
         data = _ENCODE(writes)
         if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
-            self._settle(writes, may_use_reserve=restores)
+            self._flush(writes, may_use_reserve=restores)
             return
         try:
             self._journal.append(data)
@@ -114,12 +114,12 @@ class DiskStore:
     def _make_room(self, writes: Sequence[Write]) -> None:
         """Frees disk space: performs the compactions in ``writes`` before their entries, which are waiting for space, and shrinks the file.
         A compaction that follows a restore is not moved ahead of it."""
-        self._tree.require_room(self._pending_room, may_use_reserve=True)
+        self._lmdb.require_room(self._pending_room, may_use_reserve=True)
         earlier = takewhile(lambda write: not write.restore, writes)
-        cuts = [Write(0, snapshot=write.snapshot, compact_to=write.compact_to) for write in earlier if write.snapshot is not None]
-        self._settle(cuts, may_use_reserve=True)
+        compactions = [Write(0, snapshot=write.snapshot, compact_to=write.compact_to) for write in earlier if write.snapshot is not None]
+        self._flush(compactions, may_use_reserve=True)
         with self._noting_failure():
-            self._tree.shrink()
+            self._lmdb.shrink()
 
     def _remember(self, entries: Sequence[Entry]) -> None:
         """Keeps journaled entries in memory for readers. They replace all entries from the index of the first one on."""
@@ -129,12 +129,12 @@ class DiskStore:
         else:
             self._recent = first, list(entries)
 
-    def _settle(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
+    def _flush(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
         """Writes the journaled writes and ``writes`` to LMDB, and starts a new journal generation. After ``StorageFull``, nothing has
         changed."""
         mark = JournalMark(random.getrandbits(64), self._journal_bytes, self._journal.sealed_generation)
         with self._noting_failure():
-            self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
+            self._lmdb.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
         self._journal.start_generation(mark.generation)
         self._pending, self._pending_room, self._recent = [], 0, (0, [])
 
@@ -148,11 +148,11 @@ class DiskStore:
 
     def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None, state: HardState) -> None:
         """As ``LmdbStore.replace_configurations``."""
-        self._tree.replace_configurations(data, snapshot, state)
+        self._lmdb.replace_configurations(data, snapshot, state)
 
     def close(self) -> None:
         if not self._failed:
             with contextlib.suppress(StorageFull, StorageFailed):  # the writes are safe in the journal
-                self._tree.perform(self._pending)
+                self._lmdb.perform(self._pending)
         self._journal.close()
-        self._tree.close()
+        self._lmdb.close()

@@ -98,12 +98,12 @@ def read_records(path: Path, size: int, generation: int, sealed_before: int | No
         position += _HEAD.size + len(data)
     if newest is not None and position < newest:
         raise StorageDamaged(f"{path}: the record at byte {position} is damaged, and others followed it")
-    sign = generation.to_bytes(8, "big")
+    marker = generation.to_bytes(8, "big")
     later = position
-    while (later := content.find(sign, later + 1)) >= 0:
+    while (later := content.find(marker, later + 1)) >= 0:
         if _record(content, later, generation) is not None:
             raise StorageDamaged(f"{path}: the record at byte {position} is damaged, and others follow it")
-    if position == newest or content.startswith(sign, position):
+    if position == newest or content.startswith(marker, position):
         log.warning(
             "the last write of the log is incomplete and is dropped. After a power cut this is normal, and it was not acknowledged. "
             "Otherwise the disk has damaged it",

@@ -25,7 +25,7 @@ SPARE_BYTES: Final = 1024**2
 """The most that a transaction grows the file by, apart from the pages for new entries."""
 OPEN_TRIES: Final = 5
 OPEN_PAUSE_S: Final = 0.05
-COPY: Final = "copy-"
+COPY_PREFIX: Final = "copy-"
 """The file name prefix of an unfinished copy and of its lock file."""
 
 
@@ -75,7 +75,7 @@ class LmdbFile:
     def shrink(self) -> LmdbFile | None:
         """Replaces this file with a copy without the unused pages, and returns the copy. The caller must use the copy from now on, and
         close this file. Returns None, and changes nothing, if there is no disk space or no file descriptor for the copy."""
-        path = self._path.with_name(f"{COPY}{uuid.uuid4().hex}")  # lmdb refuses a name under which this process has a file open
+        path = self._path.with_name(f"{COPY_PREFIX}{uuid.uuid4().hex}")  # lmdb refuses a name under which this process has a file open
         with contextlib.ExitStack() as change:
             try:
                 change.enter_context(changing_directory(path.parent))
@@ -97,7 +97,7 @@ class LmdbFile:
 def remove_copies(directory: Path) -> None:
     """Removes what a crash has left of a copy."""
     for path in directory.iterdir():
-        if re.fullmatch(f"{COPY}[0-9a-f]{{32}}(-lock)?", path.name):
+        if re.fullmatch(f"{COPY_PREFIX}[0-9a-f]{{32}}(-lock)?", path.name):
             path.unlink()
 
 

@@ -328,8 +328,8 @@ class LmdbStore:
         """Removes up to ``count`` of the compacted entries, and about ``size`` bytes at most. LMDB reuses their pages, so the file stops
         growing. Only large entries have overflow pages; ``count`` limits the bytes of the others."""
         file, end = self._file, min(self._base_index, self._deleted_to + count)
-        least_pages = transaction.stat(file.log)["overflow_pages"] - size // file.page_size
-        while self._deleted_to < end and transaction.stat(file.log)["overflow_pages"] >= least_pages:
+        min_pages = transaction.stat(file.log)["overflow_pages"] - size // file.page_size
+        while self._deleted_to < end and transaction.stat(file.log)["overflow_pages"] >= min_pages:
             self._deleted_to = min(end, self._deleted_to + DELETIONS_PER_STEP)
             for table in (file.log, file.configurations):
                 with transaction.cursor(db=table) as cursor:

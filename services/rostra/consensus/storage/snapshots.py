@@ -31,7 +31,7 @@ from rostra.errors import Unavailable
 
 MAGIC = b"ROSTRASNAP\x00\x01"
 CHUNK_BYTES = 256 * 1024
-LEFT_FREE_BYTES = 4 * 1024**2
+MIN_FREE_BYTES = 4 * 1024**2
 """The disk space that a snapshot must leave free, because the log store needs some space to record it."""
 SYNC_BYTES = 32 * 1024**2
 """A large snapshot is synced in steps of this size. One long sync at its end would look like a disk that hangs."""
@@ -186,7 +186,7 @@ class _FileWriter:
 
     def write(self, chunk: bytes) -> None:
         disk = os.fstatvfs(self._file.fileno())
-        if disk.f_bavail * disk.f_frsize < len(chunk) + LEFT_FREE_BYTES:
+        if disk.f_bavail * disk.f_frsize < len(chunk) + MIN_FREE_BYTES:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._file.write(chunk)
         if (self._offset + len(chunk)) // SYNC_BYTES > self._offset // SYNC_BYTES:

@@ -72,7 +72,7 @@ class Checkers:
     def _log_matching(self, server: Server) -> None:
         """An entry is known by index and term, and so is the one before it: by induction, so are all."""
         log = server.core.log
-        start = server.checked_to + 1 if log._cuts == server.checked_cuts else log.first_index
+        start = server.checked_to + 1 if log._truncations == server.checked_cuts else log.first_index
         start = max(start, log.first_index)
         if start <= log.last_index:
             previous = log.term(start - 1) or 0
@@ -86,7 +86,7 @@ class Checkers:
                     require(known == here, f"log matching: {entry.index} of term {entry.term} at {server.name}")
                     require(entry.term >= previous, f"terms fall at {entry.index} of {server.name}")
                     previous, low = entry.term, entry.index + 1
-        server.checked_to, server.checked_cuts = log.last_index, log._cuts
+        server.checked_to, server.checked_cuts = log.last_index, log._truncations
 
     def _state_machine_safety(self, server: Server) -> None:
         core = server.core

@@ -228,8 +228,8 @@ class GrantFromReceipt(Core):
 
 
 class _FromReceipt(HeldGrant):
-    def stated(self, term: int, round_: int, grant: messages.ReadGrant | None, now: float) -> None:
-        super().stated(term, round_, grant and messages.ReadGrant(now, grant.length_s), now)
+    def on_append(self, term: int, round_: int, grant: messages.ReadGrant | None, now: float) -> None:
+        super().on_append(term, round_, grant and messages.ReadGrant(now, grant.length_s), now)
 
 
 class TakesOldGrants(Core):
@@ -241,9 +241,9 @@ class TakesOldGrants(Core):
 
 
 class _AnyOrder(HeldGrant):
-    def stated(self, term: int, round_: int, grant: messages.ReadGrant | None, now: float) -> None:
+    def on_append(self, term: int, round_: int, grant: messages.ReadGrant | None, now: float) -> None:
         self._stated_in = (0, 0)
-        super().stated(term, round_, grant, now)
+        super().on_append(term, round_, grant, now)
 
 
 class KeepsGrantsOverTransfer(Core):

@@ -22,7 +22,7 @@ from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import encode_command
 from rostra.consensus.etcd.snapshots import Snapshots
-from rostra.consensus.etcd.visitor import Visitor
+from rostra.consensus.etcd.startup_client import StartupClient
 from rostra.errors import RostraError
 from rostra.version import COMMAND_LEVEL
 from tests.support.virtual_time import in_virtual_time
@@ -34,8 +34,8 @@ OURS, THEIRS = new_cluster_secrets("consul."), new_cluster_secrets("consul.")
 INVITATION, NODE_ID = str(uuid.uuid4()), str(uuid.uuid4())
 
 
-def visitor(cluster: Cluster, link: Link | None = None, first_index: int = 1) -> Visitor:
-    return Visitor(link or Link(cluster.store, cluster.rng, cluster.faults), KEYS.prefix, first_index=first_index, rng=Random(1))
+def visitor(cluster: Cluster, link: Link | None = None, first_index: int = 1) -> StartupClient:
+    return StartupClient(link or Link(cluster.store, cluster.rng, cluster.faults), KEYS.prefix, first_index=first_index, rng=Random(1))
 
 
 def invite(secrets: ClusterSecrets) -> Invite:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 from msgspec.structs import replace
 
-from rostra.consensus.core.grants import KEPT_SHARE, MEASURED_S, PATIENCE_S, REFUSAL_S, HeldGrant
+from rostra.consensus.core.grants import HYSTERESIS, MAX_COMMIT_DELAY_S, PENALTY_S, READ_RATE_WINDOW_S, HeldGrant
 from rostra.consensus.core.lease import CLOCK_RATE_MARGIN
 from rostra.consensus.core.messages import AppendRequest, AppendResponse, ReadGrant, ReadIndexQuery, TimeoutNow, VoteRequest, VoteResponse
 from rostra.consensus.core.model import ChangeAction, PeerId, ReadMode, ReadResult
@@ -29,8 +29,8 @@ def granted(count: int = 3) -> tuple[Cluster, Server, Server]:
     leader, follower = cluster.elect("n1"), cluster["n2"]
     for name, server in cluster.servers.items():
         if name != "n2":
-            server.core._held_grant._wanted_from = 1e9
-    cluster.advance(MEASURED_S * 2)
+            server.core._held_grant._min_read_rate = 1e9
+    cluster.advance(READ_RATE_WINDOW_S * 2)
     assert follower.core.has_read_grant(cluster.now)
     return cluster, leader, follower
 
@@ -81,12 +81,12 @@ def test_a_follower_whose_disk_is_slow_loses_its_grant_and_gets_none_for_a_while
     cluster, leader, follower = granted()
     follower.disk = False
     index, began = leader.propose(b"a"), cluster.now
-    cluster.advance(PATIENCE_S + 0.15)
+    cluster.advance(MAX_COMMIT_DELAY_S + 0.15)
     assert leader.core.commit_index == index, "sooner than the grant would have ended"
     assert not follower.core.has_read_grant(cluster.now)
     follower.disk = True
     follower.pump()
-    cluster.advance(began + REFUSAL_S - cluster.now)
+    cluster.advance(began + PENALTY_S - cluster.now)
     assert not follower.core.has_read_grant(cluster.now)
     cluster.advance(0.5)
     assert follower.core.has_read_grant(cluster.now)
@@ -159,7 +159,7 @@ def test_a_leader_that_lost_its_office_grants_no_vote_before_its_grants_have_end
 
 def test_a_grant_counts_from_the_request() -> None:
     held = HeldGrant(0.0, 0.0)
-    held.stated(1, 1, ReadGrant(10.0, 0.3), 10.2)
+    held.on_append(1, 1, ReadGrant(10.0, 0.3), 10.2)
     assert held.holds(10.29)
     assert not held.holds(10.3)
     held.drop()
@@ -169,14 +169,14 @@ def test_a_grant_counts_from_the_request() -> None:
 @pytest.mark.parametrize(
     "state",
     [
-        lambda held: held.stated(2, 5, None, 10.1),
-        lambda held: held.stated(3, 1, None, 10.1),
+        lambda held: held.on_append(2, 5, None, 10.1),
+        lambda held: held.on_append(3, 1, None, 10.1),
     ],
 )
 def test_a_statement_that_was_overtaken_does_not_count(state: Callable[[HeldGrant], None]) -> None:
     held = HeldGrant(0.0, 0.0)
     state(held)
-    held.stated(2, 4, ReadGrant(10.0, 0.3), 10.1)
+    held.on_append(2, 4, ReadGrant(10.0, 0.3), 10.1)
     assert not held.holds(10.1)
 
 
@@ -184,13 +184,13 @@ def test_a_statement_that_was_overtaken_does_not_count(state: Callable[[HeldGran
 def test_a_request_from_before_the_start_gives_no_grant(requested: float) -> None:
     """The second one is of a machine that was started again, so that its clock went back."""
     held = HeldGrant(10.0, 0.0)
-    held.stated(1, 1, ReadGrant(requested, 0.3), 10.1)
+    held.on_append(1, 1, ReadGrant(requested, 0.3), 10.1)
     assert not held.holds(10.1)
 
 
 def test_a_grant_is_wanted_while_there_are_many_reads() -> None:
     held, now = HeldGrant(0.0, 50.0), 0.0
-    for rate, is_wanted in [(49, False), (51, True), (50 * KEPT_SHARE + 1, True), (50 * KEPT_SHARE - 1, False), (49, False)]:
+    for rate, is_wanted in [(49, False), (51, True), (50 * HYSTERESIS + 1, True), (50 * HYSTERESIS - 1, False), (49, False)]:
         for _ in range(round(rate * 2)):
             held.count_read()
         now += 2.0
@@ -217,7 +217,7 @@ def test_a_commit_needs_the_followers_with_a_grant_and_those_that_have_most_of_t
     cluster.deliver()
     quick = {cluster["n4"].id, cluster["n5"].id}
     assert set(leader.core.needed_to_commit()) == {follower.id, *quick}
-    leader.core.hurry("n3", leader.core.commit_index + 1)
+    leader.core.expedite("n3", leader.core.commit_index + 1)
     assert set(leader.core.needed_to_commit()) == {follower.id, cluster["n3"].id, cluster["n4"].id}
 
 
@@ -232,8 +232,8 @@ def test_a_follower_publishes_no_hint_while_an_entry_that_it_has_may_be_committe
 @pytest.mark.parametrize("reads", [0, 255])
 def test_reads_by_hint_keep_the_grant(reads) -> None:
     cluster, _, follower = granted()
-    follower.core._held_grant._wanted_from = 10
+    follower.core._held_grant._min_read_rate = 10
     for _ in range(12):
         follower.core.read_hint(reads)
-        cluster.advance(MEASURED_S / 2)
+        cluster.advance(READ_RATE_WINDOW_S / 2)
     assert follower.core.has_read_grant(cluster.now) == bool(reads)

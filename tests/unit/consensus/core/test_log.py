@@ -13,7 +13,7 @@ def test_a_restarted_server_can_replace_all_entries_after_its_snapshot() -> None
     store = MemoryStore()
     store.perform([Write(1, entries=entries(1, 9), snapshot=snapshot(5), compact_to=5)])
     log = Log(store, store.recover(), cached_bytes=1000)
-    log.cut(6)
+    log.truncate(6)
     assert log.last_time_ns == snapshot(5).time_ns
     replacement = entries(6, 8, term=2)
     log.append(replacement)

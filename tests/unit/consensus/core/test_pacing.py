@@ -29,7 +29,7 @@ def led(count: int = 3) -> tuple[Cluster, Server]:
 
 def write(cluster: Cluster, leader: Server, through: str = "") -> int:
     index = leader.core.propose([b"a"], cluster.now)
-    leader.core.hurry(through, index)
+    leader.core.expedite(through, index)
     leader.pump()
     cluster.deliver()
     return index

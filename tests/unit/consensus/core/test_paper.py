@@ -11,7 +11,7 @@ from rostra.consensus.core.model import ChangeAction, Entry, EntryKind, HardStat
 from rostra.consensus.core.progress import PeerState
 from rostra.consensus.core.raft import Role
 from rostra.consensus.core.ready import Options
-from rostra.consensus.core.timing import READ_PATIENCE_S
+from rostra.consensus.core.timing import READ_FALLBACK_S
 from rostra.errors import Busy, Conflict, NotFound, NotLeader
 
 from .. import helpers
@@ -985,7 +985,7 @@ def test_6_4_where_one_that_was_asked_does_not_answer_everybody_is_asked_soon_an
     leader.read(ReadMode.QUORUM, 1)
     (asked,) = {message.to.node_id for message in cluster.queue}
     cluster.cut = {asked}
-    cluster.advance(READ_PATIENCE_S * 2)
+    cluster.advance(READ_FALLBACK_S * 2)
     assert [result.context for result in leader.reads] == [1]
     leader.read(ReadMode.QUORUM, 2)
     assert asked not in {message.to.node_id for message in cluster.queue}

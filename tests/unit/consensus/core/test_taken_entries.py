@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from rostra.common.model.consensus import CommittedEntry
-from rostra.consensus.service.attachment import FEW_ENTRIES, Attachment, Restore
+from rostra.consensus.service.attachment import MAX_DIRECT_ENTRIES, Attachment, Restore
 
 from ..helpers import Cluster
 from ..raft.single_server import Open, commands_until, last_index, leading, open_stores  # noqa: F401
@@ -36,7 +36,7 @@ async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(
         end = last_index(await consensus.propose([b"c"]))
         assert await commands_until(near, end) == [b"c"]
         is_free = True
-        many = [b"%d" % number for number in range(FEW_ENTRIES + 1)]
+        many = [b"%d" % number for number in range(MAX_DIRECT_ENTRIES + 1)]
         end = last_index(await consensus.propose(many))
         assert await commands_until(near, end) == many
         assert taken == [b"a", b"b"]
@@ -47,6 +47,6 @@ async def test_a_state_machine_a_few_entries_behind_a_snapshot_from_the_leader_g
     log.restore(5, meta.term, meta.time_ns)
     view = SimpleNamespace(log=log, snapshot=meta, deliverable_index=5, commit_index=5)
     near = Attachment(SimpleNamespace(view=view), applied_index=2, restore=False, primary=True, window_bytes=1 << 20)
-    near.take = lambda entries: pytest.fail("the log no longer has these entries")
+    near.deliver_directly = lambda entries: pytest.fail("the log no longer has these entries")
     near.wake()
     assert await anext(near) == Restore(meta)

@@ -10,8 +10,8 @@ import pytest
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import ReadMode
 from rostra.consensus.etcd.keys import Server
-from rostra.consensus.etcd.servers.contacts import isolation
-from rostra.consensus.etcd.servers.pool import Sight
+from rostra.consensus.etcd.servers.contacts import isolation_reason
+from rostra.consensus.etcd.servers.pool import PoolState
 from rostra.errors import NoLeader, NotLeader, RostraError
 from rostra.v1.consensus_pb2 import ServerContacts
 from tests.support.virtual_time import in_virtual_time
@@ -107,13 +107,13 @@ async def test_a_follower_that_is_cut_off_names_no_leader_and_takes_no_vacant_of
 def test_servers_that_have_left_gossip_and_still_answer_do_not_isolate_the_last_one():
     others = [Server(name, name, name, f"{name}:8300", 1) for name in "bc"]
     responses = dict.fromkeys("bc", ServerContacts())
-    assert not isolation("a", others, responses, Sight(left={"b", "c"}))
-    assert isolation("a", others, responses, Sight()) == "b at b:8300 is not alive in gossip; c at c:8300 is not alive in gossip"
+    assert not isolation_reason("a", others, responses, PoolState(left={"b", "c"}))
+    assert isolation_reason("a", others, responses, PoolState()) == "b at b:8300 is not alive in gossip; c at c:8300 is not alive in gossip"
 
 
 @pytest.mark.parametrize("has_most", [True, False])
 def test_of_two_servers_that_have_lost_each_other_the_one_with_most_members_may_lead(has_most):
-    assert bool(isolation("a", [Server("b", "b", "b", "b:8300", 1)], {}, Sight(has_most=has_most))) is not has_most
+    assert bool(isolation_reason("a", [Server("b", "b", "b", "b:8300", 1)], {}, PoolState(has_majority=has_most))) is not has_most
 
 
 @in_virtual_time

@@ -9,7 +9,7 @@ from rostra.consensus.etcd.access import MAX_RESPONSE_BYTES
 from rostra.consensus.etcd.bootstrap import create_request
 from rostra.consensus.etcd.keys import Batch, Cluster, encode_batch
 from rostra.consensus.etcd.log import PAGE, append_request, next_batch, read_request
-from rostra.consensus.etcd.state import Found, State
+from rostra.consensus.etcd.state import PageResult, State
 from rostra.consensus.etcd.write import BATCH_BYTES
 from rostra.etcd import wire_pb2
 
@@ -30,7 +30,7 @@ def server(store: Store, name: str = "a") -> State:
 
 
 def catch_up(state: State, store: Store) -> None:
-    while state.take_page(store.txn(state.page_request())) is not Found.ALL:
+    while state.apply_page(store.txn(state.page_request())) is not PageResult.ALL:
         pass
 
 
@@ -39,7 +39,7 @@ def append(state: State, store: Store, nonce: bytes, *commands: bytes, now_ns: i
     first, batch = state.log.last_index + 1, next_batch(state.log, nonce, commands, 1, now_ns)
     response = store.txn(append_request(KEYS, state.log, batch))
     if response.succeeded:
-        state.take_batch(first, batch, encode_batch(batch))
+        state.add_batch(first, batch, encode_batch(batch))
     return response.succeeded
 
 
@@ -50,7 +50,7 @@ def test_of_two_servers_at_the_same_place_one_wins_and_the_other_learns_what_sta
     request = append_request(KEYS, b.log, next_batch(b.log, b"2", [b"z"], 1, 7))
     response = store.txn(request)
     assert not response.succeeded
-    b.take_batches(response.responses[0].response_range.kvs)
+    b.add_batches(response.responses[0].response_range.kvs)
     assert b.log.slice(2, 4) == a.log.slice(2, 4)
     assert append(b, store, b"2", b"z")
     assert b.log.last_index == 4
@@ -92,10 +92,10 @@ def test_an_own_batch_is_found_whichever_way_it_comes() -> None:
     store = begun()
     a = server(store)
     batch = next_batch(a.log, b"mine", [b"x"], 1, 7)
-    a.log.seek(b"mine")
+    a.log.track(b"mine")
     store.txn(append_request(KEYS, a.log, batch))  # the response is lost
-    a.take_events(wire_pb2.WatchResponse(events=store.history[-1:]))
-    assert a.log.found == (2, 1)
+    a.apply_events(wire_pb2.WatchResponse(events=store.history[-1:]))
+    assert a.log.tracked_position == (2, 1)
 
 
 def test_pages_are_limited_by_number_and_fit_into_an_answer() -> None:

@@ -16,7 +16,7 @@ from grpc import aio
 from rostra.consensus.etcd import members as module
 from rostra.consensus.etcd.access import connect_member
 from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
-from rostra.consensus.etcd.login import LOGIN_S, Login
+from rostra.consensus.etcd.login import LOGIN_TIMEOUT_S, Login
 from rostra.consensus.etcd.members import Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd.wire_pb2 import AuthenticateResponse, PutRequest, PutResponse, RangeRequest, WatchCreateRequest
@@ -102,13 +102,13 @@ async def test_the_outcome_is_unknown_only_if_an_attempt_may_have_been_carried_o
 @in_virtual_time
 async def test_a_read_has_no_unknown_outcome() -> None:
     with pytest.raises(NoLeader):
-        await members(a=hangs, b=fails(*LOST)).range(RangeRequest(), within_s=module.MOVE_ON_S + 0.2)
+        await members(a=hangs, b=fails(*LOST)).range(RangeRequest(), within_s=module.FAILOVER_S + 0.2)
 
 
 @in_virtual_time
 async def test_the_first_attempt_counts_if_its_answer_comes_late() -> None:
     async def is_slow() -> PutResponse:
-        await asyncio.sleep(module.MOVE_ON_S + 0.1)
+        await asyncio.sleep(module.FAILOVER_S + 0.1)
         return PutResponse()
 
     await members(a=is_slow, b=hangs).put(PutRequest(), within_s=5.0)
@@ -133,8 +133,10 @@ class SlowLogin:
             if not path.endswith("Authenticate"):
                 return await (succeeds if ("token", "t") in metadata else fails(*DENIED))()
             self.logins += 1
-            await asyncio.sleep(min(timeout, 1.5 * LOGIN_S))
-            return AuthenticateResponse(token="t") if timeout > LOGIN_S else await fails(grpc.StatusCode.DEADLINE_EXCEEDED, "late")()
+            await asyncio.sleep(min(timeout, 1.5 * LOGIN_TIMEOUT_S))
+            return (
+                AuthenticateResponse(token="t") if timeout > LOGIN_TIMEOUT_S else await fails(grpc.StatusCode.DEADLINE_EXCEEDED, "late")()
+            )
 
         return call
 

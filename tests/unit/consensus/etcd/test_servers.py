@@ -443,7 +443,7 @@ async def test_a_server_whose_lease_ended_is_not_taken_for_a_removed_one() -> No
         cluster.store.revoke(*tuple(cluster.store.leases))
         ended = [event for event in cluster.store.history[-2:] if event.kv.key == KEYS.server("a")]
         await asyncio.sleep(2)
-        server.state.take_events(wire_pb2.WatchResponse(events=ended))
+        server.state.apply_events(wire_pb2.WatchResponse(events=ended))
         assert not server.state.servers
         await asyncio.sleep(2)
         server.consensus._follower.catch_up_again()

@@ -109,7 +109,7 @@ async def test_a_snapshot_does_not_trim_a_log_that_was_restored_meanwhile() -> N
 @in_virtual_time
 async def test_few_large_entries_are_trimmed_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """They compress well, so the snapshot stays small."""
-    monkeypatch.setattr(snapshots, "LEAST_LOG_BYTES", 20_000)
+    monkeypatch.setattr(snapshots, "MIN_LOG_BYTES", 20_000)
     async with Cluster(trailing=10_000) as cluster:
         server = cluster.start("a")
         await cluster.leader()

@@ -10,7 +10,7 @@ from rostra.consensus.etcd.bootstrap import create_request
 from rostra.consensus.etcd.keys import Cluster, Keys, Snapshot, encode_batch, encode_record
 from rostra.consensus.etcd.log import Behind, next_batch, read_request
 from rostra.consensus.etcd.methods import delete, put, transaction
-from rostra.consensus.etcd.state import Found, Restored, State
+from rostra.consensus.etcd.state import PageResult, Restored, State
 from rostra.etcd import wire_pb2
 
 from .store import Store
@@ -39,7 +39,7 @@ class World:
         return state
 
     def catch_up(self, state):
-        while state.take_page(self.etcd.txn(state.page_request())) is not Found.ALL:
+        while state.apply_page(self.etcd.txn(state.page_request())) is not PageResult.ALL:
             pass
 
     def append(self, *sizes):
@@ -93,7 +93,7 @@ def test_a_watch_does_not_bring_a_batch_of_another_history(fields):
     world = World(fields)
     world.append(1, 1, 1)
     with pytest.raises(Behind):
-        world.own.take_events(world.last_change())
+        world.own.apply_events(world.last_change())
     assert world.own.log.last_index == 4
 
 
@@ -102,7 +102,7 @@ def test_a_watch_does_not_bring_a_snapshot_of_another_history():
     world.append(1, 1)
     world.save_snapshot(1)
     with pytest.raises(Behind):
-        world.own.take_events(world.last_change())
+        world.own.apply_events(world.last_change())
     assert world.own.snapshot is None
 
 
@@ -146,7 +146,7 @@ def test_a_page_that_was_asked_for_before_the_log_grew_forgets_nothing():
     world = World(restored=False)
     early = world.etcd.txn(world.own.page_request())
     world.append(1)
-    world.own.take_events(world.last_change())
-    assert world.own.take_page(early) is Found.MORE
+    world.own.apply_events(world.last_change())
+    assert world.own.apply_page(early) is PageResult.MORE
     world.catch_up(world.own)
     assert (world.own.log.base_index, world.own.log.last_index, world.own.is_current) == (0, 5, True)

@@ -49,7 +49,7 @@ async def test_a_server_is_where_gossip_shows_it_alive_and_stays_there_when_it_f
     moved = server("a", "10.0.0.7")
     book, servers = await seen(moved)
     assert book.find(PEER) == "10.0.0.7:8300"
-    servers._take(Members([server("a", "10.0.0.7", status=MemberStatus.FAILED)], True))
+    servers._apply_event(Members([server("a", "10.0.0.7", status=MemberStatus.FAILED)], True))
     assert book.find(PEER) == "10.0.0.7:8300"
 
 

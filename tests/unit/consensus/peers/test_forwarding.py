@@ -129,7 +129,7 @@ def forward_stream(consensus: Any) -> ForwardStream:
 
 
 async def test_forwarded_proposals_are_answered_together_and_later_than_errors(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.consensus.service.servicer.LATE_S", 0.3)
+    monkeypatch.setattr("rostra.consensus.service.servicer.MAX_RESULT_DELAY_S", 0.3)
     async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, asyncio.timeout(60), forward_stream(consensus) as stream:
         for number in range(1, 4):
             await stream.send(number, [b"a"], 0, 1, 30.0)
@@ -142,7 +142,7 @@ async def test_forwarded_proposals_are_answered_together_and_later_than_errors(m
 
 
 async def test_late_results_do_not_stop_a_stream_of_many_small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.consensus.service.servicer.LATE_S", 1000.0)
+    monkeypatch.setattr("rostra.consensus.service.servicer.MAX_RESULT_DELAY_S", 1000.0)
     async with leading(lambda: (MemoryStore(), MemorySnapshots())) as consensus, forward_stream(consensus) as stream:
         end = consensus.core.log.last_index + MAX_BATCHES + 1
         for number in range(MAX_BATCHES + 1):

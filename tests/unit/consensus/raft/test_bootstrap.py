@@ -320,7 +320,7 @@ async def test_a_single_server_searches_only_while_gossip_responds() -> None:
     settings = ConsensusSettings(TIMING, expect=1, searches_first=True)
     role = ConsensusRole(Identity("n1", "n1", "dc1"), settings, LateGossip([]), PlainConnector(), random.Random(1))
     following = asyncio.create_task(role._servers.run())
-    starting = asyncio.create_task(role._bootstrapper.start_alone())
+    starting = asyncio.create_task(role._bootstrapper.start_alone_unless_cluster_exists())
     await asyncio.sleep(11)
     assert not role.consensus.core.cluster_id
     await asyncio.wait_for(starting, 5)

@@ -228,13 +228,13 @@ async def test_a_full_disk_acknowledges_nothing_says_so_and_goes_on_when_there_i
     monkeypatch.setattr("rostra.consensus.raft.driver.log.error", lambda message, **_: said.set())
     store = DiskStore(tmp_path / "raft")
     async with leading(lambda: (store, MemorySnapshots())) as consensus:
-        store._tree.free_bytes = lambda: 0
+        store._lmdb.free_bytes = lambda: 0
         proposal = asyncio.create_task(consensus.propose([b"a"]))
         await said.wait()
         with pytest.raises(Busy):
             await consensus.propose([b"b"])
         assert not proposal.done()
-        store._tree.free_bytes = lambda: 1 << 40
+        store._lmdb.free_bytes = lambda: 1 << 40
         assert last_index(await proposal) == 3
 
 
@@ -260,7 +260,7 @@ async def test_a_sole_voter_with_a_full_disk_asks_a_catalog_that_attaches_later_
     store = DiskStore(tmp_path)
     async with leading(lambda: (store, MemorySnapshots())) as consensus:
         end = last_index(await consensus.propose([bytes(2 << 20)]))
-        monkeypatch.setattr(store._tree, "free_bytes", lambda: 10 << 20)
+        monkeypatch.setattr(store._lmdb, "free_bytes", lambda: 10 << 20)
         consensus.propose_if_leader([b"waits for space"])
         await until(lambda: consensus.core.cannot_write and not consensus._woken and consensus._timer is None)
         attachment = consensus.state_machines.attach(cluster_id="", applied_index=end, applied_term=consensus.core.term, primary=True)

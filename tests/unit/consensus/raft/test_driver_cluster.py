@@ -174,7 +174,7 @@ async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_the
     monkeypatch.setattr("rostra.consensus.storage.storage_thread.FULL_RETRY_S", 0.01)
     async with cluster(tmp_path) as (network, _):
         leader = await leader_of(network)
-        full = cast(DiskStore, leader._store)._tree
+        full = cast(DiskStore, leader._store)._lmdb
         monkeypatch.setattr(full, "free_bytes", lambda: 0)
         term = leader.core.term
         (before,) = places(await leader.propose([b"before"]))  # on the disks of the two others
@@ -202,7 +202,7 @@ async def test_the_leader_knows_whose_disk_is_full(tmp_path: Path, monkeypatch: 
         follower = next(server for server in servers if server is not leader)
         progress = leader.core.progress[follower.core.id]
         with monkeypatch.context() as full:
-            full.setattr(follower._store._tree, "free_bytes", lambda: 0)
+            full.setattr(follower._store._lmdb, "free_bytes", lambda: 0)
             await leader.propose([b"a"])
             await until(lambda: progress.cannot_write)
             assert await cannot_write(leader) == {follower.core.id.node_id}
@@ -251,7 +251,7 @@ async def test_a_voter_with_a_full_disk_does_not_count_for_the_quorum_after_a_re
         leader = await leader_of(network)
         full, healthy = (server for server in servers if server is not leader)
         await until(lambda: all(each.match_index for each in leader.core.progress.values()))
-        monkeypatch.setattr(full._store._tree, "free_bytes", lambda: 0)
+        monkeypatch.setattr(full._store._lmdb, "free_bytes", lambda: 0)
         await leader.propose([b"a"])
         await until(lambda: leader.core.progress[full.core.id].cannot_write)
         with pytest.raises(Conflict, match="would lose the quorum"):
@@ -266,7 +266,7 @@ async def test_a_transfer_fails_if_its_target_does_not_win_the_election(tmp_path
         target = next(server for server in servers if server is not leader)
         await leader.propose([b"a"])
         await until(lambda: leader.core.progress[target.core.id].match_index == leader.core.log.last_index)
-        monkeypatch.setattr(target._store._tree, "free_bytes", lambda: 0)
+        monkeypatch.setattr(target._store._lmdb, "free_bytes", lambda: 0)
         with pytest.raises(Timeout):
             await leader.transfer_leadership(target.core.id)
 

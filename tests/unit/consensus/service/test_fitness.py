@@ -15,7 +15,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.service import stalls
 from rostra.consensus.service.engine import Engine
-from rostra.consensus.service.fitness import DEAF_PROBES, RECONNECT_S, Fitness, link_faults
+from rostra.consensus.service.fitness import ISOLATION_PROBES, RECONNECT_S, Fitness, link_faults
 from rostra.consensus.service.servicer import ConsensusServicer
 from rostra.consensus.service.succession import Status, Succession
 from rostra.errors import Timeout
@@ -51,7 +51,7 @@ class Server:
     async def get_status(self, timeout_s: float) -> SimpleNamespace:
         if self.is_frozen:
             raise Timeout
-        stats = {"failed": len(self.failed), "unanswered_probes": DEAF_PROBES * self.is_isolated}
+        stats = {"failed": len(self.failed), "unanswered_probes": ISOLATION_PROBES * self.is_isolated}
         return SimpleNamespace(pools={"lan": SimpleNamespace(stats=stats)})
 
     async def list_members(self, pool: str, status: MemberStatus, timeout_s: float, *, name: str) -> tuple[list[SimpleNamespace], bool]:
@@ -152,7 +152,7 @@ async def test_a_follower_with_an_outdated_list_does_not_hide_a_mass_failure(fau
 @pytest.mark.ci
 @pytest.mark.parametrize(("fault", "stays"), [(stalls.CATALOG_LINK, False), (stalls.PARTITIONED_CATALOG, True)])
 @in_virtual_time
-async def test_an_unfit_leader_stays_if_only_a_follower_needs_the_link(fault: stalls.Part, *, stays: bool) -> None:
+async def test_an_unfit_leader_stays_if_only_a_follower_needs_the_link(fault: stalls.StallKind, *, stays: bool) -> None:
     async with three() as (leader, second, _):
         leader.engine.state_machines.link_faults["test"] = {fault: None}
         await asyncio.sleep(WITHIN_S)

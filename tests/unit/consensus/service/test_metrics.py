@@ -59,7 +59,7 @@ async def test_how_late_a_leader_comes_to_its_heartbeats_is_measured(tmp_path: P
 def test_a_leader_that_is_cut_off_and_a_follower_that_hears_nobody_are_counted() -> None:
     names = ("consul_raft_transition_leader_lease_timeout", "consul_raft_transition_heartbeat_timeout")
     before = [value(name) for name in names]
-    count_event(events.LeaderLost(3, events.CUT_OFF))
+    count_event(events.LeaderLost(3, events.QUORUM_LOST))
     count_event(events.LeaderLost(3, "a newer term was seen"))
     count_event(events.HeartbeatTimedOut(None, 3))
     assert [value(name) for name in names] == [number + 1 for number in before]

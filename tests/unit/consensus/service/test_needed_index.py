@@ -62,6 +62,6 @@ async def test_with_etcd_no_state_is_current_while_the_server_does_not_follow_th
         assert engine.needed_index == engine.view.commit_index
 
         link.cut = True
-        engine.watch_anew()
+        engine.restart_watch()
         await asyncio.sleep(30)
         assert engine.needed_index == engine.view.commit_index, "the age is the time since etcd has answered"

@@ -45,7 +45,7 @@ class World:
         self.responses = Responses[consensus_pb2.ReadIndexResponse](8)
         self.rounds = ReadRounds(cast(Consensus, self.consensus), self.responses)
         self.nothing = self._take_nothing()
-        self.stream = self.responses.of(self.nothing)
+        self.stream = self.responses.stream(self.nothing)
 
     async def _take_nothing(self) -> None:
         await asyncio.get_running_loop().create_future()

@@ -92,7 +92,7 @@ async def test_a_stalled_leader_hands_over_once_to_the_server_that_is_well(fault
         assert reported() == ([details] if details else [])
         fault(network, leader, False)
         await asyncio.sleep(3)
-        assert (reported(), well.core.term, leader.state_machines.stalls.hindrance) == ([], term + 1, None)
+        assert (reported(), well.core.term, leader.state_machines.stalls.fault) == ([], term + 1, None)
 
 
 @pytest.mark.parametrize(("behind_s", "has_choice"), [(2.0, True), pytest.param(5.0, False, marks=pytest.mark.ci)])

@@ -10,7 +10,7 @@ import pytest
 from rostra.common.listener.gate import PeerStatus
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.consensus.core.model import PeerId
-from rostra.consensus.service.tickets import OLD_S, TICKET_KEY, TicketCheck, Tickets
+from rostra.consensus.service.tickets import OLD_VERSION_GRACE_S, TICKET_KEY, TicketCheck, Tickets
 from rostra.errors import Unavailable
 from rostra.v1 import consensus_pb2, raft_pb2
 
@@ -50,23 +50,23 @@ class Cluster:
 
 async def test_a_server_is_recognised_and_asked_only_once() -> None:
     cluster = Cluster()
-    assert [await cluster.call(cluster.of("a").to("own")) for _ in range(3)] == [PeerStatus.YES] * 3
+    assert [await cluster.call(cluster.of("a").ticket_for("own")) for _ in range(3)] == [PeerStatus.YES] * 3
     assert cluster.asked.count(("a", "")) == 1
 
 
 async def test_nothing_that_a_stranger_can_learn_is_a_ticket() -> None:
     cluster = Cluster()
     a = cluster.of("a")
-    for ticket in (None, "", a.digest_for("own").hex(), a.to("b"), a.to(""), Tickets().to("own")):
+    for ticket in (None, "", a.digest_for("own").hex(), a.ticket_for("b"), a.ticket_for(""), Tickets().ticket_for("own")):
         assert await cluster.call(ticket) is PeerStatus.NO
 
 
 async def test_a_restart_ends_the_former_ticket_and_so_does_a_removal() -> None:
     cluster = Cluster()
-    former = cluster.of("a").to("own")
+    former = cluster.of("a").ticket_for("own")
     assert await cluster.call(former) is PeerStatus.YES
     cluster.tickets["a"] = Tickets()
-    present = cluster.of("a").to("own")
+    present = cluster.of("a").ticket_for("own")
     assert (await cluster.call(present), await cluster.call(former)) == (PeerStatus.YES, PeerStatus.NO)
     del cluster.tickets["a"]
     assert await cluster.call(present) is PeerStatus.NO
@@ -81,7 +81,7 @@ async def test_no_ticket_is_needed_only_while_an_older_server_answers(caplog: py
         (None, set(), PeerStatus.FOR_NOW),  # the way back
     ):
         cluster.tickets["b"], cluster.down = tickets, down
-        cluster.now += OLD_S
+        cluster.now += OLD_VERSION_GRACE_S
         assert await cluster.call() is expected
     assert [vars(each)["peer"] for each in caplog.records] == ["b"]
 
@@ -90,7 +90,7 @@ async def test_another_node_at_the_address_of_a_server_does_not_count() -> None:
     cluster = Cluster()
     cluster.tickets["b"] = None
     cluster.answers_as = {"a": "other", "b": "other"}
-    assert (await cluster.call(), await cluster.call(cluster.of("a").to("own"))) == (PeerStatus.NO, PeerStatus.NO)
+    assert (await cluster.call(), await cluster.call(cluster.of("a").ticket_for("own"))) == (PeerStatus.NO, PeerStatus.NO)
 
 
 async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_without_their_tokens() -> None:
@@ -98,7 +98,7 @@ async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_
     cluster.silent = {"b"}
     with acting_for("of a stranger"):
         strangers = asyncio.gather(*(cluster.call("guess") for _ in range(50)))
-    assert await cluster.call(cluster.of("a").to("own")) is PeerStatus.YES
+    assert await cluster.call(cluster.of("a").ticket_for("own")) is PeerStatus.YES
     assert not strangers.done()
     cluster.resumed.set()
     assert set(await strangers) == {PeerStatus.NO}
@@ -109,5 +109,5 @@ async def test_a_replica_does_not_wait_for_the_other_servers():
     cluster = Cluster()
     assert await cluster.check.standing(SimpleNamespace(invocation_metadata=tuple), needs_ticket=True) is PeerStatus.NO
     assert cluster.asked == []
-    server = SimpleNamespace(invocation_metadata=lambda: [(TICKET_KEY, cluster.of("a").to("own"))])
+    server = SimpleNamespace(invocation_metadata=lambda: [(TICKET_KEY, cluster.of("a").ticket_for("own"))])
     assert await cluster.check.standing(server, needs_ticket=True) is PeerStatus.YES

@@ -94,7 +94,7 @@ def test_a_child_that_somebody_ended_has_found_nothing(
 async def test_a_server_goes_on_when_the_check_beside_it_is_killed(
     directory: Path, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(check, "WALKED_FIRST_BYTES", 1000)
+    monkeypatch.setattr(check, "MAX_CHECK_BEFORE_START_BYTES", 1000)
     waits = tmp_path / "python"
     waits.write_text(f"#!/bin/sh\necho {check.OPENED}\nexec sleep 60\n")
     waits.chmod(0o700)
@@ -147,7 +147,7 @@ def test_the_role_does_not_open_a_corrupt_store(directory: Path) -> None:
 async def test_a_large_log_is_walked_while_the_server_runs_which_ends_at_what_is_found(
     directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(check, "WALKED_FIRST_BYTES", 1000)
+    monkeypatch.setattr(check, "MAX_CHECK_BEFORE_START_BYTES", 1000)
     flip_a_bit_of_an_entry(directory)
     with pytest.raises(ExceptionGroup) as failure:
         await asyncio.wait_for(role_on(directory).run(), 60)

@@ -119,7 +119,7 @@ def test_a_full_disk_refuses_before_the_journal_has_it(directory: Path, monkeypa
     store = DiskStore(directory)
     store.perform([Write(1, entries=entries(7, 8))])
     with monkeypatch.context() as full:
-        full.setattr(store._tree, "free_bytes", lambda: 1000)
+        full.setattr(store._lmdb, "free_bytes", lambda: 1000)
         for data in (b"x", bytes(2 << 20)):
             with pytest.raises(StorageFull):
                 store.perform([Write(2, entries=[entry(8, data=data)])])

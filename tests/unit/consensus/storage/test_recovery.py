@@ -68,7 +68,7 @@ def test_the_list_takes_the_place_of_every_configuration_and_the_rest_stays(surv
         ]
     assert b"".join(survivor.snapshots.read(found.snapshot)) == b"state"
     assert [(entry.index, entry.term) for entry in survivor.store.entries(4, 7)] == [(4, 2), (5, 2), (6, 2)]
-    assert survivor.store._tree.verify() == 3
+    assert survivor.store._lmdb.verify() == 3
 
 
 def test_the_list_is_read_however_it_was_saved_and_however_the_ids_are_spelt(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from rostra.consensus.core.model import Entry, HardState, SnapshotMeta, Write
 from rostra.consensus.storage.check import SNAPSHOTS, check_here
 from rostra.consensus.storage.lmdb_store import LmdbStore
 from rostra.consensus.storage.snapshot_files import SnapshotFiles
-from rostra.consensus.storage.snapshots import LEFT_FREE_BYTES, FileSnapshots
+from rostra.consensus.storage.snapshots import MIN_FREE_BYTES, FileSnapshots
 from rostra.consensus.storage.storage import StorageDamaged, StorageFull
 from rostra.errors import Unavailable
 
@@ -144,7 +144,7 @@ async def test_a_file_that_cannot_grow_leaves_nothing_behind_although_it_cannot_
 
 
 async def test_a_snapshot_does_not_use_the_space_reserved_for_the_log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "fstatvfs", lambda _: SimpleNamespace(f_bavail=LEFT_FREE_BYTES // 4096 + 1, f_frsize=4096))
+    monkeypatch.setattr(os, "fstatvfs", lambda _: SimpleNamespace(f_bavail=MIN_FREE_BYTES // 4096 + 1, f_frsize=4096))
     files = SnapshotFiles(FileSnapshots(tmp_path))
     writer = await files.open_for_receiving(NEW, len(DATA))
     await files.write(writer, bytes(4096))

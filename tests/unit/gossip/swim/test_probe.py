@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from rostra.consensus.service.fitness import DEAF_PROBES
+from rostra.consensus.service.fitness import ISOLATION_PROBES
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.membership import Membership, Node, NodeState
@@ -255,7 +255,7 @@ class TestForOthers:
 def test_a_member_that_is_cut_off_counts_unanswered_probes_before_it_takes_anybody_for_dead(peers: int) -> None:
     """A leader on etcd relies on this."""
     bench, now = Bench(peers), 0.0
-    while bench.prober.unanswered < DEAF_PROBES:
+    while bench.prober.unanswered < ISOLATION_PROBES:
         assert not any(node.state.is_gone for node in bench.membership.nodes.values())
         outputs = bench.prober.tick(now)
         bench.membership.expire(now)
@@ -276,4 +276,4 @@ def test_a_server_that_survives_a_mass_failure_with_another_server_is_not_isolat
                     bench.prober.on_nack(Nack(sequence=request.sequence))
                 else:
                     bench.prober.on_ack(Ack(sequence=request.sequence), step / 2)
-        assert bench.prober.unanswered < DEAF_PROBES
+        assert bench.prober.unanswered < ISOLATION_PROBES

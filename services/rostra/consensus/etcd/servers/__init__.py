@@ -2,5 +2,5 @@
 
 ``pool``      the other servers as gossip shows them
 ``contacts``  whether this server can reach them, which it must in order to lead
-``entrance``  keeps a server from using the log of another cluster
+``cluster_guard``  keeps a server from using the log of another cluster
 """

@@ -15,16 +15,16 @@ from typing import Final, TypeAlias
 
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.keys import Server
-from rostra.consensus.etcd.servers.pool import Pool, Sight
+from rostra.consensus.etcd.servers.pool import Pool, PoolState
 from rostra.consensus.etcd.state import State
 from rostra.errors import NotLeader, RostraError
 from rostra.v1 import consensus_pb2
 
 ROUND_S: Final = 1.0
 """Interval of the polling rounds, and the timeout for each response."""
-PATIENCE_S: Final = 3.0
+DEBOUNCE_S: Final = 3.0
 """How long a changed result must persist before it counts. It is longer than the lease of a server that has died."""
-AGAIN_S: Final = 0.1
+RETRY_S: Final = 0.1
 """Pause between two rounds while commands are waiting for a successful one."""
 
 GetStatus: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
@@ -32,7 +32,7 @@ Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
 """The responses of one round, by process ID. Each says which servers the responder has met, and which it cannot reach."""
 
 
-def isolation(own: str, others: Sequence[Server], responses: Responses, sight: Sight) -> str:
+def isolation_reason(own: str, others: Sequence[Server], responses: Responses, pool_state: PoolState) -> str:
     """Returns the reason why the process ``own`` must not act as the leader, or an empty string if it may.
 
     It must reach a majority of the servers, as with Raft. Exactly half is enough if most gossip members are on its side of the partition
@@ -40,40 +40,40 @@ def isolation(own: str, others: Sequence[Server], responses: Responses, sight: S
     """
     if not others:
         return ""
-    if sight.is_deaf:
+    if pool_state.is_isolated:
         return "no member answers its gossip"
-    reasons = {server: reason for server in others if (reason := _why_unreached(own, server, responses, sight))}
+    reasons = {server: reason for server in others if (reason := _why_unreached(own, server, responses, pool_state))}
     half = (len(others) + 1) / 2
-    is_preferred = sight.has_most and not any(server.node_id in sight.alive for server in reasons)
+    is_preferred = pool_state.has_majority and not any(server.node_id in pool_state.alive for server in reasons)
     if len(reasons) < half or (len(reasons) == half and is_preferred):
         return ""
     return "; ".join(f"{server.name} at {server.address} {reason}" for server, reason in reasons.items())
 
 
-def _why_unreached(own: str, server: Server, responses: Responses, sight: Sight) -> str:
+def _why_unreached(own: str, server: Server, responses: Responses, pool_state: PoolState) -> str:
     if server.process not in responses:
         return "does not answer"
     if own in responses[server.process].silent:
         return "gets no answer from this server"
-    return "" if server.node_id in sight.alive or server.node_id in sight.left else "is not alive in gossip"
+    return "" if server.node_id in pool_state.alive or server.node_id in pool_state.left else "is not alive in gossip"
 
 
-class Steady:
-    """A boolean that changes only after the polling rounds have contradicted it for ``PATIENCE_S``. One round is never enough, because this
+class DebouncedFlag:
+    """A boolean that changes only after the polling rounds have contradicted it for ``DEBOUNCE_S``. One round is never enough, because this
     process may have been paused during it."""
 
     def __init__(self) -> None:
-        self.holds = False
+        self.is_set = False
         self._contradicted_since: float | None = None
 
-    def take(self, started: float, now: float, *, found: bool) -> None:
+    def update(self, started: float, now: float, *, observed: bool) -> None:
         """Records the result of a round that started at ``started``."""
-        if found is self.holds:
+        if observed is self.is_set:
             self._contradicted_since = None
         elif self._contradicted_since is None:
             self._contradicted_since = started
-        elif now - self._contradicted_since >= PATIENCE_S:
-            self.holds, self._contradicted_since = found, None
+        elif now - self._contradicted_since >= DEBOUNCE_S:
+            self.is_set, self._contradicted_since = observed, None
 
 
 class Contacts:
@@ -87,8 +87,8 @@ class Contacts:
         self._state = state
         self._pool = pool
         self._get_status = get_status
-        self._isolated = Steady()
-        self._lost: dict[str, Steady] = {}
+        self._isolated = DebouncedFlag()
+        self._lost: dict[str, DebouncedFlag] = {}
         """For each process that was polled in the last round, whether it has stopped responding."""
         self._confirming = asyncio.Lock()
         self._confirmed_from = -math.inf
@@ -100,19 +100,21 @@ class Contacts:
         return [server for server in self._state.servers.values() if server.node_id != self._state.id.node_id]
 
     @property
-    def is_cut_off(self) -> bool:
-        """Whether this server has been isolated for at least ``PATIENCE_S``."""
-        return self._isolated.holds
+    def is_partitioned(self) -> bool:
+        """Whether this server has been isolated for at least ``DEBOUNCE_S``."""
+        return self._isolated.is_set
 
     def has_lost(self, process: str) -> bool:
-        """Whether that server has not responded for at least ``PATIENCE_S``."""
-        return process in self._lost and self._lost[process].holds and process not in self.responses
+        """Whether that server has not responded for at least ``DEBOUNCE_S``."""
+        return process in self._lost and self._lost[process].is_set and process not in self.responses
 
     def describe(self) -> consensus_pb2.ServerContacts:
         """Returns this server's response to a poll: the servers that it has met, those that it cannot reach, and whether it is still
         joining."""
-        sight = self._pool.sight
-        return consensus_pb2.ServerContacts(silent=self._lost.keys() - self.responses.keys(), met=sight.met, joining=sight.is_joining)
+        pool_state = self._pool.pool_state
+        return consensus_pb2.ServerContacts(
+            silent=self._lost.keys() - self.responses.keys(), met=pool_state.met, joining=pool_state.is_joining
+        )
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -120,12 +122,12 @@ class Contacts:
         while True:
             started, polled = clock(), self.others
             self.responses = responses = await self._round(polled)
-            self._lost = {server.process: self._lost.get(server.process) or Steady() for server in polled}
+            self._lost = {server.process: self._lost.get(server.process) or DebouncedFlag() for server in polled}
             for process, lost in self._lost.items():
-                lost.take(started, clock(), found=process not in responses)
+                lost.update(started, clock(), observed=process not in responses)
             others = [server for server in self.others if server in polled]  # a server that has just registered was not polled
             self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
-            self._isolated.take(started, clock(), found=bool(self.reason))
+            self._isolated.update(started, clock(), observed=bool(self.reason))
             await asyncio.sleep(started + ROUND_S - clock())
 
     async def confirm(self, leads: Callable[[], bool]) -> None:
@@ -139,14 +141,14 @@ class Contacts:
                     return
                 started = clock()
                 responses = await self._round(self.others, is_enough=lambda so_far: not self._isolation(self.others, so_far))
-                if self.is_cut_off or self._isolation(self.others, responses):
-                    await asyncio.sleep(AGAIN_S)
+                if self.is_partitioned or self._isolation(self.others, responses):
+                    await asyncio.sleep(RETRY_S)
                 else:
                     self._confirmed_from, called_at = started, -math.inf
             raise NotLeader
 
     def _isolation(self, others: Sequence[Server], responses: Responses) -> str:
-        return isolation(self._state.id.store_id, others, responses, self._pool.sight)
+        return isolation_reason(self._state.id.store_id, others, responses, self._pool.pool_state)
 
     async def _round(self, servers: Collection[Server], is_enough: Callable[[Responses], bool] = lambda _: False) -> Responses:
         """Polls gossip and all servers concurrently. Returns early once ``is_enough`` accepts the responses, so that a hanging server

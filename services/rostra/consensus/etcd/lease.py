@@ -24,7 +24,7 @@ from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Leader, Server, decode_record, encode_record
 from rostra.consensus.etcd.methods import delete, get, is_unchanged, put, transaction
-from rostra.consensus.etcd.servers.entrance import Entrance
+from rostra.consensus.etcd.servers.cluster_guard import ClusterGuard
 from rostra.consensus.etcd.write import Writer
 from rostra.errors import Conflict, RostraError
 from rostra.etcd import wire_pb2
@@ -34,19 +34,19 @@ log = logging.getLogger("rostra.consensus")
 LEASE_S: Final = 2
 """The shortest lease that etcd grants with its usual settings."""
 KEEP_ALIVE_S: Final = LEASE_S / 4
-DUPLICATE_S: Final = 10.0
+DUPLICATE_ID_LIMIT_S: Final = 10.0
 """How long another process may hold this node's key before that counts as a duplicate node ID. The key of a killed process is deleted when
 its lease expires."""
 
-ABSTAINS_S: Final = 3.0
+ABSTAIN_S: Final = 3.0
 """A leader that has resigned does not campaign for this long."""
-LEAVE_S: Final = 0.5
-REFUSED_S: Final = 1.0
+REVOKE_TIMEOUT_S: Final = 0.5
+REFUSED_RETRY_S: Final = 1.0
 """Pause after etcd has refused the user. Each login costs etcd a password hash."""
 
 
-class Office:
-    """Keeps the lease while ``run`` is running. ``may_stand`` returns whether this server is currently fit to lead."""
+class LeaseHolder:
+    """Keeps the lease while ``run`` is running. ``may_campaign`` returns whether this server is currently fit to lead."""
 
     def __init__(
         self,
@@ -54,8 +54,8 @@ class Office:
         follower: Follower,
         writer: Writer,
         access: Access,
-        entrance: Entrance,
-        may_stand: Callable[[], bool],
+        cluster_guard: ClusterGuard,
+        may_campaign: Callable[[], bool],
         rng: random.Random,
     ) -> None:
         self.own = own
@@ -63,8 +63,8 @@ class Office:
         self._state = follower.state
         self._writer = writer
         self._access = access
-        self._entrance = entrance
-        self._may_stand = may_stand
+        self._cluster_guard = cluster_guard
+        self._may_campaign = may_campaign
         self._back_off = BackOff(rng)
         self._lease = 0
         self._held_until = -math.inf
@@ -89,15 +89,15 @@ class Office:
         try:
             while True:
                 try:
-                    await self._follower.caught_up()
-                    await self._wait_at_entrance()
+                    await self._follower.wait_until_caught_up()
+                    await self._wait_until_may_register()
                     self._lease = await self._access.lease_grant(LEASE_S)
-                    present = [] if self._is_removed else await self._register()
+                    other_servers = [] if self._is_removed else await self._register()
                     self._problem = self._access.refusal = ""
-                    if self._state.is_admitted or not present or self._entrance.has_met(present):
+                    if self._state.is_admitted or not other_servers or self._cluster_guard.has_met(other_servers):
                         self._admit()
                         await self._hold()
-                    await self._leave()
+                    await self._revoke_lease()
                 except Conflict:
                     raise
                 except RostraError as error:
@@ -105,22 +105,22 @@ class Office:
                     if isinstance(error, OutOfSpace):
                         self._admit()  # the log can still be read
                     elif isinstance(error, Forbidden):
-                        await asyncio.sleep(REFUSED_S)
+                        await asyncio.sleep(REFUSED_RETRY_S)
                 await asyncio.sleep(self._back_off.next_delay_s())
         finally:
-            await self._leave()
+            await self._revoke_lease()
 
-    async def _wait_at_entrance(self) -> None:
+    async def _wait_until_may_register(self) -> None:
         """Waits until this server may register, which requires that the log does not belong to another cluster.
 
         Also admits the server (lets it use the log) if it has met one of the log's servers. If the log has no other server, or has one with
         this node's ID, admission waits for ``_register``. Only that proves that this server is the first one, and not a copy.
         """
-        state, entrance = self._state, self._entrance
-        while not state.is_admitted and not entrance.is_open:
-            await entrance.changes_within(KEEP_ALIVE_S)
+        state, guard = self._state, self._cluster_guard
+        while not state.is_admitted and not guard.may_use_log:
+            await guard.wait_for_change(KEEP_ALIVE_S)
             await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd responds
-        if self.own.node_id not in state.servers and entrance.has_met(state.servers.values()):
+        if self.own.node_id not in state.servers and guard.has_met(state.servers.values()):
             self._admit()
 
     def _admit(self) -> None:
@@ -130,9 +130,9 @@ class Office:
     async def _hold(self) -> None:
         """Renews the lease and campaigns, until the lease expires or must be given up."""
         async with asyncio.TaskGroup() as tasks:
-            standing = tasks.create_task(self._stand_when_vacant(), name="etcd: elections")
-            await self._keep()
-            standing.cancel()
+            campaigning = tasks.create_task(self._campaign_when_leaderless(), name="etcd: elections")
+            await self._renew_lease()
+            campaigning.cancel()
 
     def _report(self, message: str, error: RostraError) -> None:
         """Logs a problem once, however often it repeats."""
@@ -146,20 +146,20 @@ class Office:
         clock, keys = asyncio.get_running_loop().time, self._state.keys
         key, servers = keys.server(self.own.node_id), get(keys.servers_start, keys.servers_end)
         write = put(key, encode_record(self.own), lease=self._lease)
-        until, replaced = clock() + DUPLICATE_S, 0
+        until, replaced = clock() + DUPLICATE_ID_LIMIT_S, 0
         while True:
             response = await self._access.txn(transaction([is_unchanged(key, replaced)], [servers, write], [servers]))
             kvs = response.responses[0].response_range.kvs
-            found, present = [kv for kv in kvs if kv.key == key], _servers_in(kv for kv in kvs if kv.key != key)
+            found, other_servers = [kv for kv in kvs if kv.key == key], _servers_in(kv for kv in kvs if kv.key != key)
             if response.succeeded:
-                return present
+                return other_servers
             if not found:
                 replaced = 0
                 continue
             other = decode_record(found[0], Server)
             if other.process == self.own.process:
                 if found[0].lease == self._lease:
-                    return present  # an earlier attempt succeeded, but its response was lost
+                    return other_servers  # an earlier attempt succeeded, but its response was lost
                 replaced = found[0].mod_revision  # the key is bound to an earlier lease, and would expire with it
                 continue
             if clock() > until:
@@ -169,7 +169,7 @@ class Office:
                 )
             await asyncio.sleep(KEEP_ALIVE_S)
 
-    async def _keep(self) -> None:
+    async def _renew_lease(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
             started = clock()
@@ -182,7 +182,7 @@ class Office:
             if not left_s:
                 log.warning("the lease in etcd has ended")
                 return
-            if reason := self._why_useless():
+            if reason := self._why_cannot_write():
                 log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
                 return
             self._held_until = started + left_s
@@ -194,7 +194,7 @@ class Office:
                     await self.resign()
             await asyncio.sleep(KEEP_ALIVE_S)
 
-    def _why_useless(self) -> str:
+    def _why_cannot_write(self) -> str:
         if self._state.is_restored:
             return "etcd no longer has this server's log"
         return self._access.refusal or ("etcd renews the lease, but answers no call about keys" if self._access.is_stuck else "")
@@ -212,17 +212,17 @@ class Office:
                 log.warning("this server was removed from the cluster")
                 self._is_removed = True
 
-    async def _stand_when_vacant(self) -> None:
+    async def _campaign_when_leaderless(self) -> None:
         while True:
             self._changed.clear()
             if (
                 self._state.leader is None
                 and not self._is_removed
-                and self._may_stand()
+                and self._may_campaign()
                 and asyncio.get_running_loop().time() >= self._abstains_until
             ):
                 try:
-                    if await self._writer.stand(self._as_leader, self._lease):
+                    if await self._writer.campaign(self._leader_record, self._lease):
                         self._problem = ""
                 except RostraError as error:
                     self._report("election failed", error)
@@ -231,25 +231,25 @@ class Office:
                 async with asyncio.timeout(KEEP_ALIVE_S):
                     await self._changed.wait()
 
-    def _as_leader(self, term: int) -> bytes:
+    def _leader_record(self, term: int) -> bytes:
         own = self.own
         return encode_record(Leader(term, own.node_id, own.process, own.name, own.address))
 
     async def resign(self) -> None:
         """Gives up leadership, and leaves the next election to the others."""
-        self._abstains_until = asyncio.get_running_loop().time() + ABSTAINS_S
+        self._abstains_until = asyncio.get_running_loop().time() + ABSTAIN_S
         keys = self._state.keys
         if self._state.leader is not None and self._state.leader.process == self.own.process:
             await self._access.txn(transaction([is_unchanged(keys.leader, self._state.leader_revision)], [delete(keys.leader)]))
 
-    async def _leave(self) -> None:
+    async def _revoke_lease(self) -> None:
         """Revokes the lease, so that the other servers need not wait for it to expire. A failure is harmless."""
         self._held_until = -math.inf
         lease, self._lease = self._lease, 0
         if lease:
             with contextlib.suppress(RostraError, TimeoutError):
-                async with asyncio.timeout(LEAVE_S):
-                    await self._access.lease_revoke(lease, within_s=LEAVE_S)
+                async with asyncio.timeout(REVOKE_TIMEOUT_S):
+                    await self._access.lease_revoke(lease, within_s=REVOKE_TIMEOUT_S)
 
 
 def _servers_in(kvs: Iterable[wire_pb2.KeyValue]) -> list[Server]:

@@ -25,7 +25,7 @@ from rostra.errors import Unavailable
 from rostra.version import COMMAND_LEVEL
 
 
-class Visitor:
+class StartupClient:
     """A client of the log in etcd that is not a cluster member. ``read`` and ``append`` work only while ``run`` is running. The methods
     raise the errors of ``Access``."""
 
@@ -51,7 +51,7 @@ class Visitor:
 
     async def read(self, within_s: float) -> AsyncIterator[AttachEvent]:
         """Yields the newest snapshot, if there is one, and then all later entries."""
-        await self._follower.caught_up()
+        await self._follower.wait_until_caught_up()
         if not await self._follower.read_to_end(within_s):
             raise Unavailable("the log in etcd has changed while it was read")
         state = self._state
@@ -67,8 +67,8 @@ class Visitor:
 
     async def append(self, command: bytes, *, level: int, after_index: int) -> None:
         """Appends the command only if the log still ends at ``after_index``. The caller must read the log to learn the outcome."""
-        state, held = self._state, self._state.log
+        state, local_log = self._state, self._state.log
         await raise_level(state, self._access, level, COMMAND_LEVEL)
-        if state.is_current and held.last_index == after_index:
-            batch = next_batch(held, secrets.token_bytes(NONCE_BYTES), [command], state.level, held.last_time_ns, time.time_ns())
-            await self._access.txn(append_request(state.keys, held, batch))
+        if state.is_current and local_log.last_index == after_index:
+            batch = next_batch(local_log, secrets.token_bytes(NONCE_BYTES), [command], state.level, local_log.last_time_ns, time.time_ns())
+            await self._access.txn(append_request(state.keys, local_log, batch))
