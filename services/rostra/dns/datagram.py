@@ -15,7 +15,7 @@ from typing import Any, Final
 from rostra.common.system import IP_PKTINFO, PKTINFO_LOCAL_ADDRESS
 from rostra.dns import metrics
 from rostra.dns.core.wire import Transport
-from rostra.dns.rate_limit import Ruling
+from rostra.dns.rate_limit import RateLimitAction
 from rostra.dns.responder import Responder
 
 BURST: Final = 64
@@ -38,7 +38,7 @@ class DatagramListener:
         self._responder = responder
         self._socket = udp
         self._loop = asyncio.get_running_loop()
-        self._crowded = False
+        self._is_busy = False
         """Whether the last read found several messages. If so, responses reuse cached record orders instead of shuffling each time."""
         self._responses: list[tuple[bytes, Address, Ancillary | None]] = []
         udp.setblocking(False)
@@ -58,8 +58,8 @@ class DatagramListener:
 
     def _read(self) -> None:
         self._responder.freshness.update()
-        taken, source, responses = 0, None, self._responses
-        while taken < BURST:
+        received, source, responses = 0, None, self._responses
+        while received < BURST:
             try:
                 if self._is_wildcard:
                     message, ancillary, _, client = self._socket.recvmsg(MAX_QUERY_BYTES, _ANCILLARY)
@@ -68,19 +68,22 @@ class DatagramListener:
                     message, client = self._socket.recvfrom(MAX_QUERY_BYTES)
             except OSError:
                 break
-            taken += 1
-            if response := self._take(message, client, source):
+            received += 1
+            if response := self._handle(message, client, source):
                 responses.append((response, client, source))
-        self._crowded = taken > 1
+        self._is_busy = received > 1
         self._send_all()
 
-    def _take(self, message: bytes, client: Address, source: Ancillary | None) -> bytes | None:
+    def _handle(self, message: bytes, client: Address, source: Ancillary | None) -> bytes | None:
         """Handles one query, and returns the response if it is ready now."""
         responder = self._responder
-        if responder.rate_limit is not None and (ruling := responder.rate_limit.rule(client[0], self._loop.time())) is not Ruling.ANSWER:
+        if (
+            responder.rate_limit is not None
+            and (ruling := responder.rate_limit.decide(client[0], self._loop.time())) is not RateLimitAction.ANSWER
+        ):
             metrics.RATE_LIMITED.inc()
-            return responder.core.truncated(message) if ruling is Ruling.SLIP else None
-        outcome = responder.try_respond(message, Transport.UDP, client[0], alone=not self._crowded)
+            return responder.core.truncated(message) if ruling is RateLimitAction.SLIP else None
+        outcome = responder.try_respond(message, Transport.UDP, client[0], reshuffle=not self._is_busy)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
         responder.defer(outcome, message, Transport.UDP, client[0], partial(self._send_soon, client, source))

@@ -23,7 +23,7 @@ log = logging.getLogger("rostra.dns")
 
 _HANDSHAKE_TIMEOUT_S: Final = 5.0
 _ANY_PORT_TRIES: Final = 16
-HAND_OVER_S: Final = 3.0
+DRAIN_TIMEOUT_S: Final = 3.0
 """How long this process keeps serving its open queries and connections after another process has taken over the ports."""
 _POLL_INTERVAL_S: Final = 0.1
 
@@ -43,7 +43,7 @@ class Driver:
         self._ports = ports
         self._unserved: list[tuple[socket.socket, ssl.SSLContext | None]] = []
         self._is_serving = False
-        self._taken = TakenPorts()
+        self._taken_ports = TakenPorts()
 
     async def start(self) -> None:
         """Opens all sockets. If a required port is in use, raises ``RostraError`` with its address and port, and leaves no socket open.
@@ -77,13 +77,13 @@ class Driver:
         """If another process shares the ports, stops receiving queries and finishes those that are in progress."""
         if not self._ports.is_shared():
             return
-        await self._taken.close()
+        await self._taken_ports.close()
         self._paths = []
         for listener in self._datagram_listeners:
             listener.stop_reading()
         await asyncio.gather(*(server.finish() for server in self._servers))
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HAND_OVER_S):
+            async with asyncio.timeout(DRAIN_TIMEOUT_S):
                 while self._responder.pending or self._connections.open:
                     await asyncio.sleep(_POLL_INTERVAL_S)
                     for connection in tuple(self._connections.open):
@@ -91,7 +91,7 @@ class Driver:
 
     async def stop(self) -> None:
         """Closes every socket and aborts all connections."""
-        await self._taken.close()
+        await self._taken_ports.close()
         while self._unserved:
             self._unserved.pop()[0].close()
         for listener in self._datagram_listeners:
@@ -111,9 +111,9 @@ class Driver:
         except AddressTaken as error:
             if not settings.is_port_optional:
                 raise
-            self._taken.open_when_free(error, partial(self._is_free, address), partial(self._listen_plain, address))
+            self._taken_ports.open_when_free(error, partial(self._is_free, address), partial(self._listen_plain, address))
         else:
-            self._taken.note_open()
+            self._taken_ports.note_open()
         if settings.tls is not None:
             secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.shares_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
@@ -134,13 +134,13 @@ class Driver:
         if self._is_serving:
             self.serve()
 
-    def _add(self, opened: socket.socket, listener: str, tls: ssl.SSLContext | None = None) -> None:
+    def _add(self, opened: socket.socket, port_name: str, tls: ssl.SSLContext | None = None) -> None:
         """Adds a socket. For ``0.0.0.0``, also adds the matching IPv6 socket."""
         settings, (address, port) = self._responder.settings, opened.getsockname()[:2]
         self._unserved.append((opened, tls))
         if address != ALL_IPV4:
             return
-        if implied := self._ports.implied_port(listener, settings.addresses, port, opened.type, reuse_port=settings.shares_port):
+        if implied := self._ports.implied_port(port_name, settings.addresses, port, opened.type, reuse_port=settings.shares_port):
             self._unserved.append((implied, tls))
 
     def _listen_on_path(self, path: str) -> None:

@@ -17,7 +17,7 @@ from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind, instance_key
-from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_resolvable, explain, is_askable
+from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_resolvable, explain, has_dns_name
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.responder import Responder, render
 from rostra.errors import Busy, NoPath, PermissionDenied, Timeout, Unavailable
@@ -28,7 +28,7 @@ InstanceName: TypeAlias = tuple[str, str]
 """Node name and service ID."""
 
 
-class Explained(Struct, frozen=True):
+class ServiceExplanation(Struct, frozen=True):
     """The explanations for the instances of a service. ``name`` is its DNS name, or empty if it has none. ``answered`` counts all instances
     that answers can contain, not only the requested ones."""
 
@@ -38,7 +38,7 @@ class Explained(Struct, frozen=True):
     answered: int = 0
 
 
-_NOTHING: Final = Explained()
+_NOTHING: Final = ServiceExplanation()
 
 
 class DatacenterReaders(Protocol):
@@ -56,16 +56,16 @@ class DatacenterReaders(Protocol):
 class Readers(Struct, frozen=True):
     """The readers for the views of this datacenter and, if they can be reached, of the other datacenters."""
 
-    here: Reader
-    elsewhere: DatacenterReaders | None = None
+    local: Reader
+    remote: DatacenterReaders | None = None
 
     def of(self, datacenter: str) -> Reader:
         """Returns the reader for a datacenter, or for this one if the name is empty. Raises ``NoPath``."""
         if not datacenter:
-            return self.here
-        if self.elsewhere is None:
+            return self.local
+        if self.remote is None:
             raise NoPath
-        return self.elsewhere.reach(datacenter)
+        return self.remote.reach(datacenter)
 
 
 class Explainer:
@@ -80,11 +80,11 @@ class Explainer:
         self._responder_for = responder_for
         self._for_answers = for_answers
         self._for_callers = for_callers
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         """Allows one explanation at a time. A page of the web console requests up to 50, and each would take time in every iteration of the
         event loop."""
 
-    async def explain(self, service: str, instances: Sequence[InstanceName] = (), datacenter: str = "") -> Explained:
+    async def explain(self, service: str, instances: Sequence[InstanceName] = (), datacenter: str = "") -> ServiceExplanation:
         """Explains ``instances``, or all of them. An instance that does not exist here is missing in the result. Raises ``RostraError`` if
         the views cannot be read."""
         if datacenter.lower() == self._responder.settings.datacenter.lower():
@@ -93,25 +93,27 @@ class Explainer:
         reader, settings, zone = self._for_callers.of(datacenter), responder.settings, responder.core.zones[0]
         name = service.lower()
         topic = Topic(TopicKind.SERVICE, name)
-        (seen,) = await _read(reader, topic, settings=settings)
-        if not len(seen):
+        (visible,) = await _read(reader, topic, settings=settings)
+        if not len(visible):
             return _NOTHING
         try:
             (view,) = await _read(self._for_answers.of(datacenter), topic, settings=settings)
         except PermissionDenied:  # the agent's token for DNS is unknown, not that of the caller
             view = View(topic)
-        async with self._turn:
+        async with self._lock:
             await render((view,), zone.instance)
-            count_resolvable(view, zone, seen)
+            count_resolvable(view, zone, visible)
             await asyncio.sleep(0)  # for thousands of instances, both this and the first explanation take some milliseconds
-            if len(view) and not is_askable(service, settings.datacenter):
-                return Explained([(each, NO_NAME) for each, _ in _find(seen, instances)])
+            if len(view) and not has_dns_name(service, settings.datacenter):
+                return ServiceExplanation([(each, NO_NAME) for each, _ in _find(visible, instances)])
             found = []
-            async for each, key in in_slices(_find(seen, instances)):
+            async for each, key in in_slices(_find(visible, instances)):
                 known = view.get(key)
                 found.append((each, HIDDEN if known is None else explain(known, view, zone, settings)))
             labels = (name, "service", datacenter, settings.domain.strip("."))
-            return Explained(found, ".".join(filter(None, labels)).lower(), zone.service_ttl_s(name), count_resolvable(view, zone, seen))
+            return ServiceExplanation(
+                found, ".".join(filter(None, labels)).lower(), zone.service_ttl_s(name), count_resolvable(view, zone, visible)
+            )
 
 
 async def _read(reader: Reader, *topics: Topic, settings: DnsSettings) -> Sequence[View]:
@@ -123,8 +125,8 @@ async def _read(reader: Reader, *topics: Topic, settings: DnsSettings) -> Sequen
     return (await reader.read(topics, Consistency.STALE, timeout_s=settings.view_timeout_s)).views
 
 
-def _find(seen: View, instances: Sequence[InstanceName]) -> list[tuple[InstanceName, str]]:
+def _find(visible: View, instances: Sequence[InstanceName]) -> list[tuple[InstanceName, str]]:
     """Returns those of the instances that exist in a view, or all if ``instances`` is empty, with the keys of their entries."""
-    entries = [seen.get(instance_key(*each)) for each in instances] if instances else seen.entries()
+    entries = [visible.get(instance_key(*each)) for each in instances] if instances else visible.entries()
     values = [(entry.value, entry.key) for entry in entries if entry is not None]
     return [((value.node.name, value.service.id), key) for value, key in values if isinstance(value, ServiceInstance)]

@@ -23,15 +23,15 @@ class Freshness:
     """The freshness of the views.
 
     ``caught_up`` is true once the catalog behind the views has been as fresh as the leader, so that a name without an entry really does not
-    exist. ``cut_off`` is true while no leader is known. ``epoch`` increases whenever a view may have changed.
+    exist. ``is_leaderless`` is true while no leader is known. ``epoch`` increases whenever a view may have changed.
     """
 
     def __init__(self, reader: Reader, clock: Callable[[], float]) -> None:
         self.caught_up = False
-        self.cut_off = False
+        self.is_leaderless = False
         self.may_be_stale = False
         self.epoch = 1
-        self.turn = 0
+        self.update_count = 0
         """Counts the calls of ``update``."""
         self.now = clock()
         """The time of the last ``update``."""
@@ -52,7 +52,7 @@ class Freshness:
 
     def update(self) -> None:
         """Updates all fields. Call it before handling messages; the fields are then valid until the next await."""
-        self.turn += 1
+        self.update_count += 1
         changes = self._reader.changes
         self.now = now = self._clock()
         if changes == self._changes and now < self._renew_at:
@@ -61,10 +61,10 @@ class Freshness:
         self.epoch += 1
         contact, settings = self._reader.contact, self._settings
         self.caught_up = self.caught_up or contact.caught_up
-        self.cut_off = not contact.known_leader
-        self.may_be_stale = settings.allow_stale and self.is_young(contact)
+        self.is_leaderless = not contact.known_leader
+        self.may_be_stale = settings.allow_stale and self.is_within_max_stale(contact)
 
-    def is_young(self, contact: Contact) -> bool:
+    def is_within_max_stale(self, contact: Contact) -> bool:
         """Whether the server's last contact with the leader is within ``max_stale``."""
         limit_s = self._settings.max_stale_s
         return limit_s >= TEN_YEARS_S or contact.last_contact_ms <= limit_s * 1000

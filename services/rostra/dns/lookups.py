@@ -13,7 +13,7 @@ from rostra.dns.core.wire import OPTION_EXTENDED_ERROR, RRType, Transport, pack_
 from rostra.dns.responder import Responder
 
 _NO_CLIENT: Final = "0.0.0.0"  # noqa: S104 - an address that is in no network that may use recursors
-_SIZE: Final = 1232
+_EDNS_SIZE: Final = 1232
 """A larger response would only take longer to parse."""
 
 
@@ -50,7 +50,7 @@ class Lookups(DnsLookups):
         return result
 
     async def _query(self, labels: tuple[bytes, ...], qtype: int) -> DnsResult:
-        question = dnslib.DNSRecord(q=dnslib.DNSQuestion(dnslib.DNSLabel(labels), qtype), ar=[dnslib.EDNS0(udp_len=_SIZE)])
+        question = dnslib.DNSRecord(q=dnslib.DNSQuestion(dnslib.DNSLabel(labels), qtype), ar=[dnslib.EDNS0(udp_len=_EDNS_SIZE)])
         message = await self._responder.respond(bytes(question.pack()), Transport.UDP, _NO_CLIENT)
         if message is None:
             return DnsResult("FORMERR")

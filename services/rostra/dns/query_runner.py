@@ -11,7 +11,7 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.queries import QueryClient, QuerySource
 from rostra.common.rpc.caller import acting_for
 from rostra.common.text.durations import parse_duration
-from rostra.dns.core.found_queries import FoundQuery
+from rostra.dns.core.query_results import PreparedQueryResult
 from rostra.dns.core.settings import DnsSettings
 from rostra.errors import BadRequest, NotFound, RostraError, Timeout
 
@@ -30,9 +30,9 @@ class QueryRunner:
         self._queries = queries
         self._node = node
         self._token = token
-        self._running: dict[tuple[str, str, str], asyncio.Future[FoundQuery | None]] = {}
+        self._running: dict[tuple[str, str, str], asyncio.Future[PreparedQueryResult | None]] = {}
 
-    async def run(self, query: str, client: str, settings: DnsSettings, *, may_be_stale: bool) -> FoundQuery | None:
+    async def run(self, query: str, client: str, settings: DnsSettings, *, may_be_stale: bool) -> PreparedQueryResult | None:
         """Executes a prepared query in the datacenter of ``settings``, and returns its result, or None if there is no such query.
 
         ``client`` is the address of the DNS client. Unless ``may_be_stale`` is set, the result is as fresh as the leader. Raises
@@ -44,9 +44,9 @@ class QueryRunner:
             await asyncio.wait((running,))
             if not running.cancelled():
                 return running.result()
-        return await self._lead(key, may_be_stale)
+        return await self._execute_shared(key, may_be_stale)
 
-    async def _lead(self, key: tuple[str, str, str], may_be_stale: bool) -> FoundQuery | None:
+    async def _execute_shared(self, key: tuple[str, str, str], may_be_stale: bool) -> PreparedQueryResult | None:
         """Executes the query, and shares the result with the lookups that arrive meanwhile."""
         shared = self._running[key] = asyncio.get_running_loop().create_future()
         try:
@@ -63,14 +63,14 @@ class QueryRunner:
                 del self._running[key]
         return found
 
-    async def _execute(self, datacenter: str, query: str, client: str, may_be_stale: bool) -> FoundQuery | None:
+    async def _execute(self, datacenter: str, query: str, client: str, may_be_stale: bool) -> PreparedQueryResult | None:
         options = ReadOptions(Consistency.STALE if may_be_stale else Consistency.DEFAULT)
-        asker = QuerySource(self._node, client)
+        origin = QuerySource(self._node, client)
         try:
             with acting_for(self._token()):
                 async with asyncio.timeout(TIMEOUT_S):
                     result = await self._queries.of(datacenter).execute(
-                        query, options, source=asker, without_outputs=True, timeout_s=EXECUTION_S
+                        query, options, source=origin, without_outputs=True, timeout_s=EXECUTION_S
                     )
         except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
             return None
@@ -78,4 +78,4 @@ class QueryRunner:
             raise Timeout("the prepared query took too long") from None
         found = result.value
         ttl_s = parse_duration(found.dns_ttl) if found.dns_ttl else None
-        return FoundQuery(found.service, found.datacenter, found.instances, ttl_s, found.sorted)
+        return PreparedQueryResult(found.service, found.datacenter, found.instances, ttl_s, found.sorted)

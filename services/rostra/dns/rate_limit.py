@@ -15,7 +15,7 @@ MAX_NETWORKS: Final = 65_536
 """Maximum number of buckets. When it is reached, all buckets are dropped and start full again."""
 
 
-class Ruling(enum.Enum):
+class RateLimitAction(enum.Enum):
     """What to do with a query. ``SLIP`` means to send an empty response with TC."""
 
     ANSWER = "answer"
@@ -31,7 +31,7 @@ class RateLimit:
         self._buckets: dict[str, tuple[float, float]] = {}
         self._slipped = False
 
-    def rule(self, client: str, now: float) -> Ruling:
+    def decide(self, client: str, now: float) -> RateLimitAction:
         network = network_of(client)
         if len(self._buckets) >= MAX_NETWORKS:
             self._buckets.clear()
@@ -39,10 +39,10 @@ class RateLimit:
         tokens = min(float(self._per_second), tokens + (now - since) * self._per_second)
         if tokens >= 1:
             self._buckets[network] = (tokens - 1, now)
-            return Ruling.ANSWER
+            return RateLimitAction.ANSWER
         self._buckets[network] = (tokens, now)
         self._slipped = not self._slipped
-        return Ruling.SLIP if self._slipped else Ruling.DROP
+        return RateLimitAction.SLIP if self._slipped else RateLimitAction.DROP
 
 
 def network_of(client: str) -> str:

@@ -104,7 +104,7 @@ class Recursor:
         If the server refuses EDNS, or does not respond for half of the time, the query is sent again without EDNS (RFC 6891 section 6.2.2).
         """
         clock = asyncio.get_running_loop().time
-        end = clock() + self._settings.recursor_timeout_s
+        deadline = clock() + self._settings.recursor_timeout_s
         plain = _query(outside, size=0)
         backend = dns.asyncbackend.get_default_backend()
         family = dns.inet.af_for_address(server[0])
@@ -115,10 +115,10 @@ class Recursor:
                 query = _query(outside, size=min(outside.size, _PAYLOAD))
                 query.id = plain.id  # a late response to this query is then valid for the plain one too
                 with contextlib.suppress(dns.exception.Timeout):
-                    response = await _exchange(query, (end - clock()) / 2, udp)
+                    response = await _exchange(query, (deadline - clock()) / 2, udp)
                     if response.rcode() not in _NO_EDNS:
                         return query, response
-            response = await _exchange(plain, end - clock(), udp)
+            response = await _exchange(plain, deadline - clock(), udp)
         if tries_edns and response.edns < 0:
             self._without_edns[server] = clock() + _WITHOUT_EDNS_S
         return plain, response
@@ -161,8 +161,8 @@ async def _exchange(query: dns.message.Message, timeout_s: float, udp: Any) -> d
         response, *_ = await dns.asyncquery.receive_udp(
             udp, expiration=time.time() + timeout_s, ignore_errors=True, raise_on_truncation=True, query=query
         )
-    except dns.message.Truncated as cut:
-        response = cut.message()  # type: ignore[no-untyped-call]
+    except dns.message.Truncated as truncated:
+        response = truncated.message()  # type: ignore[no-untyped-call]
     return response
 
 
@@ -178,7 +178,7 @@ def _merged(outside: OutsideName, response: dns.message.Message) -> Answer:
         answer=outside.answer.answer + _records(response.answer),
         authority=_records(response.authority),
         additional=_records(response.additional),
-        is_cut=bool(response.flags & dns.flags.TC),
+        is_truncated=bool(response.flags & dns.flags.TC),
         is_authentic=bool(response.flags & dns.flags.AD) and not outside.answer.answer,
     )
 

@@ -20,8 +20,8 @@ R = TypeVar("R")
 class RemoteDatacenter(Struct, Generic[R]):
     name: str
     responder: R | None = None
-    turn: int = -1
-    """The value of ``Freshness.turn`` when ``responder`` was looked up. The responder is valid until that value changes."""
+    update_count: int = -1
+    """The value of ``Freshness.update_count`` when ``responder`` was looked up. The responder is valid until that value changes."""
 
 
 class RemoteRoutes(Generic[R]):
@@ -39,9 +39,9 @@ class RemoteRoutes(Generic[R]):
         if len(message) <= MAX_MESSAGE_BYTES:
             self.by_message[message[2:]] = self._by_name.setdefault(datacenter, RemoteDatacenter(datacenter))
 
-    def renew(self, datacenter: RemoteDatacenter[R], turn: int) -> None:
+    def renew(self, datacenter: RemoteDatacenter[R], update_count: int) -> None:
         """Finds the responder again, because the datacenter may have been removed or replaced."""
-        datacenter.turn = turn
+        datacenter.update_count = update_count
         try:
             datacenter.responder = self._responder_for(datacenter.name)
         except RostraError:

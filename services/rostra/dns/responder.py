@@ -28,7 +28,7 @@ from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Target
 from rostra.dns.core.answers import with_target
 from rostra.dns.core.choices import Distance
 from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName, RemoteTargets
-from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
+from rostra.dns.core.query_results import NO_QUERIES, MissingQuery, PreparedQueryResult, PreparedQueryResults
 from rostra.dns.core.view_reader import GetView, MissingView
 from rostra.dns.core.wire import Rcode, Transport, parse_request
 from rostra.dns.first_lookups import FirstLookups
@@ -62,7 +62,7 @@ _TOO_FAST: Final = "the catalog changes faster than it can be read"
 _log = logging.getLogger("rostra.dns")
 
 
-class _Waiting(Struct, frozen=True):
+class _DeferredQuery(Struct, frozen=True):
     """A query that is waiting for data."""
 
     needed: Needed
@@ -122,25 +122,26 @@ class Responder:
         self._distance = distance
         self.core.set_distances(distance if self.core.settings.nearest_first else None)
 
-    def try_respond(self, message: bytes, transport: Transport, client: str, *, alone: bool = True) -> Outcome:
+    def try_respond(self, message: bytes, transport: Transport, client: str, *, reshuffle: bool = True) -> Outcome:
         """Tries to respond without waiting. Returns the response, None if none is due, or what must be fetched first.
 
-        The caller must call ``freshness.update`` first, in the same iteration of the event loop. ``alone`` is passed to ``Core.respond``.
+        The caller must call ``freshness.update`` first, in the same iteration of the event loop. ``reshuffle`` is passed to
+        ``Core.respond``.
         """
         if self._remote_messages and (remote := self._remote_messages.get(message[2:])) is not None:
-            if remote.turn != self.freshness.turn:
-                self.remote_routes.renew(remote, self.freshness.turn)
+            if remote.update_count != self.freshness.update_count:
+                self.remote_routes.renew(remote, self.freshness.update_count)
             if (other := remote.responder) is not None:
-                outcome = other._respond(message, transport, other._get_view, client, epoch=other.freshness.epoch, alone=alone)
+                outcome = other._respond(message, transport, other._get_view, client, epoch=other.freshness.epoch, reshuffle=reshuffle)
                 if type(outcome) is not bytes:
                     return OtherDatacenter(remote.name)
-                _note(outcome, transport, client)
+                _record_outcome(outcome, transport, client)
                 return outcome
         if self.freshness.can_serve_immediately:
-            outcome = self._respond(message, transport, self._get_view, client, epoch=self.freshness.epoch, alone=alone)
+            outcome = self._respond(message, transport, self._get_view, client, epoch=self.freshness.epoch, reshuffle=reshuffle)
         else:
             outcome = self._respond(message, transport, _no_view, client)
-        _note(outcome, transport, client)
+        _record_outcome(outcome, transport, client)
         return outcome
 
     async def respond(self, message: bytes, transport: Transport, client: str) -> bytes | None:
@@ -149,7 +150,7 @@ class Responder:
         outcome = self.try_respond(message, transport, client)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
-        return await self._finish_noted(outcome, message, transport, client, {})
+        return await self._finish_and_record(outcome, message, transport, client, {})
 
     def defer(self, needed: Needed, message: bytes, transport: Transport, client: str, send: Send) -> bool:
         """Fetches what the response needs, and then calls ``send`` once. Returns False, and counts the drop, if too many queries are
@@ -158,94 +159,98 @@ class Responder:
             metrics.BUSY.inc()
             return False
         self.pending += 1
-        waiting = _Waiting(needed, message, transport, client, send)
-        if not (type(needed) is MissingView and self._start_one_shot_read(waiting, needed)):
-            self._start_task(waiting, {})
+        deferred = _DeferredQuery(needed, message, transport, client, send)
+        if not (type(needed) is MissingView and self._start_one_shot_read(deferred, needed)):
+            self._start_task(deferred, {})
         return True
 
-    def _start_one_shot_read(self, waiting: _Waiting, missing: MissingView) -> bool:
+    def _start_one_shot_read(self, deferred: _DeferredQuery, missing: MissingView) -> bool:
         """Reads the records from a server without a task, if the response needs only those of one name. Returns whether the read was
         started."""
         is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.can_serve_immediately
         return (
             is_simple
             and not self._awaits_barrier(missing)
-            and self._reader.read_once(missing.topics[0], partial(self._on_read_done, waiting, missing))
+            and self._reader.read_once(missing.topics[0], partial(self._on_read_done, deferred, missing))
         )
 
-    def _on_read_done(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
+    def _on_read_done(self, deferred: _DeferredQuery, missing: MissingView, result: Reading | RostraError | None) -> None:
         """Responds with the records that a server has sent. If the response needs more data, continues in a task."""
         if result is None:  # the permissions of the token have changed
-            self._start_task(waiting, {})
+            self._start_task(deferred, {})
             return
-        message, transport, client = waiting.message, waiting.transport, waiting.client
+        message, transport, client = deferred.message, deferred.transport, deferred.client
         self.freshness.update()
-        here: dict[Topic, View] = {}
+        fetched: dict[Topic, View] = {}
         if isinstance(result, RostraError):
             outcome = self._read_failed(missing, result, message, transport, client)
-        elif not self.freshness.is_young(result.contact):
+        elif not self.freshness.is_within_max_stale(result.contact):
             outcome = self._fail(message, transport, _reason(NotReady(_TOO_OLD)), client)
         else:
-            here[missing.topics[0]] = result.views[0]
-            outcome = self._respond(message, transport, self._with(here), client, after=missing)
+            fetched[missing.topics[0]] = result.views[0]
+            outcome = self._respond(message, transport, self._view_getter(fetched), client, after=missing)
         if not (outcome is None or isinstance(outcome, bytes)):
-            self._start_task(replace(waiting, needed=outcome), here)
+            self._start_task(replace(deferred, needed=outcome), fetched)
             return
-        _note(outcome, transport, client)
-        self._end(waiting, outcome)
+        _record_outcome(outcome, transport, client)
+        self._complete(deferred, outcome)
 
-    def _start_task(self, waiting: _Waiting, here: dict[Topic, View]) -> None:
+    def _start_task(self, deferred: _DeferredQuery, fetched: dict[Topic, View]) -> None:
         if self.tasks is None:
-            self._end(waiting, None)
+            self._complete(deferred, None)
         else:
-            self.tasks.create_task(self._finish_in_task(waiting, here), name="dns question")
+            self.tasks.create_task(self._finish_in_task(deferred, fetched), name="dns question")
 
-    async def _finish_in_task(self, waiting: _Waiting, here: dict[Topic, View]) -> None:
+    async def _finish_in_task(self, deferred: _DeferredQuery, fetched: dict[Topic, View]) -> None:
         response = None
         try:
-            response = await self._finish_noted(waiting.needed, waiting.message, waiting.transport, waiting.client, here)
+            response = await self._finish_and_record(deferred.needed, deferred.message, deferred.transport, deferred.client, fetched)
         finally:
-            self._end(waiting, response)
+            self._complete(deferred, response)
 
-    def _end(self, waiting: _Waiting, response: bytes | None) -> None:
+    def _complete(self, deferred: _DeferredQuery, response: bytes | None) -> None:
         self.pending -= 1
-        waiting.send(response)
+        deferred.send(response)
 
     def refuse_as_busy(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """Returns the SERVFAIL response for a query that ``defer`` has rejected."""
         response = self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "too many questions are waiting"), client)
-        _note(response, transport, client)
+        _record_outcome(response, transport, client)
         return response
 
-    async def _finish_noted(
-        self, needed: Needed, message: bytes, transport: Transport, client: str, here: dict[Topic, View]
+    async def _finish_and_record(
+        self, needed: Needed, message: bytes, transport: Transport, client: str, fetched: dict[Topic, View]
     ) -> bytes | None:
         try:
-            response = await self._finish(needed, message, transport, client, here)
+            response = await self._finish(needed, message, transport, client, fetched)
         except Exception:
             response = self._internal_error_response(message, transport, client)
-        _note(response, transport, client)
+        _record_outcome(response, transport, client)
         return response
 
-    async def _finish(self, outcome: Outcome, message: bytes, transport: Transport, client: str, here: dict[Topic, View]) -> bytes | None:
-        """Fetches what the core needs until there is a response. ``here`` has the views that were read for this query so far."""
-        found: dict[str, FoundQuery | None] = {}
+    async def _finish(
+        self, outcome: Outcome, message: bytes, transport: Transport, client: str, fetched: dict[Topic, View]
+    ) -> bytes | None:
+        """Fetches what the core needs until there is a response. ``fetched`` has the views that were read for this query so far."""
+        query_results: dict[str, PreparedQueryResult | None] = {}
         seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
             match outcome:
                 case MissingQuery():
                     try:
-                        found[outcome.query] = await self._run(outcome.query, _origin(message, client))
+                        query_results[outcome.query] = await self._run_prepared_query(outcome.query, _origin(message, client))
                     except RostraError as error:
                         return self._fail(message, transport, _reason(error), client)
-                    outcome = self._respond(message, transport, self._with(here), client, found=found, seed=seed)
+                    outcome = self._respond(message, transport, self._view_getter(fetched), client, query_results=query_results, seed=seed)
                 case MissingView():
                     try:
-                        here.update(await self._fetch(outcome))
+                        fetched.update(await self._fetch(outcome))
                     except RostraError as error:
                         outcome = self._read_failed(outcome, error, message, transport, client)
                     else:
-                        outcome = self._respond(message, transport, self._with(here), client, found=found, seed=seed)
+                        outcome = self._respond(
+                            message, transport, self._view_getter(fetched), client, query_results=query_results, seed=seed
+                        )
                 case OtherDatacenter():
                     return await self._forward(outcome.datacenter, message, transport, client)
                 case RemoteTargets():
@@ -277,18 +282,20 @@ class Responder:
 
     async def _resolve(self, target: Target, client: str) -> Answer:
         """Resolves a target from this responder's views. Raises ``RostraError``."""
-        here: dict[Topic, View] = {}
-        found: dict[str, FoundQuery | None] = {}
+        fetched: dict[Topic, View] = {}
+        query_results: dict[str, PreparedQueryResult | None] = {}
         seed = self.core.new_seed()
         for _ in range(MAX_ROUNDS):
             self.freshness.update()
-            get_view = self._with(here) if self.freshness.can_serve_immediately else here.get
+            get_view = self._view_getter(fetched) if self.freshness.can_serve_immediately else fetched.get
             try:
-                return self.core.resolve(target, get_view, found, cut_off=self.freshness.cut_off and not found, seed=seed)
+                return self.core.resolve(
+                    target, get_view, query_results, is_leaderless=self.freshness.is_leaderless and not query_results, seed=seed
+                )
             except MissingQuery as missing:
-                found[missing.query] = await self._run(missing.query, client)
+                query_results[missing.query] = await self._run_prepared_query(missing.query, client)
             except MissingView as missing:
-                here.update(await self._fetch(missing))
+                fetched.update(await self._fetch(missing))
         raise NotReady(_TOO_FAST)
 
     async def _fetch(self, missing: MissingView) -> Mapping[Topic, View]:
@@ -322,7 +329,7 @@ class Responder:
         with self._shares.waiting_for(f"datacenter {self.settings.datacenter}", self.settings.max_pending):
             return await self.read(topics)
 
-    async def _run(self, query: str, client: str) -> FoundQuery | None:
+    async def _run_prepared_query(self, query: str, client: str) -> PreparedQueryResult | None:
         """Executes a prepared query. As with views, stale results are allowed only after the catalog has caught up once, so that an
         existing name never gets NXDOMAIN."""
         if self._queries is None:
@@ -359,24 +366,24 @@ class Responder:
         client: str,
         *,
         epoch: int = 0,
-        alone: bool = True,
-        found: FoundQueries = NO_QUERIES,
+        reshuffle: bool = True,
+        query_results: PreparedQueryResults = NO_QUERIES,
         after: MissingView | None = None,
         seed: float = 0.0,
     ) -> Outcome:
         try:
             # A prepared query's result does not come from the views, so it is not marked stale when they have no leader.
-            recursion, cut_off = self._recursion.serves(client), self.freshness.cut_off and not found
+            recursion, is_leaderless = self._recursion.serves(client), self.freshness.is_leaderless and not query_results
             outcome = self.core.respond(
                 message,
                 transport,
                 get_view,
                 recursion=recursion,
-                cut_off=cut_off,
+                is_leaderless=is_leaderless,
                 epoch=epoch,
-                alone=alone,
-                found=found,
-                after=after,
+                reshuffle=reshuffle,
+                query_results=query_results,
+                previous_outcome=after,
                 seed=seed,
             )
         except Exception:
@@ -387,11 +394,11 @@ class Responder:
 
     def _report_unusable(self) -> None:
         """Logs unusable addresses: each node and each instance once, no matter how often it is queried or registered."""
-        for found in self._unusable:
-            key = (found.node, found.service_id)
+        for query_results in self._unusable:
+            key = (query_results.node, query_results.service_id)
             if key not in self._reported and len(self._reported) < MAX_REPORTED:
                 self._reported.add(key)
-                about = {"node": found.node, "service_id": found.service_id, "address": found.address}
+                about = {"node": query_results.node, "service_id": query_results.service_id, "address": query_results.address}
                 _log.warning("DNS leaves out an address that is neither an IP address nor a host name", extra=about)
         self._unusable.clear()
 
@@ -399,7 +406,7 @@ class Responder:
         if missing.topics[0].kind is not TopicKind.ADDRESS or missing.parsed is None:
             return self._fail(message, transport, _reason(error), client)
         if not self._reader.finds_addresses:  # the hub has moved to an older server meanwhile
-            return self._respond(message, transport, self._with({}), client)
+            return self._respond(message, transport, self._view_getter({}), client)
         return self.core.fail_reverse(missing.parsed[0], transport, _reason(error), recursion=self._recursion.serves(client))
 
     def _fail(self, message: bytes, transport: Transport, reason: ExtendedError, client: str) -> bytes | None:
@@ -429,7 +436,7 @@ class Responder:
             if self.freshness.caught_up:
                 raise
             raise NotReady("the catalog has not caught up since it started") from None
-        if consistency is Consistency.STALE and not self.freshness.is_young(reading.contact):
+        if consistency is Consistency.STALE and not self.freshness.is_within_max_stale(reading.contact):
             raise NotReady(_TOO_OLD)
         self.freshness.caught_up = True
         return reading.views
@@ -454,16 +461,16 @@ class Responder:
             return None
         return None if reading is None else reading.views[0]
 
-    def _with(self, here: Mapping[Topic, View]) -> GetView:
+    def _view_getter(self, fetched: Mapping[Topic, View]) -> GetView:
         """Returns a function that looks up the views that were just read and, if stale views are allowed, all others too. A query that has
         already waited for the catalog needs no further read barrier."""
         if not self.freshness.may_be_stale:
-            return here.get
-        get_view = self._peek if here else self._get_view
-        return lambda topic: here[topic] if topic in here else get_view(topic)
+            return fetched.get
+        get_view = self._peek if fetched else self._get_view
+        return lambda topic: fetched[topic] if topic in fetched else get_view(topic)
 
 
-def _note(outcome: Outcome, transport: Transport, client: str) -> None:
+def _record_outcome(outcome: Outcome, transport: Transport, client: str) -> None:
     """Counts a response, and logs it if query logging is enabled."""
     if type(outcome) is bytes:
         metrics.ANSWERS[transport][outcome[3] & 0xF] += 1

@@ -28,7 +28,7 @@ from rostra.views.reader import Reader
 from rostra.views.streams.activity import IS_BACKGROUND
 
 _RETRY_S: Final = 0.5
-_LONGEST_RETRY_S: Final = 15.0
+_MAX_RETRY_S: Final = 15.0
 """While the servers refuse the token, the retry delay grows by 10% each time, up to this. Queries still try the token immediately."""
 _TOKEN_CHECK_INTERVAL_S: Final = 5.0
 """How often the role checks that the permissions of its token are still known. The check is local, and sends no request."""
@@ -116,12 +116,12 @@ class DnsRole:
         """Checks new settings and returns a function that applies them. Raises ``ConfigError``. Changes nothing itself."""
         core, recursion = self._core(settings), make_recursion(settings, self._source)
 
-        def take() -> None:
+        def apply() -> None:
             self._settings = settings
             self._responders.clear()
             self._responder.configure(core, recursion)
 
-        return take
+        return apply
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"dns": {"ready": str(self.ready).lower(), "pending": str(self._responder.pending)}}
@@ -156,7 +156,7 @@ class DnsRole:
         while not await self._read_servers(is_background=pause_s > _RETRY_S):
             self._driver.serve()
             is_refused = self._reader.contact.known_leader and not self._knows_token()
-            pause_s = min(1.1 * pause_s, _LONGEST_RETRY_S) if is_refused else _RETRY_S
+            pause_s = min(1.1 * pause_s, _MAX_RETRY_S) if is_refused else _RETRY_S
             await asyncio.sleep(pause_s * self._source.uniform(0.5, 1.0))
         self._driver.serve()
 

@@ -29,20 +29,20 @@ class Shares:
         self._warned_at: dict[str, float] = {}
 
     @contextmanager
-    def waiting_for(self, party: str, slots: int) -> Iterator[None]:
+    def waiting_for(self, upstream: str, slots: int) -> Iterator[None]:
         """Holds one of the ``slots`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
-        if self._held[party] >= slots - self._held.total():
-            self._warn(party)
-            raise Busy(f"too many questions are waiting for {party}")
-        self._held[party] += 1
+        if self._held[upstream] >= slots - self._held.total():
+            self._warn(upstream)
+            raise Busy(f"too many questions are waiting for {upstream}")
+        self._held[upstream] += 1
         try:
             yield
         finally:
-            self._held[party] -= 1
+            self._held[upstream] -= 1
 
-    def _warn(self, party: str) -> None:
+    def _warn(self, upstream: str) -> None:
         now = time.monotonic()
-        if now - self._warned_at.get(party, -math.inf) >= WARNING_INTERVAL_S:
-            self._warned_at[party] = now
-            facts = {"waiting_for": party, "questions": self._held[party], "limit": "a share of dns_config.max_pending"}
+        if now - self._warned_at.get(upstream, -math.inf) >= WARNING_INTERVAL_S:
+            self._warned_at[upstream] = now
+            facts = {"waiting_for": upstream, "questions": self._held[upstream], "limit": "a share of dns_config.max_pending"}
             _log.warning("too many DNS questions are waiting, so further ones are not passed on", extra=facts)

@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
         self._is_writable = True
         self._is_reading = True
         self._is_scheduled = False
-        self._ended = False
+        self._got_eof = False
         self._last_active = 0.0
         self._progress: SendProgress | None = None
         self._idle: asyncio.TimerHandle | None = None
@@ -93,23 +93,23 @@ class Connection(asyncio.Protocol):
             self._last_active = self._loop.time()
         self._buffer += data
         if not self._is_scheduled:
-            self._work()
+            self._process_buffer()
 
     def eof_received(self) -> bool:
         """Keeps the connection open for writing, because a client may close its half after its last query and still expect the
         responses. TLS has no half-closed state."""
-        self._ended = True
+        self._got_eof = True
         self._close_when_done()
         return self._transport is not None and self._transport.get_extra_info("sslcontext") is None
 
     def pause_writing(self) -> None:
         self._is_writable = False
-        self._regulate()
+        self._update_flow_control()
 
     def resume_writing(self) -> None:
         self._is_writable = True
         if not self._is_scheduled:
-            self._work()
+            self._process_buffer()
 
     def close(self) -> None:
         """Aborts the connection. Waiting queries get no response."""
@@ -122,28 +122,28 @@ class Connection(asyncio.Protocol):
         if not self._waiting and self._loop.time() - self._last_active >= QUIET_S:
             self._close_after_responses()
 
-    def _work(self) -> None:
+    def _process_buffer(self) -> None:
         """Handles the complete messages in the buffer, as long as the client reads the responses and the limits allow more."""
         self._is_scheduled = False
         self._offset = 0
         self._responder.freshness.update()
-        alone = True
+        reshuffle = True
         for _ in range(BURST):
-            if self._transport is None or not self._may_take():
+            if self._transport is None or not self._can_accept_query():
                 break
             message = self._next_message()
             if message is None:
                 break
-            self._take(message, alone=alone)
-            alone = False
+            self._handle(message, reshuffle=reshuffle)
+            reshuffle = False
         else:
             self._is_scheduled = True
-            self._loop.call_soon(self._work)
+            self._loop.call_soon(self._process_buffer)
         self._buffer = self._buffer[self._offset :]
-        self._regulate()
+        self._update_flow_control()
         self._close_when_done()
 
-    def _may_take(self) -> bool:
+    def _can_accept_query(self) -> bool:
         return self._is_writable and self._waiting < MAX_WAITING
 
     def _next_message(self) -> bytes | None:
@@ -160,8 +160,8 @@ class Connection(asyncio.Protocol):
         self._offset = end
         return self._buffer[start:end]
 
-    def _take(self, message: bytes, *, alone: bool) -> None:
-        outcome = self._responder.try_respond(message, Transport.TCP, self._client, alone=alone)
+    def _handle(self, message: bytes, *, reshuffle: bool) -> None:
+        outcome = self._responder.try_respond(message, Transport.TCP, self._client, reshuffle=reshuffle)
         if isinstance(outcome, bytes):
             self._write(outcome)
         elif outcome is None:
@@ -176,17 +176,17 @@ class Connection(asyncio.Protocol):
             self._write(response)
         self._waiting -= 1
         if not self._is_scheduled:
-            self._work()
+            self._process_buffer()
 
     def _write(self, response: bytes) -> None:
         if self._transport is not None:
             self._last_active = self._loop.time()
             self._transport.write(len(response).to_bytes(2, "big") + response)
 
-    def _regulate(self) -> None:
+    def _update_flow_control(self) -> None:
         """Pauses reading while no more queries can be accepted, or while the buffer still has queries for the next loop iteration. Resumes
         it otherwise."""
-        needs_data = self._may_take() and not self._is_scheduled
+        needs_data = self._can_accept_query() and not self._is_scheduled
         if self._transport is None or self._transport.is_closing() or needs_data == self._is_reading:
             return
         self._is_reading = needs_data
@@ -196,7 +196,7 @@ class Connection(asyncio.Protocol):
             self._transport.pause_reading()
 
     def _close_when_done(self) -> None:
-        if self._ended and self._is_writable and not self._waiting and not self._is_scheduled:
+        if self._got_eof and self._is_writable and not self._waiting and not self._is_scheduled:
             self._close_after_responses()
 
     def _close_after_responses(self) -> None:

@@ -6,7 +6,7 @@
 ``infrastructure``   handles names of the zone itself
 ``node_answers``     handles nodes and addresses
 ``service_answers``  handles services
-``query_answers``    handles prepared queries; ``found_queries`` has their results
+``query_answers``    handles prepared queries; ``query_results`` has their results
 ``common_answers``   helpers that the handlers share
 ``view_reader``      reads the views, and records what a cached response depends on
 ``zone``             the records of nodes and instances; ``records`` packs them, ``choices`` shuffles them

@@ -12,8 +12,8 @@ import random
 from msgspec import Struct
 
 from rostra.dns.core.choices import NO_CHOICES, Choices, Distance
-from rostra.dns.core.found_queries import FoundQueries
 from rostra.dns.core.names import Form
+from rostra.dns.core.query_results import PreparedQueryResults
 from rostra.dns.core.records import Record
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import ViewReader
@@ -85,7 +85,7 @@ class Answer(Struct, frozen=True, gc=False):
     is_undecided: bool = False
     """Whether it is unknown if the catalog has the name ``outside``. A recursor's response replaces such an answer only if it has
     records."""
-    is_cut: bool = False
+    is_truncated: bool = False
     """Whether the recursor's response was truncated."""
     is_authentic: bool = False
     """Whether a recursor has verified the signatures of all records (RFC 4035 section 3.2.3)."""
@@ -112,7 +112,7 @@ class Question(Struct, frozen=True):
     view_reader: ViewReader
     distance: Distance | None
     """Distance to a node, if the nearest instances come first."""
-    found: FoundQueries
+    query_results: PreparedQueryResults
     """The results of the prepared queries that have been executed for this question."""
     home: str
     """The agent's own datacenter, in lower case. The views are those of ``settings.datacenter``."""

@@ -91,23 +91,23 @@ def answer_target(question: Question, target: Target) -> Answer:
     return answer_question(replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form), target.aliases or MAX_ALIASES)
 
 
-def with_target(answer: Answer, target: Target, rest: Answer, settings: DnsSettings) -> Answer:
-    """Adds ``rest``, the answer for a target. After a CNAME, the response code is that of the last name (RFC 6604)."""
+def with_target(answer: Answer, target: Target, target_answer: Answer, settings: DnsSettings) -> Answer:
+    """Adds ``target_answer``, the answer for a target. After a CNAME, the response code is that of the last name (RFC 6604)."""
     if target.ttl_of:
-        rest = _with_ttl_of(rest, target.ttl_of)
+        target_answer = _with_ttl_of(target_answer, target.ttl_of)
     owner = pack_name(target.labels)
-    is_cacheable = answer.is_cacheable and rest.is_cacheable
+    is_cacheable = answer.is_cacheable and target_answer.is_cacheable
     if not target.aliases:
-        chosen = (Record(owner, choice.body) for choice in rest.choices.records)
-        fixed = (record for record in _owned(rest.answer, owner) if record.owner == owner)
+        chosen = (Record(owner, choice.body) for choice in target_answer.choices.records)
+        fixed = (record for record in _with_owner(target_answer.answer, owner) if record.owner == owner)
         return replace(answer, additional=(*answer.additional, *chosen, *fixed), is_cacheable=is_cacheable)
     return replace(
-        rest,
-        answer=answer.answer + _owned(rest.answer, owner),
-        owner=rest.owner or owner,
-        authority=() if settings.compat.alias_addresses else rest.authority,
-        additional=_owned(rest.additional, owner),
-        error=rest.error or answer.error,
+        target_answer,
+        answer=answer.answer + _with_owner(target_answer.answer, owner),
+        owner=target_answer.owner or owner,
+        authority=() if settings.compat.alias_addresses else target_answer.authority,
+        additional=_with_owner(target_answer.additional, owner),
+        error=target_answer.error or answer.error,
         is_cacheable=is_cacheable,
     )
 
@@ -149,12 +149,12 @@ def _datacenter_of(labels: tuple[bytes, ...], question: Question) -> str:
     return form.datacenter if isinstance(form, UnknownName) and form.datacenter else question.home
 
 
-def _with_ttl_of(rest: Answer, body: bytes) -> Answer:
-    answer = tuple(record._replace(body=with_ttl_of(record.body, body)) for record in rest.answer)
-    remote = tuple(replace(target, ttl_of=body) for target in rest.remote)
-    return replace(rest, answer=answer, choices=rest.choices.with_ttl_of(body), remote=remote)
+def _with_ttl_of(target_answer: Answer, body: bytes) -> Answer:
+    answer = tuple(record._replace(body=with_ttl_of(record.body, body)) for record in target_answer.answer)
+    remote = tuple(replace(target, ttl_of=body) for target in target_answer.remote)
+    return replace(target_answer, answer=answer, choices=target_answer.choices.with_ttl_of(body), remote=remote)
 
 
-def _owned(records: tuple[Record, ...], owner: bytes) -> tuple[Record, ...]:
+def _with_owner(records: tuple[Record, ...], owner: bytes) -> tuple[Record, ...]:
     """Sets ``owner``, the target of the alias, as the name of the records that have none. They would otherwise belong to the qname."""
     return tuple(record if record.owner else record._replace(owner=owner) for record in records)

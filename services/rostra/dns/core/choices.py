@@ -20,7 +20,7 @@ from rostra.dns.core.records import with_ttl_of
 Distance: TypeAlias = Callable[[str], float]
 """Returns the round-trip time to a node in seconds, by the node's name; infinite if it is unknown."""
 
-_FEW: Final = 32
+_MAX_FULL_SHUFFLE: Final = 32
 """Up to this many records, it is cheaper to shuffle all than to draw some."""
 
 
@@ -49,16 +49,16 @@ class Choices:
     """The whole RRset. ``size`` is its size in a message, with each owner name compressed to two bytes. ``smallest`` is the size of its
     shortest record."""
 
-    __slots__ = ("_is_even", "records", "size", "smallest")
+    __slots__ = ("_has_equal_weights", "records", "size", "smallest")
 
     def __init__(self, choices: Iterable[Choice]) -> None:
         """Merges equal records, because an RRset has no duplicates (RFC 2181 section 5). The weight of a merged record is the sum."""
         merged: dict[bytes, Choice] = {}
         for choice in choices:
-            held = merged.get(choice.body)
-            merged[choice.body] = choice if held is None else replace(held, weight=held.weight + choice.weight)
+            existing = merged.get(choice.body)
+            merged[choice.body] = choice if existing is None else replace(existing, weight=existing.weight + choice.weight)
         self.records = tuple(merged.values())
-        self._is_even = True
+        self._has_equal_weights = True
         self.size = self.smallest = 0
         for choice in self.records:
             size = 2 + len(choice.body)
@@ -66,7 +66,7 @@ class Choices:
             if size < self.smallest or not self.smallest:
                 self.smallest = size
             if choice.weight != self.records[0].weight:
-                self._is_even = False
+                self._has_equal_weights = False
 
     def with_ttl_of(self, body: bytes) -> Choices:
         """Returns the same records with the TTL of the record ``body``."""
@@ -80,9 +80,9 @@ class Choices:
             return list(records[:count])
         if distance is not None:
             return sorted(self.draw(source, len(records)), key=lambda choice: distance(choice.node))[:count]
-        if not self._is_even:
+        if not self._has_equal_weights:
             return heapq.nlargest(count, records, key=lambda choice: draw() ** (1 / choice.weight) if choice.weight else -draw())
-        if len(records) > _FEW and count < len(records) // 2:
+        if len(records) > _MAX_FULL_SHUFFLE and count < len(records) // 2:
             return source.sample(records, count)
         random_key: Callable[..., float] = partial(next, iter(draw, -1.0))  # ignores the record, and runs no Python code
         return sorted(records, key=random_key)[:count]

@@ -4,8 +4,8 @@ The cache key is the query's own bytes without the ID. A cached response is vali
 check is skipped within one *epoch*, a period in which no view has changed.
 
 If the records can be in several orders, a query that arrives alone gets a new random order. That is too slow under load, so for queries
-that arrive together the cache keeps up to ``ROTATION`` orders and returns them in turn. One in every ``RENEWAL`` responses replaces its
-order with a new one.
+that arrive together the cache keeps up to ``CACHED_ORDERS`` orders and returns them in turn. One in every ``RESHUFFLE_EVERY`` responses
+replaces its order with a new one.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from msgspec.structs import replace
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question, Target
 from rostra.dns.core.answers import answer_question, answer_target, locate
 from rostra.dns.core.choices import Distance
-from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, MissingQuery
 from rostra.dns.core.infrastructure import refusal
 from rostra.dns.core.message import allowed_size, fit, truncated
 from rostra.dns.core.names import UnknownName
 from rostra.dns.core.node_answers import undecided_address
+from rostra.dns.core.query_results import NO_QUERIES, MissingQuery, PreparedQueryResults
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import Dependency, GetView, MissingView, ViewReader
 from rostra.dns.core.wire import Rcode, Request, Transport, parse_request
 from rostra.dns.core.zone import UnusableAddress, Zone
 
-ROTATION: Final = 64
-RENEWAL: Final = 17
+CACHED_ORDERS: Final = 64
+RESHUFFLE_EVERY: Final = 17
 _MAX_KEY: Final = 320
 """Responses to longer questions are not cached. A name of 255 bytes with EDNS and a client subnet is shorter."""
 _OVERHEAD: Final = 768
@@ -82,7 +82,7 @@ class _CachedAnswer:
         self.epoch = epoch
         self.only = first if compose is None else None
         """The response, if its records have only one order."""
-        self.size = _OVERHEAD + len(first) * (ROTATION if compose else 1)
+        self.size = _OVERHEAD + len(first) * (CACHED_ORDERS if compose else 1)
         self._dependencies = dependencies
         self._compose = compose
         self._orders = [first]
@@ -99,17 +99,17 @@ class _CachedAnswer:
                 return False
         return True
 
-    def next(self, *, anew: bool) -> bytes:
-        """Returns the next response. Its order is new if ``anew`` is set, if fewer than ``ROTATION`` orders are cached, or if this one is
-        due for renewal."""
+    def next(self, *, reshuffle: bool) -> bytes:
+        """Returns the next response. Its order is new if ``reshuffle`` is set, if fewer than ``CACHED_ORDERS`` orders are cached, or if
+        this one is due for renewal."""
         if self._compose is None:
             return self._orders[0]
         self._turn = turn = self._turn + 1
-        index = turn % ROTATION
+        index = turn % CACHED_ORDERS
         if index >= len(self._orders):
             self._orders.append(self._compose())
             return self._orders[-1]
-        if anew or turn % RENEWAL == 0:
+        if reshuffle or turn % RESHUFFLE_EVERY == 0:
             self._orders[index] = self._compose()
         return self._orders[index]
 
@@ -125,19 +125,19 @@ class _AnswerCache:
         self._size = 0
 
     def get(self, key: _Key) -> _CachedAnswer | None:
-        found = self._young.get(key)
-        if found is None and (found := self._old.get(key)) is not None:
-            self.put(key, found)
-        return found
+        query_results = self._young.get(key)
+        if query_results is None and (query_results := self._old.get(key)) is not None:
+            self.put(key, query_results)
+        return query_results
 
-    def put(self, key: _Key, finished: _CachedAnswer) -> None:
+    def put(self, key: _Key, cached: _CachedAnswer) -> None:
         held = self._young.get(key)
-        self._size += finished.size - (held.size if held else 0)
-        self._young[key] = finished
+        self._size += cached.size - (held.size if held else 0)
+        self._young[key] = cached
         if self._size > self._half:
-            self.turn()
+            self.rotate()
 
-    def turn(self) -> None:
+    def rotate(self) -> None:
         self._old, self._young, self._size = self._young, {}, 0
 
 
@@ -175,31 +175,31 @@ class Core:
         get_view: GetView,
         *,
         recursion: bool = False,
-        cut_off: bool = False,
+        is_leaderless: bool = False,
         epoch: int = 0,
-        alone: bool = True,
-        found: FoundQueries = NO_QUERIES,
-        after: MissingView | None = None,
+        reshuffle: bool = True,
+        query_results: PreparedQueryResults = NO_QUERIES,
+        previous_outcome: MissingView | None = None,
         seed: float = 0.0,
     ) -> Outcome:
         """Returns the response to ``message``, or what has to happen first.
 
-        - ``found``: the results of the prepared queries that were executed for this message.
+        - ``query_results``: the results of the prepared queries that were executed for this message.
         - ``epoch``: the same number for all messages between which no view can have changed, or 0 if that is unknown.
-        - ``alone``: whether to shuffle the records again. Callers set it for a message that did not arrive together with others.
-        - ``cut_off``: whether no leader is known, so that the answer may be stale.
-        - ``after``: the previous outcome for this message, which saves parsing it again.
+        - ``reshuffle``: whether to shuffle the records again. Callers set it for a message that did not arrive together with others.
+        - ``is_leaderless``: whether no leader is known, so that the answer may be stale.
+        - ``previous_outcome``: the previous outcome for this message, which saves parsing it again.
         """
-        is_plain = transport is Transport.UDP and not recursion and not cut_off
-        key = message[2:] if is_plain else (message[2:], transport is Transport.TCP, recursion, cut_off)
-        finished = self._cache.get(key)
+        is_plain = transport is Transport.UDP and not recursion and not is_leaderless
+        key = message[2:] if is_plain else (message[2:], transport is Transport.TCP, recursion, is_leaderless)
+        cached = self._cache.get(key)
         try:
-            if finished is not None and ((epoch and finished.epoch == epoch) or finished.is_current(get_view)):
-                finished.epoch = epoch
-                return message[:2] + (finished.only or finished.next(anew=alone))
+            if cached is not None and ((epoch and cached.epoch == epoch) or cached.is_current(get_view)):
+                cached.epoch = epoch
+                return message[:2] + (cached.only or cached.next(reshuffle=reshuffle))
         except MissingView as missing:
             return missing.with_traceback(None)
-        parsed = None if after is None else after.parsed
+        parsed = None if previous_outcome is None else previous_outcome.parsed
         if parsed is not None and parsed[1] in self.zones:  # after a reload, the zone belongs to the previous core
             request, zone, form = parsed
         elif (new := parse_request(message)) is None:
@@ -215,7 +215,18 @@ class Core:
             return OtherDatacenter(datacenter)
         views = ViewReader(get_view, finds_addresses=form is None and self.finds_addresses())
         question = Question(
-            request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found, self._home, seed
+            request.labels,
+            request.qtype,
+            zone,
+            form,
+            settings,
+            self.zones,
+            self._source,
+            views,
+            self._distance,
+            query_results,
+            self._home,
+            seed,
         )
         try:
             answer = refusal(request, settings) or answer_question(question)
@@ -223,9 +234,10 @@ class Core:
             if type(missing) is MissingView:
                 missing.parsed = (request, zone, form)
             return missing.with_traceback(None)  # a traceback would form a reference cycle with the caller's frame
-        if cut_off and answer.authoritative:
+        if is_leaderless and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
-        if (found or answer.remote) and request.edns is not None and request.edns.client_address:  # a remote target may be a query too
+        # a remote target may be a query too
+        if (query_results or answer.remote) and request.edns is not None and request.edns.client_address:
             request = replace(request, edns=replace(request.edns, is_for_client=True))
         if answer.remote:
             return RemoteTargets(request, answer)
@@ -238,14 +250,27 @@ class Core:
             self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
         return response
 
-    def resolve(self, target: Target, get_view: GetView, found: FoundQueries, *, cut_off: bool, seed: float = 0.0) -> Answer:
+    def resolve(
+        self, target: Target, get_view: GetView, query_results: PreparedQueryResults, *, is_leaderless: bool, seed: float = 0.0
+    ) -> Answer:
         """Resolves a CNAME or SRV target for the core of another datacenter. Raises ``MissingView`` or ``MissingQuery``."""
         views = ViewReader(get_view)
         blank = Question(
-            (), target.qtype, self.zones[0], None, self.settings, self.zones, self._source, views, self._distance, found, self._home, seed
+            (),
+            target.qtype,
+            self.zones[0],
+            None,
+            self.settings,
+            self.zones,
+            self._source,
+            views,
+            self._distance,
+            query_results,
+            self._home,
+            seed,
         )
         answer = answer_target(blank, target)
-        return replace(answer, error=_stale(answer)) if cut_off else answer
+        return replace(answer, error=_stale(answer)) if is_leaderless else answer
 
     def finish(self, request: Request, answer: Answer, transport: Transport, *, recursion: bool) -> bytes | OutsideName:
         """Returns the response for an answer that is not cached, unless a recursor has to complete it."""
@@ -259,7 +284,7 @@ class Core:
 
     def forget_unused(self) -> None:
         """Drops the cached answers that were not used since the last call."""
-        self._cache.turn()
+        self._cache.rotate()
 
     def fail(self, message: bytes, transport: Transport, error: ExtendedError, *, recursion: bool = False) -> bytes | None:
         """Returns SERVFAIL with the reason ``error``; None if no response is due."""
@@ -275,7 +300,7 @@ class Core:
 
     def complete(self, outside: OutsideName, answer: Answer, transport: Transport) -> bytes:
         """Returns the response to a question that a recursor has resolved."""
-        if outside.answer.is_undecided and not (answer.answer or answer.is_cut):
+        if outside.answer.is_undecided and not (answer.answer or answer.is_truncated):
             answer = outside.answer
         return self._fit(outside.request, answer, transport, recursion=True)
 

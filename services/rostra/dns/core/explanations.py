@@ -14,7 +14,7 @@ from rostra.dns.core.names import ServiceName, read_form
 from rostra.dns.core.service_answers import select
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import TCP_SIZE, pack_name, split_name
-from rostra.dns.core.zone import InstanceRecords, LeftOut, Zone
+from rostra.dns.core.zone import ExclusionReason, InstanceRecords, Zone
 from rostra.views.view import View
 
 _LARGEST_RRSET: Final = TCP_SIZE - 512
@@ -34,7 +34,7 @@ HIDDEN: Final = Explanation(False, "hidden")
 NO_NAME: Final = Explanation(False, "name")
 
 
-def is_askable(service: str, datacenter: str) -> bool:
+def has_dns_name(service: str, datacenter: str) -> bool:
     """Whether a DNS query can name the service. Queries are lowercased, and any text before the last dot of a name would be read as a
     tag."""
     labels = (*(label.lower() for label in split_name(service)), b"service")
@@ -60,22 +60,22 @@ def explain(entry: Entry, view: View, zone: Zone, settings: DnsSettings) -> Expl
     """Explains an entry of ``view``, the view of a service."""
     records, instance = view.fragment(entry, zone.instance), entry.value
     assert isinstance(instance, ServiceInstance)
-    match records.left_out:
+    match records.exclusion:
         case None:
             service = view.memo(("dns: explained", zone), lambda: _describe(view, zone, settings))
             return Explanation(True, *_why_not_always(records, service))
-        case LeftOut.NO_ADDRESS:
-            return Explanation(False, records.left_out.value, instance.service.address or instance.node.address)
+        case ExclusionReason.NO_ADDRESS:
+            return Explanation(False, records.exclusion.value, instance.service.address or instance.node.address)
         case _:
             worst = next(check for check in instance.checks if check.status is instance.status)
-            return Explanation(False, records.left_out.value, worst.check_id)
+            return Explanation(False, records.exclusion.value, worst.check_id)
 
 
-def count_resolvable(view: View, zone: Zone, seen: View) -> int:
-    """Returns how many of the instances in ``seen``, the caller's view of the service, can appear in DNS answers."""
-    if seen is view:
+def count_resolvable(view: View, zone: Zone, visible: View) -> int:
+    """Returns how many of the instances in ``visible``, the caller's view of the service, can appear in DNS answers."""
+    if visible is view:
         return len(select(view, zone.instance).usable)
-    return sum(records.left_out is None and entry.key in seen for entry, records in view.rendered(zone.instance))
+    return sum(records.exclusion is None and entry.key in visible for entry, records in view.rendered(zone.instance))
 
 
 def _describe(view: View, zone: Zone, settings: DnsSettings) -> _Service:

@@ -92,7 +92,7 @@ def fit(
 
     If the requested RRset does not fit, it is cut and TC is set. Additional records that do not fit are left out without TC (RFC 2181
     section 9). Records that a limit of the settings drops do not set TC either: a client that gets TC discards the answer, and fails if it
-    cannot use TCP. ``_takes_partial_addresses`` is the other exception.
+    cannot use TCP. ``_accepts_partial_addresses`` is the other exception.
     """
     edns, error = request.edns, answer.error
     size = allowed_size(request, transport, settings) - (0 if edns is None else _opt_room(edns, error))
@@ -101,8 +101,8 @@ def fit(
     choices, start, owner = answer.choices, len(writer.buffer), writer.owner(answer.owner)
     chosen: list[Choice] = []
     if is_whole and choices.records:
-        most = settings.udp_answer_limit if edns is None and transport is Transport.UDP else 0
-        count = min(len(choices.records), answer.limit or TCP_SIZE, most or TCP_SIZE)
+        udp_limit = settings.udp_answer_limit if edns is None and transport is Transport.UDP else 0
+        count = min(len(choices.records), answer.limit or TCP_SIZE, udp_limit or TCP_SIZE)
         chosen = _draw_fitting(answer, count, size - start, len(owner) - 2, source)
         is_whole = len(chosen) == count
         writer.add_choices(owner, chosen)
@@ -117,8 +117,8 @@ def fit(
     if not is_whole and error is None and writer.room >= _error_size(_CUT):
         error = _CUT
     opt = b"" if edns is None else _pack_opt(edns, error, answer.rcode, settings)
-    sets_tc = not is_whole and settings.enable_truncate and not (chosen and _takes_partial_addresses(request, transport, settings))
-    flags = _response_flags(request, answer, truncated=answer.is_cut or sets_tc, recursion=recursion)
+    sets_tc = not is_whole and settings.enable_truncate and not (chosen and _accepts_partial_addresses(request, transport, settings))
+    flags = _response_flags(request, answer, truncated=answer.is_truncated or sets_tc, recursion=recursion)
     additionals = writer.count - answers - authorities + (edns is not None)
     HEADER.pack_into(writer.buffer, 0, request.id, flags, 1 if request.question else 0, answers, authorities, additionals)
     response = bytes(writer.buffer) + opt
@@ -294,7 +294,7 @@ def _count_fitting(drawn: Sequence[Choice], room: int, excess: int) -> int:
     return len(drawn)
 
 
-def _takes_partial_addresses(request: Request, transport: Transport, settings: DnsSettings) -> bool:
+def _accepts_partial_addresses(request: Request, transport: Transport, settings: DnsSettings) -> bool:
     """Returns whether the query seems to come from HAProxy. HAProxy discards addresses with TC, and does not retry over TCP.
 
     Other clients that offer these sizes still get TC: Unbound sets DO, and dig sets AD.

@@ -16,13 +16,13 @@ from rostra.dns.core.choices import Choice, Choices
 from rostra.dns.core.common_answers import ADDRESS_BODIES, alias_to, empty_name, no_data, no_name
 from rostra.dns.core.names import ServiceName
 from rostra.dns.core.wire import RRType
-from rostra.dns.core.zone import InstanceRecords, LeftOut
+from rostra.dns.core.zone import ExclusionReason, InstanceRecords
 from rostra.views.view import View
 
 Render: TypeAlias = Callable[[Entry], InstanceRecords]
 """Converts an entry of a service's view to its DNS records: ``Zone.instance`` or ``Zone.without_srv``."""
 
-_GIVEN_TYPES: Final = (RRType.A, RRType.AAAA, RRType.ANY, RRType.SRV)
+_SERVED_TYPES: Final = (RRType.A, RRType.AAAA, RRType.ANY, RRType.SRV)
 
 
 class Selection(Struct, frozen=True, gc=False):
@@ -65,7 +65,7 @@ def answer_selection(question: Question, selection: Selection, ttl_s: float) -> 
     qtype, settings = question.qtype, question.settings
     if selection.hosts and qtype != RRType.SRV:
         return _alias(question, selection.hosts, ttl_s)
-    if qtype not in _GIVEN_TYPES:
+    if qtype not in _SERVED_TYPES:
         if qtype != RRType.TXT or not settings.compat.txt_gives_addresses:
             return no_data(question)
         qtype = RRType.ANY
@@ -94,11 +94,11 @@ def selection_of(instances: Sequence[InstanceRecords], tag: str = "", port: str 
         matching = [replace(instance, srv=instance.ports[port]) for instance in matching if port in instance.ports]
     usable, hosts, unusable = [], [], 0
     for instance in matching:
-        if instance.left_out is None:
+        if instance.exclusion is None:
             usable.append(instance)
             if instance.addresses.host:
                 hosts.append(instance)
-        elif instance.left_out is LeftOut.NO_ADDRESS:
+        elif instance.exclusion is ExclusionReason.NO_ADDRESS:
             unusable += 1
     return Selection(len(matching), unusable, tuple(usable), tuple(hosts) if len(hosts) == len(usable) else (), {})
 

@@ -19,7 +19,7 @@ GetView: TypeAlias = Callable[[Topic], View | None]
 
 SERVERS: Final = Topic(TopicKind.SERVICE, CONSUL_SERVICE)
 
-LARGE: Final = 500
+MAX_RENDER_BATCH: Final = 500
 """Maximum number of entries that are converted to DNS records (rendered) without yielding to the event loop. That takes a few milliseconds
 at most."""
 
@@ -86,9 +86,9 @@ class ViewReader:
         return view
 
     def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
-        """Returns the view of a topic. Also raises ``MissingView`` if more than ``LARGE`` entries have yet to be rendered."""
+        """Returns the view of a topic. Also raises ``MissingView`` if more than ``MAX_RENDER_BATCH`` entries have yet to be rendered."""
         view = self.view(topic)
-        if view.lasts and len(view) > LARGE and view.missing(render) > LARGE:
+        if view.lasts and len(view) > MAX_RENDER_BATCH and view.missing(render) > MAX_RENDER_BATCH:
             raise MissingView((topic,), render)
         return view
 

@@ -66,7 +66,7 @@ class NodeRecords(Struct, frozen=True):
     texts: tuple[bytes, ...]
 
 
-class LeftOut(enum.Enum):
+class ExclusionReason(enum.Enum):
     """Why no answer contains an instance."""
 
     CRITICAL = "critical"
@@ -76,14 +76,14 @@ class LeftOut(enum.Enum):
     """The address is neither an IP address nor a host name."""
 
 
-_WHY_LEFT_OUT: Final = {HealthStatus.CRITICAL: LeftOut.CRITICAL, HealthStatus.WARNING: LeftOut.WARNING}
+_EXCLUSION_BY_STATUS: Final = {HealthStatus.CRITICAL: ExclusionReason.CRITICAL, HealthStatus.WARNING: ExclusionReason.WARNING}
 
 
 class InstanceRecords(Struct, frozen=True, gc=False):
     """An instance: its weight and tags, and its records. ``srv`` is None without a usable address, and in ``Zone.without_srv``."""
 
     node: str
-    left_out: LeftOut | None
+    exclusion: ExclusionReason | None
     """Why no answer contains the instance. None: answers may contain it."""
     weight: int
     tags: tuple[str, ...]
@@ -150,13 +150,13 @@ class Zone:
             tagged = dict(tagged) | {tag: tagged_address.address for tag, tagged_address in service.tagged_addresses.items()}
         addresses = _addresses(service.address or node.address, tagged, self.service_ttl_s(service.name))
         is_passing = status is HealthStatus.PASSING
-        left_out = None if is_passing or self._usable.admits_status(status) else _WHY_LEFT_OUT[status]
+        exclusion = None if is_passing or self._usable.admits_status(status) else _EXCLUSION_BY_STATUS[status]
         if addresses is _UNUSABLE:
             own = (service.id, service.address) if service.address else ("", node.address)
             self._unusable.append(UnusableAddress(node.name, *own))
-            left_out = left_out or LeftOut.NO_ADDRESS
+            exclusion = exclusion or ExclusionReason.NO_ADDRESS
         weight = service.weights.passing if is_passing else service.weights.warning
-        return InstanceRecords(node.name, left_out, max(0, weight), tuple(map(str.lower, service.tags)), addresses)
+        return InstanceRecords(node.name, exclusion, max(0, weight), tuple(map(str.lower, service.tags)), addresses)
 
     def instance(self, entry: Entry) -> InstanceRecords:
         """Returns all records of an instance. The SRV records cost several times as much as the others."""
@@ -167,11 +167,13 @@ class Zone:
             return replace(records, ports={each.name.lower(): None for each in ports})
         target, bodies, texts = self._target(instance, records.addresses, ttl_s)
 
-        def at(port: int) -> Choice:
+        def srv_choice(port: int) -> Choice:
             body = srv_body(target, port=port & 0xFFFF, weight=min(records.weight, 0xFFFF), ttl_s=ttl_s)
             return Choice(body, target, bodies, texts, records.weight, records.node)
 
-        return replace(records, srv=at(endpoint_of(instance)[1]), ports={each.name.lower(): at(each.port) for each in ports})
+        return replace(
+            records, srv=srv_choice(endpoint_of(instance)[1]), ports={each.name.lower(): srv_choice(each.port) for each in ports}
+        )
 
     def service_ttl_s(self, service: str) -> float:
         """Returns the TTL of a service: that of its exact name, else of the longest ``prefix*``, else of ``*``, else 0. Ignores case."""

@@ -17,7 +17,7 @@ import pytest
 from rostra.common.model.catalog import Weights
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.dns.core.answer import Answer
-from rostra.dns.core.core import ROTATION, Core, OutsideName
+from rostra.dns.core.core import CACHED_ORDERS, Core, OutsideName
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import MissingView
 from rostra.dns.core.wire import Transport, parse_request
@@ -81,7 +81,7 @@ def test_every_instance_comes_first_about_as_often_alone_and_in_a_crowd(alone: b
     message = dns.message.make_query("web.service.consul", "A").to_wire()
     first: Counter[str] = Counter()
     for _ in range(2000):
-        outcome = core.respond(message, Transport.UDP, catalog.look, epoch=5, alone=alone)
+        outcome = core.respond(message, Transport.UDP, catalog.look, epoch=5, reshuffle=alone)
         assert isinstance(outcome, bytes)
         first[lines(dns.message.from_wire(outcome).answer)[0]] += 1
     assert len(first) == 5
@@ -277,7 +277,7 @@ def test_a_cached_answer_keeps_getting_new_orders(qtype: str) -> None:
     catalog = Catalog()
     catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(6)))
     core, query = Asker(catalog).core, dns.message.make_query("web.service.consul", qtype).to_wire()
-    assert len({core.respond(query, Transport.TCP, catalog.look) for _ in range(2 * ROTATION)}) > ROTATION
+    assert len({core.respond(query, Transport.TCP, catalog.look) for _ in range(2 * CACHED_ORDERS)}) > CACHED_ORDERS
 
 
 def test_all_orders_of_an_answer_count_towards_the_limit_of_the_cache() -> None:
@@ -285,7 +285,7 @@ def test_all_orders_of_an_answer_count_towards_the_limit_of_the_cache() -> None:
     catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(2)))
     asker, query = Asker(catalog), dns.message.make_query("web.service.consul", "A")
     size = len(asker.wire(query))
-    assert asker.core._cache.get(query.to_wire()[2:]).size >= ROTATION * size
+    assert asker.core._cache.get(query.to_wire()[2:]).size >= CACHED_ORDERS * size
 
 
 def test_the_serial_of_a_negative_answer_is_the_index_of_the_last_change() -> None:

@@ -11,11 +11,11 @@ from rostra.common.model.catalog import ServiceInstance
 
 
 @dataclass(frozen=True, slots=True)
-class FoundQuery:
+class PreparedQueryResult:
     """The instances that a prepared query returned.
 
     With ``is_sorted``, answers keep their order. ``ttl_s`` is the TTL of the query, or None to use the TTL of the settings. Several DNS
-    queries can share this object, and ``kept`` caches the records that their answers have in common.
+    queries can share this object, and ``cache`` caches the records that their answers have in common.
     """
 
     service: str
@@ -23,13 +23,13 @@ class FoundQuery:
     instances: Sequence[ServiceInstance]
     ttl_s: float | None = None
     is_sorted: bool = False
-    kept: dict[object, Any] = field(default_factory=dict, compare=False)
+    cache: dict[object, Any] = field(default_factory=dict, compare=False)
 
 
-FoundQueries: TypeAlias = Mapping[str, FoundQuery | None]
+PreparedQueryResults: TypeAlias = Mapping[str, PreparedQueryResult | None]
 """The results by the query name in the DNS question. None means that there is no such query."""
 
-NO_QUERIES: Final[FoundQueries] = MappingProxyType({})
+NO_QUERIES: Final[PreparedQueryResults] = MappingProxyType({})
 
 
 class MissingQuery(Exception):
