@@ -221,7 +221,7 @@ def _permissions(route: Route) -> str:
     permissions = route.permissions
     needed = [code(f"{right.resource}:{right.level.word}") for right in permissions if not right.hides]
     hiding = [code(f"{right.resource}:{right.level.word}") for right in permissions if right.hides]
-    text = (" or " if any(right.either for right in permissions) else " ").join(needed)
+    text = (" or " if any(right.is_alternative for right in permissions) else " ").join(needed)
     return f"{text} ({' '.join(hiding)})".lstrip() if hiding else text
 
 

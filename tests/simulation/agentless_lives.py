@@ -21,7 +21,7 @@ from rostra.common.model.virtual_nodes import is_unconfirmed
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.errors import Conflict
-from rostra.gateway.console.runners import of_agentless
+from rostra.gateway.console.runners import agentless_verdict
 from rostra.gateway.console.verdicts import State
 from rostra.local.role import LocalRole, LocalSettings
 from rostra.v1 import agent_pb2
@@ -224,7 +224,7 @@ class Lives:
             counts = (await rebuilt.console.count_unrun_checks(ReadOptions())).agentless
             assert not held_back & instances(rebuilt, self.replicas.name, only_passing=True)
             if held_back:
-                assert of_agentless(counts).state is State.WARNING
+                assert agentless_verdict(counts).state is State.WARNING
                 assert any("rostra maint -restored -disable" in warning for warning in report.warnings)
             for mark in list(filter(is_unconfirmed, rebuilt.store.checks)):
                 order = OrderMaintenanceRequest(node=mark.node, service_id=mark.service_id)

@@ -18,6 +18,6 @@ REFUSED: Final = Counter("rostra_gateway_refused", "Requests and connections ref
 PAGES: Final = Counter("rostra_gateway_console_pages", "Pages of the web console")
 LATE_RESPONSES: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their initial data, because it took too long")
 
-WAYS: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}
+REQUESTS_BY_READ_PATH: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}
 """The request counters by read path: a head recognized without parsing (memo), a view, a small read from the catalog, or the route's
 handler."""

@@ -13,7 +13,7 @@ import msgspec
 
 from rostra.common.listener.rates import Operation
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
-from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, Rated, Route, Table
+from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, RateLimiting, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import Request
@@ -21,7 +21,7 @@ from rostra.gateway.http.response import VARY, HttpResponse, json_response
 from rostra.version import VERSION
 
 HTML_TYPE: Final = "text/html"
-_REFUSALS: Final = {
+_COMMON_ERRORS: Final = {
     400: "The request is invalid; the response body gives the reason.",
     403: "The configuration of the agent forbids the request.",
     429: "A rate or resource limit was exceeded.",
@@ -32,7 +32,7 @@ _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
     | {"seal", "revoke-invitation", "deleted", "no-values", "edge"}
 )
-_MANY: Final = frozenset({"tag", "node-meta", "revive-policy", "revive-role", "revive-auth-method", "revive-binding-rule"})
+_REPEATABLE: Final = frozenset({"tag", "node-meta", "revive-policy", "revive-role", "revive-auth-method", "revive-binding-rule"})
 DESCRIPTIONS: Final = {
     "edge": "List only DNS and gateway replicas.",
     "revoke-invitation": "Also revoke the invitation that the node joined with.",
@@ -94,7 +94,7 @@ DESCRIPTIONS: Final = {
     "service": "List only entries of the service with this name.",
     "wan": "Use the WAN pool, which has the servers of all datacenters.",
 }
-_IN_PATH: Final = {
+_PATH_PARAMETER_DESCRIPTIONS: Final = {
     "/v1/agent/service/": "ID of the instance. By default that is the name of its service.",
     "/v1/agent/health/service/id/": "ID of the instance.",
     "/v1/event/": "Name of the event.",
@@ -158,7 +158,7 @@ def _operation(route: Route, bodies: Mapping[type, Any]) -> dict[str, Any]:
 
 
 def _path_parameter(name: str, route: Route) -> dict[str, Any]:
-    description = next((text for part, text in _IN_PATH.items() if part in route.path), "")
+    description = next((text for part, text in _PATH_PARAMETER_DESCRIPTIONS.items() if part in route.path), "")
     return {"name": name, "in": "path", "required": True, "schema": {"type": "string"}, "description": description}
 
 
@@ -168,7 +168,7 @@ def _query_parameter(name: str, route: Route) -> dict[str, Any]:
         schema = {"type": "integer", "minimum": 0}
     elif name in _CHOICES and name in route.descriptions:
         schema["enum"] = list(filter(None, _CHOICES[name]))
-    elif name in _MANY and name not in route.descriptions:
+    elif name in _REPEATABLE and name not in route.descriptions:
         schema = {"type": "array", "items": schema}
     parameter = {"name": name, "in": "query", "required": tuple(route.needs_one_of) == (name,), "schema": schema}
     if name in _FLAGS:
@@ -179,19 +179,19 @@ def _query_parameter(name: str, route: Route) -> dict[str, Any]:
 
 def _responses(route: Route) -> dict[str, Any]:
     """Returns the OpenAPI responses of a route, by status. A test calls every route and compares its responses with these."""
-    refusals = {**_REFUSALS, **route.refusals}
+    errors = {**_COMMON_ERRORS, **route.errors}
     if route.operation(b"") in (Operation.READ, Operation.WRITE):
-        refusals[503] = "The server's rate limit is reached."
+        errors[503] = "The server's rate limit is reached."
     if (route.body is not None or route.body_type) and not route.streams_body:
-        refusals |= LARGE_BODY
-    found = {status: {"description": text, "content": {TEXT_TYPE: {"schema": {"type": "string"}}}} for status, text in refusals.items()}
+        errors |= LARGE_BODY
+    by_status = {status: {"description": text, "content": {TEXT_TYPE: {"schema": {"type": "string"}}}} for status, text in errors.items()}
     media_types = (*route.media_types, TEXT_TYPE) if route.result_statuses else route.media_types
     for status, text in {200: "Success.", **route.result_statuses}.items():
-        found[status] = {"description": text, "content": {media_type: {"schema": {}} for media_type in media_types}}
-    return {str(status): found[status] for status in sorted(found)}
+        by_status[status] = {"description": text, "content": {media_type: {"schema": {}} for media_type in media_types}}
+    return {str(status): by_status[status] for status in sorted(by_status)}
 
 
-class Pages:
+class DescriptionEndpoints:
     """The endpoints that describe the route table."""
 
     def __init__(self, table: Table) -> None:
@@ -199,12 +199,12 @@ class Pages:
         self._document = b""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, "GET", permissions=NO_PERMISSIONS, rated=Rated.NEVER)
+        route = partial(Route, "GET", permissions=NO_PERMISSIONS, rated=RateLimiting.NEVER)
         return [
-            route("/", "Lists the endpoints, as a web page. Browsers get the console if it is enabled.", partial(self.front, "."),
+            route("/", "Lists the endpoints, as a web page. Browsers get the console if it is enabled.", partial(self.front_page, "."),
                   responses=(HTML_TYPE,)),
             route("/v1/openapi.json", "Describes the API.", self.openapi, takes_pretty=False),
-            route("/v1/openapi.html", "Lists the endpoints, as a web page.", partial(self.front, ".."), responses=(HTML_TYPE,)),
+            route("/v1/openapi.html", "Lists the endpoints, as a web page.", partial(self.front_page, ".."), responses=(HTML_TYPE,)),
         ]  # fmt: skip
 
     async def openapi(self, _request: Request) -> HttpResponse:
@@ -215,7 +215,7 @@ class Pages:
             self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(routes, VERSION))))
         return json_response(self._document)
 
-    async def front(self, root: str, _request: Request) -> HttpResponse:
+    async def front_page(self, root: str, _request: Request) -> HttpResponse:
         return HttpResponse(200, ((b"Content-Type", b"text/html; charset=utf-8"), VARY), _page(self._table.routes, VERSION, root))
 
 
@@ -223,7 +223,7 @@ def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
     """Renders the route table as a web page. ``root`` is the relative path from the page's directory to ``/``. Links are relative so that
     they work behind proxies that add a path prefix."""
     rows = "\n".join(
-        f"<tr><td>{route.method}<td>{_linked(route, root)}<td>{html.escape(route.summary)}"
+        f"<tr><td>{route.method}<td>{_path_html(route, root)}<td>{html.escape(route.summary)}"
         for route in sorted(routes, key=lambda route: route.path)
     )
     return f"""<!doctype html>
@@ -237,8 +237,8 @@ def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
 """.encode()
 
 
-def _linked(route: Route, root: str) -> str:
+def _path_html(route: Route, root: str) -> str:
     """Returns the path as HTML. It is a link if a browser can open it without further parameters."""
     shown = f"<code>{html.escape(route.path)}</code>"
-    is_whole = route.method == "GET" and "{" not in route.path and not route.needs_one_of
-    return f'<a href="{root}{html.escape(route.path)}">{shown}</a>' if is_whole else shown
+    is_linkable = route.method == "GET" and "{" not in route.path and not route.needs_one_of
+    return f'<a href="{root}{html.escape(route.path)}">{shown}</a>' if is_linkable else shown

@@ -11,14 +11,14 @@ from typing import Final
 
 from msgspec import Struct, field
 
-STEP_S: Final = 5
-STEPS: Final = 120
-SAMPLES: Final = 32
+BUCKET_S: Final = 5
+BUCKETS: Final = 120
+SAMPLES_PER_S: Final = 32
 """Approximate number of requests per second whose latency is measured."""
 
 
-class Step(Struct):
-    """The traffic of one interval of ``STEP_S`` seconds. The latencies are None if no request was timed."""
+class TrafficBucket(Struct):
+    """The traffic of one interval of ``BUCKET_S`` seconds. The latencies are None if no request was timed."""
 
     requests: int = 0
     errors: int = 0
@@ -38,42 +38,42 @@ class Tally(Struct):
 
 
 class Traffic:
-    """The last ``STEPS`` buckets of one gateway."""
+    """The last ``BUCKETS`` buckets of one gateway."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self.tally = Tally()
         self._clock = clock
         self._started_at = clock()
-        self._steps: dict[int, Step] = {}
+        self._buckets: dict[int, TrafficBucket] = {}
         self._latencies_s: list[float] = []
         """The sampled latencies of the newest bucket, sorted."""
 
     def report(self, requests: int) -> None:
         """Adds the requests since the last report, and empties the tally. Called about once a second while there are connections."""
         tally = self.tally
-        tally.stride = requests // SAMPLES + 1
+        tally.stride = requests // SAMPLES_PER_S + 1
         tally.until_timed = min(tally.until_timed, tally.stride)
         if not requests:
             return
-        number = self._number()
-        if number not in self._steps:
-            self._steps = {each: step for each, step in self._steps.items() if each >= number - STEPS} | {number: Step()}
+        number = self._current_bucket_number()
+        if number not in self._buckets:
+            self._buckets = {each: bucket for each, bucket in self._buckets.items() if each >= number - BUCKETS} | {number: TrafficBucket()}
             self._latencies_s = []
-        step = self._steps[number]
-        step.requests += requests
-        step.errors += tally.errors
+        bucket = self._buckets[number]
+        bucket.requests += requests
+        bucket.errors += tally.errors
         if tally.latencies_s:
-            self._latencies_s = sorted(self._latencies_s + tally.latencies_s[:: len(tally.latencies_s) // (2 * SAMPLES) + 1])
-            step.median_ms, step.p95_ms = _quantile_ms(self._latencies_s, 0.5), _quantile_ms(self._latencies_s, 0.95)
+            self._latencies_s = sorted(self._latencies_s + tally.latencies_s[:: len(tally.latencies_s) // (2 * SAMPLES_PER_S) + 1])
+            bucket.median_ms, bucket.p95_ms = _quantile_ms(self._latencies_s, 0.5), _quantile_ms(self._latencies_s, 0.95)
         tally.errors, tally.latencies_s = 0, []
 
-    def steps(self) -> list[Step]:
+    def buckets(self) -> list[TrafficBucket]:
         """Returns the completed buckets since the gateway started, oldest first."""
-        number = self._number()
-        return [self._steps.get(each) or Step() for each in range(max(0, number - STEPS), number)]
+        number = self._current_bucket_number()
+        return [self._buckets.get(each) or TrafficBucket() for each in range(max(0, number - BUCKETS), number)]
 
-    def _number(self) -> int:
-        return int((self._clock() - self._started_at) // STEP_S)
+    def _current_bucket_number(self) -> int:
+        return int((self._clock() - self._started_at) // BUCKET_S)
 
 
 def _quantile_ms(ordered_s: Sequence[float], share: float) -> float:

@@ -1,6 +1,6 @@
 """The figures behind the charts of the web console."""
 
-from rostra.gateway.traffic import SAMPLES, STEP_S, STEPS, Step, Traffic
+from rostra.gateway.traffic import BUCKET_S, BUCKETS, SAMPLES_PER_S, Traffic, TrafficBucket
 from tests.support.waiting import until
 
 
@@ -16,18 +16,18 @@ def test_steps_cover_the_time_that_is_known_and_a_quiet_one_has_no_latency():
     traffic.tally.errors, traffic.tally.latencies_s = 2, [number / 1000 for number in range(40, 0, -1)]
     traffic.report(40)
     traffic.report(3)
-    assert traffic.steps() == []
-    clock.now += 2 * STEP_S
-    assert traffic.steps() == [Step(43, 2, 21.0, 39.0), Step(0, 0, None, None)]
+    assert traffic.buckets() == []
+    clock.now += 2 * BUCKET_S
+    assert traffic.buckets() == [TrafficBucket(43, 2, 21.0, 39.0), TrafficBucket(0, 0, None, None)]
 
 
 def test_old_steps_are_dropped_and_a_busy_gateway_times_few_requests():
     traffic = Traffic(clock := Clock())
-    for number in range(3 * STEPS):
-        traffic.report(1000 * SAMPLES + number)
-        clock.now += STEP_S
-    assert [step.requests - 1000 * SAMPLES for step in traffic.steps()] == list(range(2 * STEPS, 3 * STEPS))
-    assert len(traffic._steps) <= STEPS + 1
+    for number in range(3 * BUCKETS):
+        traffic.report(1000 * SAMPLES_PER_S + number)
+        clock.now += BUCKET_S
+    assert [step.requests - 1000 * SAMPLES_PER_S for step in traffic.buckets()] == list(range(2 * BUCKETS, 3 * BUCKETS))
+    assert len(traffic._buckets) <= BUCKETS + 1
     assert traffic.tally.stride > 1000
     traffic.report(0)
     assert traffic.tally.stride == 1
@@ -35,7 +35,7 @@ def test_old_steps_are_dropped_and_a_busy_gateway_times_few_requests():
 
 async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monkeypatch):
     listener = world.role.listener
-    monkeypatch.setattr(listener, "_count", lambda: None)
+    monkeypatch.setattr(listener, "_update_metrics", lambda: None)
     index = (await world.get("/v1/catalog/nodes")).index
     connection = await world.connect()
     connection.send("GET", f"/v1/catalog/nodes?index={index}")
@@ -47,8 +47,8 @@ async def test_errors_are_counted_and_blocking_queries_are_not_timed(world, monk
     assert (await world.get("/v1/kv/?keys&limit=1")).status == 500
     assert (len(listener.tally.latencies_s), listener.tally.errors) == (3, 1)
 
-    type(listener)._count(listener)
-    listener.traffic._started_at -= STEP_S
+    type(listener)._update_metrics(listener)
+    listener.traffic._started_at -= BUCKET_S
     steps = (await world.get("/v1/console/traffic")).json["steps"]
     assert [(step["requests"], step["errors"], step["p95_ms"] > 0) for step in steps if step["requests"]] == [(4, 1, True)]
     assert (await world.get("/v1/console/traffic?dc=dc2")).status == 400

@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.gateway.console.events import Event
-from rostra.gateway.console.modules import PAGES, compact, joined
-from rostra.gateway.http.compression import BEST, part
+from rostra.gateway.console.events import StreamEvent
+from rostra.gateway.console.modules import PAGES, bundle, compact
+from rostra.gateway.http.compression import BEST_LEVEL, deflate_block
 
 STATIC: Final = Path(__file__).parent / "static"
 HASH_CHARACTERS: Final = 16
@@ -40,7 +40,7 @@ class Inline(Struct, frozen=True):
     """An HTML element that inlines a file, and the hash ``source`` that allows it in a content security policy
     (https://www.w3.org/TR/CSP3/#grammardef-hash-source)."""
 
-    element: Event
+    element: StreamEvent
     source: bytes
 
 
@@ -52,7 +52,7 @@ class Assets:
     def __init__(self, directory: Path = STATIC) -> None:
         paths = {path.relative_to(directory).as_posix(): path for path in sorted(directory.rglob("*")) if path.suffix in MEDIA_TYPES}
         sources = {name: path.read_text("utf-8") for name, path in paths.items() if path.suffix == SCRIPT}
-        scripts = {name: script.encode() for name, script in joined(sources).items()}
+        scripts = {name: script.encode() for name, script in bundle(sources).items()}
         style = compact(paths.pop(STYLE).read_text("utf-8")).encode()
         images = {name: path.read_bytes() for name, path in paths.items() if path.suffix != SCRIPT}
         self.inline: Mapping[str, Inline] = {STYLE: _inline(b"<style>", style, b"</style>\n")} | {
@@ -70,4 +70,4 @@ class Assets:
 
 def _inline(opening: bytes, text: bytes, closing: bytes) -> Inline:
     element = opening + text + closing
-    return Inline(Event(element, part(element, BEST)), b"'sha256-%b'" % b64encode(hashlib.sha256(text).digest()))
+    return Inline(StreamEvent(element, deflate_block(element, BEST_LEVEL)), b"'sha256-%b'" % b64encode(hashlib.sha256(text).digest()))

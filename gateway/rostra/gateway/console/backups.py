@@ -14,11 +14,11 @@ from rostra.common.model.admission import epoch_of
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.common.text.durations import format_duration
-from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged, unanswered
+from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, query_failed
 
 GRACE_S: Final = 60
 """A backup is overdue after two intervals plus this time, which allows for clock skew."""
-SAVE_BY_HAND: Final = "Until all servers have version 0.5, run rostra snapshot save after each change of members or secrets."
+SAVE_MANUALLY: Final = "Until all servers have version 0.5, run rostra snapshot save after each change of members or secrets."
 
 
 def needs_mark(servers: Sequence[Member]) -> bool:
@@ -28,60 +28,60 @@ def needs_mark(servers: Sequence[Member]) -> bool:
     return any(report.mark and (report.mark != OUTDATED or epoch_of(server)) for server, report in reports)
 
 
-def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | None) -> Verdict:
-    """Returns the verdict on the scheduled backups of the datacenter's live ``servers``. ``present`` must come from a fresh read, because
-    gossip lags behind the log. It is None if no server responded, and empty unless ``needs_mark``."""
-    living = [each for each in servers if each.status is MemberStatus.ALIVE]
-    reports = {each.name: report for each in living if (report := report_in(each.tags))}
+def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: RecoveryMark | None) -> Verdict:
+    """Returns the verdict on the scheduled backups of the datacenter's live ``servers``. ``current_mark`` must come from a fresh read,
+    because gossip lags behind the log. It is None if no server responded, and empty unless ``needs_mark``."""
+    alive = [each for each in servers if each.status is MemberStatus.ALIVE]
+    reports = {each.name: report for each in alive if (report := report_in(each.tags))}
     if not reports:
-        if not living or any(report_in(each.tags) for each in servers if each.status is MemberStatus.FAILED):
-            return unanswered("gossip shows no living server that could tell")
+        if not alive or any(report_in(each.tags) for each in servers if each.status is MemberStatus.FAILED):
+            return query_failed("gossip shows no living server that could tell")
         return Verdict(State.PASSING, "Off: no server has -backup-to.")
     ages = {name: now_s - each.last_s for name, each in reports.items() if each.last_s is not None}
     recent = {name for name, age_s in ages.items() if abs(age_s) <= 2 * reports[name].interval_s + GRACE_S}
-    text = _last_one(reports, ages)
+    text = _describe_latest(reports, ages)
     problems: list[Verdict | None] = []
-    if behind := [name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)]:
+    if overdue := [name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)]:
         advice = 'Look for "scheduled backup failed" in the logs of those servers.'
-        problems.append(Verdict(State.WARNING if recent else State.CRITICAL, f"Failing or overdue on {_names(behind)}.", advice))
+        problems.append(Verdict(State.WARNING if recent else State.CRITICAL, f"Failing or overdue on {_names(overdue)}.", advice))
     elif not ages:
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader.")
-    if untidy := [name for name, each in reports.items() if each.cannot_delete]:
+    if cannot_delete := [name for name, each in reports.items() if each.cannot_delete]:
         advice = 'Look for "old backups cannot be deleted" in the logs of those servers.'
-        problems.append(Verdict(State.WARNING, f"Old ones cannot be deleted by {_names(untidy)}.", advice))
-    if saving := {name: each for name, each in reports.items() if name not in behind}:
-        problems.append(_of_content(living, saving, present))
-    if present is not None:
-        problems.append(_of_keys(living, present))
+        problems.append(Verdict(State.WARNING, f"Old ones cannot be deleted by {_names(cannot_delete)}.", advice))
+    if saving := {name: each for name, each in reports.items() if name not in overdue}:
+        problems.append(_content_problem(alive, saving, current_mark))
+    if current_mark is not None:
+        problems.append(_key_mismatch(alive, current_mark))
     if any(problems):
         found = merged(*filter(None, problems))
         return Verdict(found.state, f"{text} {found.text}", found.advice)
-    text += f" Servers that have a recent one: {len(recent)} of {len(living)}."
-    if present is not None and present.mark and (older := [name for name, each in reports.items() if each.mark is None]):
+    text += f" Servers that have a recent one: {len(recent)} of {len(alive)}."
+    if current_mark is not None and current_mark.mark and (older := [name for name, each in reports.items() if each.mark is None]):
         text += f" Those of {_names(older)} may lack the latest members and secrets, because version 0.4 saves only by the clock."
     return Verdict(State.PASSING, text)
 
 
-def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], present: RecoveryMark | None) -> Verdict | None:
+def _content_problem(alive: Sequence[Member], reports: Mapping[str, BackupReport], current_mark: RecoveryMark | None) -> Verdict | None:
     """Returns the problem if the newest backups may lack the current members and secrets."""
-    if present is None:
+    if current_mark is None:
         text = "No server has confirmed that it has the present members and secrets."
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader, and all have version 0.5.")
-    if all(each.mark is None for each in reports.values()) and any(map(epoch_of, living)):
-        return Verdict(State.UNKNOWN, "It may lack the latest members and secrets: version 0.4 saves only by the clock.", SAVE_BY_HAND)
-    if outdated := [name for name, each in reports.items() if each.mark not in (None, present.mark)]:
-        lacks = "the present members and secrets" if present.mark else "the present backup key, or a restore"
+    if all(each.mark is None for each in reports.values()) and any(map(epoch_of, alive)):
+        return Verdict(State.UNKNOWN, "It may lack the latest members and secrets: version 0.4 saves only by the clock.", SAVE_MANUALLY)
+    if outdated := [name for name, each in reports.items() if each.mark not in (None, current_mark.mark)]:
+        lacks = "the present members and secrets" if current_mark.mark else "the present backup key, or a restore"
         advice = "Try again in a few seconds: the servers save automatically. A large catalog takes longer."
         return Verdict(State.WARNING, f"No backup with {lacks} is known yet on {_names(outdated)}.", advice)
     return None
 
 
-def _of_keys(living: Sequence[Member], present: RecoveryMark) -> Verdict | None:
+def _key_mismatch(alive: Sequence[Member], current_mark: RecoveryMark) -> Verdict | None:
     """Returns a warning if the servers encrypt their backups to different keys."""
     by_key: dict[str, list[str]] = {}
-    for server in living:
+    for server in alive:
         if not saves_only_by_clock(server.tags):
-            by_key.setdefault(server.tags.get(SEAL_TAG) or short_key(present.backup_key), []).append(server.name)
+            by_key.setdefault(server.tags.get(SEAL_TAG) or short_key(current_mark.backup_key), []).append(server.name)
     if len(by_key) > 1:
         keys = "; ".join(f"{'none' if key == NOT_SEALED else f'age1…{key}'} on {_names(names)}" for key, names in sorted(by_key.items()))
         advice = "Set the same backup.seal_to on all servers. In a secure cluster, remove it, and use rostra rotate backup-key."
@@ -89,7 +89,7 @@ def _of_keys(living: Sequence[Member], present: RecoveryMark) -> Verdict | None:
     return None
 
 
-def _last_one(reports: Mapping[str, BackupReport], ages: Mapping[str, float]) -> str:
+def _describe_latest(reports: Mapping[str, BackupReport], ages: Mapping[str, float]) -> str:
     if not ages:
         return "None is known."
     age_s, name = min((age_s, name) for name, age_s in ages.items())
@@ -98,4 +98,4 @@ def _last_one(reports: Mapping[str, BackupReport], ages: Mapping[str, float]) ->
 
 
 def _names(names: Iterable[str]) -> str:
-    return ", ".join(sorted(names)[:MOST_NAMES])
+    return ", ".join(sorted(names)[:MAX_NAMES])

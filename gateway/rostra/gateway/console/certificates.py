@@ -16,9 +16,9 @@ MAX_ROWS: Final = 10
 def certificates(members: Sequence[Member], now_s: float) -> Fields:
     """Returns the ``certificates`` field of ``/v1/console/now``: the nodes whose certificates expire first, the ``count`` of all such
     nodes, and the number of live nodes that are too old to report."""
-    present = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
-    firsts = sorted((found[0], member.name) for member in present if (found := expiring_certificates(member.tags)))
-    renewing = {(member.name, member.tags[RENEWS_TAG]) for member in present if RENEWS_TAG in member.tags}
+    current_members = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
+    earliest = sorted((found[0], member.name) for member in current_members if (found := expiring_certificates(member.tags)))
+    renewing = {(member.name, member.tags[RENEWS_TAG]) for member in current_members if RENEWS_TAG in member.tags}
     return {
         "rows": [
             {
@@ -28,10 +28,10 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
                 "state": "critical" if first.expires_s <= now_s else "warning",
             }
             | ({"renews": True} if (node, first.use) in renewing else {})
-            for first, node in firsts[:MAX_ROWS]
+            for first, node in earliest[:MAX_ROWS]
         ],
-        "count": len(firsts),
-        "unreported": sum(member.status is MemberStatus.ALIVE and not reports_certificates(member.tags) for member in present),
+        "count": len(earliest),
+        "unreported": sum(member.status is MemberStatus.ALIVE and not reports_certificates(member.tags) for member in current_members),
     }
 
 

@@ -18,7 +18,7 @@ from rostra.common.model.servers import DEV_JOIN_TAG, are_on_etcd, server_addres
 from rostra.common.text.durations import format_duration
 from rostra.gateway.console.messages import Fields
 
-_IN_GOSSIP: Final[Mapping[str, str]] = {
+_GOSSIP_REASONS: Final[Mapping[str, str]] = {
     "failed": "gossip has lost it",
     "left": "it has left the cluster",
     "leaving": "it is leaving the cluster",
@@ -29,20 +29,20 @@ _NO_LEADER: Final = "No leader is known here, so nothing can be written."
 _NO_LEASE: Final = "its consensus is down or cannot reach etcd"
 
 
-def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip: Sequence[Member] = ()) -> Fields:
+def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_servers: Sequence[Member] = ()) -> Fields:
     """Describes the cluster as its leader sees it. ``expired`` names the servers whose certificate has expired. Autopilot considers them
     healthy while their old connections last, but they cannot take part in an election. ``gossip_servers`` are the servers as gossip knows
     them."""
     leader = next((server for server in found.servers if server.leader), None)
     last_index = leader.last_index if leader is not None else 0  # of autopilot's leader, this is the commit index
-    rows = [_server(server, last_index, found.configuration, is_expired=server.name in expired) for server in found.servers]
-    on_etcd, expected = are_on_etcd(in_gossip), found.expected_voters(in_gossip)
+    rows = [_autopilot_row(server, last_index, found.configuration, is_expired=server.name in expired) for server in found.servers]
+    on_etcd, expected = are_on_etcd(gossip_servers), found.expected_voters(gossip_servers)
     if on_etcd:
-        rows += _without_lease(found, in_gossip)
-    joining_dev = {server.name for server in in_gossip if DEV_JOIN_TAG in server.tags}
+        rows += _without_lease(found, gossip_servers)
+    joining_dev = {server.name for server in gossip_servers if DEV_JOIN_TAG in server.tags}
     rows = [{**row, "dev": True} if row["name"] in joining_dev else row for row in rows]
     voters = [row for row in rows if row["voter"]]
-    healthy, needed = sum(row["healthy"] for row in voters), _needed(len(voters), on_etcd=on_etcd)
+    healthy, needed = sum(row["healthy"] for row in voters), _quorum(len(voters), on_etcd=on_etcd)
     can_lose = min(found.failure_tolerance, max(0, healthy - needed))
     state = "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning"
     if healthy < needed:  # "at most": a server notices that its disk is full only when it writes
@@ -76,16 +76,16 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip:
     }
 
 
-def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led: bool, shows_servers: bool) -> Fields:
+def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, has_leader: bool, shows_servers: bool) -> Fields:
     """Describes the cluster from gossip alone, without a response from its leader. The numbers that only the leader knows are 0."""
-    present = [server for server in servers if server.status is not MemberStatus.LEFT]
-    rows = [_member(server, is_expired=server.name in expired) for server in present] if shows_servers else []
+    remaining = [server for server in servers if server.status is not MemberStatus.LEFT]
+    rows = [_gossip_row(server, is_expired=server.name in expired) for server in remaining] if shows_servers else []
     on_etcd = are_on_etcd(servers)
-    reasons, needed = _reasons(rows), _needed(len(present), on_etcd=on_etcd)
-    if not is_led:
+    reasons, needed = _reasons(rows), _quorum(len(remaining), on_etcd=on_etcd)
+    if not has_leader:
         state, text = "critical", _NO_LEADER
         if rows:
-            text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in present)} of {_count(len(rows))}. Needed: {needed}."
+            text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in remaining)} of {_count(len(rows))}. Needed: {needed}."
     else:
         why = "The leader does not answer" if shows_servers else "This token may not ask the leader (operator:read)"
         state, text = "warning" if reasons else "unknown", f"{why}, so it is unknown how many failures the cluster tolerates."
@@ -94,7 +94,7 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
         "from_leader": False,
         "can_lose": 0,
         "needed": needed,
-        "voters": len(present),
+        "voters": len(remaining),
         "expected_voters": 0,
         "healthy_voters": 0,
         "on_etcd": on_etcd,
@@ -112,10 +112,10 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
     ``shows_servers``, it only counts the servers and names the missing ones."""
     members = {member.name: member for member in in_gossip}
     voters = sorted(election.voters, key=lambda voter: voter.name)
-    rows = [_voter(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in voters]
+    rows = [_voter_row(voter, members.get(voter.name), is_expired=voter.name in expired) for voter in voters]
     missing = [voter.name for voter in voters if voter.is_missing]
     if election.has_cluster:
-        needed = _needed(len(rows), on_etcd=False)
+        needed = _quorum(len(rows), on_etcd=False)
         text = f"{_NO_LEADER} Alive: {len(rows) - len(missing)} of {_count(len(rows))}. Needed: {needed}."
     else:
         needed, missing = election.expected, list(election.unjoined) if len(rows) < election.expected else []
@@ -123,7 +123,7 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
         names = f": {', '.join(row['name'] for row in rows)}" if shows_servers else ""
         text = f"This node has found no cluster, so it cannot write. Found {found}{names}."
     return {
-        **by_gossip((), is_led=False, shows_servers=True),
+        **by_gossip((), has_leader=False, shows_servers=True),
         "needed": needed,
         "voters": len(rows),
         "expected_voters": election.expected,
@@ -134,7 +134,7 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
     }
 
 
-def in_short(cluster: Fields) -> Fields:
+def summary_of(cluster: Fields) -> Fields:
     """Returns the fields for a one-line summary of the cluster."""
     return {"state": cluster["state"], "can_lose": cluster["can_lose"], "servers": cluster["voters"], "text": cluster["text"]}
 
@@ -150,14 +150,14 @@ def _without_lease(found: AutopilotState, in_gossip: Sequence[Member]) -> list[F
     """Returns rows for the live servers that autopilot does not list. On etcd, it lists a server only until its lease expires."""
     listed = {server.name for server in found.servers}
     missing = [server for server in in_gossip if server.status is MemberStatus.ALIVE and server.name not in listed]
-    return [{**_member(server, is_expired=False), "reason": _NO_LEASE} for server in missing]
+    return [{**_gossip_row(server, is_expired=False), "reason": _NO_LEASE} for server in missing]
 
 
 def _reasons(rows: Sequence[Fields]) -> list[str]:
     return [f"{row['name']}: {row['reason']}" for row in rows if row["reason"]]
 
 
-def _needed(voters: int, *, on_etcd: bool) -> int:
+def _quorum(voters: int, *, on_etcd: bool) -> int:
     """Returns how many servers must be healthy for a write. On etcd, one is enough, because etcd has its own quorum."""
     return 1 if on_etcd else voters // 2 + 1
 
@@ -166,7 +166,7 @@ def _count(servers: int) -> str:
     return f"{servers} server{'' if servers == 1 else 's'}"
 
 
-def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration, *, is_expired: bool) -> Fields:
+def _autopilot_row(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration, *, is_expired: bool) -> Fields:
     """Returns the row for a server that autopilot lists. If the row's ``last_index`` is 0, the leader does not know the server's log, and
     ``behind`` is meaningless."""
     behind = max(0, last_index - server.last_index) if server.last_index else 0
@@ -190,8 +190,8 @@ def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfigura
 
 def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration) -> str:
     """Returns why autopilot considers the server unhealthy. It has three criteria (``rostra.catalog.cluster.server_health``)."""
-    if server.serf_status in _IN_GOSSIP:
-        return _IN_GOSSIP[server.serf_status]
+    if server.serf_status in _GOSSIP_REASONS:
+        return _GOSSIP_REASONS[server.serf_status]
     if server.last_contact_ms is None:
         return "it has not answered the leader yet"
     if behind > limits.max_trailing_logs:
@@ -199,13 +199,13 @@ def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration
     return f"no answer to the leader for {format_duration(round(server.last_contact_ms / 1000, 1))}"
 
 
-def _voter(voter: Voter, in_gossip: Member | None, *, is_expired: bool) -> Fields:
-    row = _member(in_gossip or Member(voter.name, "", 0, {"port": "0"}, MemberStatus.FAILED, 0), is_expired=is_expired)
+def _voter_row(voter: Voter, in_gossip: Member | None, *, is_expired: bool) -> Fields:
+    row = _gossip_row(in_gossip or Member(voter.name, "", 0, {"port": "0"}, MemberStatus.FAILED, 0), is_expired=is_expired)
     reason = _EXPIRED if is_expired else voter.problem
     return {**row, "id": voter.id, "address": voter.address, "serf_status": row["serf_status"] if in_gossip else "none", "reason": reason}
 
 
-def _member(server: Member, *, is_expired: bool) -> Fields:
+def _gossip_row(server: Member, *, is_expired: bool) -> Fields:
     """Returns the row for a server that is known only from gossip. If ``reason`` is empty, its health is unknown."""
     return {
         "id": server.tags.get("id", ""),
@@ -220,5 +220,5 @@ def _member(server: Member, *, is_expired: bool) -> Fields:
         "behind": 0,
         "last_contact_ms": None,
         "stable_since_ms": 0,
-        "reason": _IN_GOSSIP.get(server.status.value, _EXPIRED if is_expired else ""),
+        "reason": _GOSSIP_REASONS.get(server.status.value, _EXPIRED if is_expired else ""),
     }

@@ -19,13 +19,13 @@ ROW_KEYS: Final[Mapping[str, RowKey]] = {
 }
 """The lists whose rows have a key. Other responses are sent whole after each change."""
 
-TIMED: Final = frozenset({"index", "now_ms", "reaches_ms", "per_step"})
+TIME_DEPENDENT_FIELDS: Final = frozenset({"index", "now_ms", "reaches_ms", "per_step"})
 """Fields that change merely because time passes. They cause no event; a page gets them with the next real change."""
 
 
 def differs(before: Fields, after: Fields) -> bool:
     """Whether a page would display something different."""
-    return any(before.get(name) != value for name, value in after.items() if name not in TIMED)
+    return any(before.get(name) != value for name, value in after.items() if name not in TIME_DEPENDENT_FIELDS)
 
 
 def difference(before: Fields, after: Fields, key: RowKey) -> dict[str, Any]:

@@ -13,10 +13,11 @@ from typing import Final, TypeAlias
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.role_clients.catalog import ReadOptions
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, On, Requirement
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Handler, Route
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
+from rostra.gateway.console.cluster_lists import ClusterLists
 from rostra.gateway.console.dns import DnsCheck
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers, hidden_from, readable_by
@@ -24,13 +25,12 @@ from rostra.gateway.console.lists import NON_BLOCKING, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.node_map import NodeMap
 from rostra.gateway.console.parameters import invalid
-from rostra.gateway.console.situation import Situation
-from rostra.gateway.console.status import Status
+from rostra.gateway.console.status import StatusEndpoint
 from rostra.gateway.console.watch import Watches
 from rostra.gateway.http.compression import GZIP, accepts_gzip
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.response import VARY, Header, HttpResponse, StreamedResponse
-from rostra.gateway.traffic import STEP_S
+from rostra.gateway.traffic import BUCKET_S
 
 EVENT_STREAM: Final = "text/event-stream"
 STREAM_HEADERS: Final[tuple[Header, ...]] = (
@@ -39,9 +39,25 @@ STREAM_HEADERS: Final[tuple[Header, ...]] = (
     VARY,
     (b"X-Accel-Buffering", b"no"),  # nginx would buffer the events
 )
-SHARED: Final = ("dc", "q", "state", "tag", "sort", "after", "limit", "service", "node", "id", "since", "until", "last", "kind", "before")
+LIST_PARAMETERS: Final = (
+    "dc",
+    "q",
+    "state",
+    "tag",
+    "sort",
+    "after",
+    "limit",
+    "service",
+    "node",
+    "id",
+    "since",
+    "until",
+    "last",
+    "kind",
+    "before",
+)
 """The parameters that determine the response of a list, besides the token's permissions."""
-SHOWN: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
+LISTED_RESOURCES: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
 DESCRIPTIONS: Final = {
     "q": "Text that a row must contain in its name, address, tags or metadata, ignoring case.",
     "state": "List only rows in this state: passing, warning, critical or maintenance.",
@@ -62,23 +78,23 @@ DESCRIPTIONS: Final = {
 }
 """Descriptions of the parameters that exist only in ``/v1/console``, or have a different meaning here."""
 
-Source: TypeAlias = Callable[[Request, ReadOptions], Awaitable[Fields]]
+ListSource: TypeAlias = Callable[[Request, ReadOptions], Awaitable[Fields]]
 
 
-class ConsoleEndpoints(Subject):
+class ConsoleEndpoints(EndpointGroup):
     """The console's endpoints. Every list is available as a single response, and some also as a stream."""
 
-    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+    def __init__(self, context: EndpointContext, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         backends = context.backends
         self._lists = lists = Lists(backends.console, backends.dns, backends.dns_lookups, backends.processes, context.settings.datacenter)
-        self._situation = situation = Situation(context, lists)
-        self._status = Status(context, situation)
+        self._situation = situation = ClusterLists(context, lists)
+        self._status = StatusEndpoint(context, situation)
         self._dns = DnsCheck(context)
         self._node_map = NodeMap(context, nodes)
         self._watches = Watches()
         self._traffic = context.traffic
-        self._watched: Mapping[str, Source] = {
+        self._watchable: Mapping[str, ListSource] = {
             "now": situation.now,
             "services": lists.services,
             "nodes": lists.nodes,
@@ -90,8 +106,8 @@ class ConsoleEndpoints(Subject):
 
     def routes(self) -> Sequence[Route]:
         """Returns the routes. They take names in the query, because a path cannot express every name (``request.clean_path``)."""
-        route = partial(Route, "GET", checks=TENANCY_CHECKS, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
-        lists, situation, show = self._lists, self._situation, self._show
+        route = partial(Route, "GET", checks=TENANCY_CHECKS, errors=OLD_SERVERS, descriptions=DESCRIPTIONS)
+        lists, situation, show = self._lists, self._situation, self._json_handler
         rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
         services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Requirement(Resource.OPERATOR, READ, hides=True)
         return [
@@ -125,40 +141,40 @@ class ConsoleEndpoints(Subject):
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",
                   self.permissions, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
             route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
-                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), responses=(EVENT_STREAM,)),
+                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *LIST_PARAMETERS), needs_one_of=("list",), responses=(EVENT_STREAM,)),
         ]  # fmt: skip
 
     async def permissions(self, request: Request) -> HttpResponse:
         """Lists the readable resources from the token's rules alone, so that the console's menu does not wait for the leader."""
-        if (other := self._other(request)) and self._backends.datacenters.is_link(other):
+        if (other := self._remote_datacenter(request)) and self._backends.datacenters.is_link(other):
             return self._json(request, {"readable": [each for each in readable_by(request) if each in ("node", "service")], "link": True})
         return self._json(request, {"readable": readable_by(request)})
 
     async def traffic(self, request: Request, _options: ReadOptions) -> Fields:
         """Returns this gateway's recent traffic. The field "steps" is None without agent:read."""
-        if self._other(request):
+        if self._remote_datacenter(request):
             raise invalid("dc", request.parameters.get("dc"), f"{self._settings.datacenter}, because the traffic is that of this node")
         hidden = hidden_from(request, agent=self._settings.node_name)
-        return {"step_ms": STEP_S * 1000, "steps": None if hidden else self._traffic.steps(), "hidden": hidden}
+        return {"step_ms": BUCKET_S * 1000, "steps": None if hidden else self._traffic.buckets(), "hidden": hidden}
 
     async def watch(self, request: Request) -> StreamedResponse:
         """Streams one of the lists. Invalid parameters get the same error as at the list's own endpoint."""
         name = request.parameters.get("list")
-        source = self._watched.get(name)
+        source = self._watchable.get(name)
         if source is None:
-            raise invalid("list", name, f"one of {', '.join(self._watched)}")
+            raise invalid("list", name, f"one of {', '.join(self._watchable)}")
         caller = request.permissions.caller
         # Only the servers know whether key names need the list permission.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
         sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
-        share_key = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, sees_authors, unchecked
+        share_key = name, _list_parameters(request.parameters), caller.visible_set(*LISTED_RESOURCES), listable, sees_authors, unchecked
         events = await self._watches.stream(name, share_key, partial(source, request), request.permissions)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedResponse((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedResponse(STREAM_HEADERS, plain(events))
 
-    def _show(self, source: Source) -> Handler:
+    def _json_handler(self, source: ListSource) -> Handler:
         """Returns a handler that sends the result of ``source`` as JSON."""
 
         async def show(request: Request) -> HttpResponse:
@@ -168,5 +184,5 @@ class ConsoleEndpoints(Subject):
         return show
 
 
-def _shared(parameters: Parameters) -> tuple[str, ...]:
-    return tuple(parameters.get(name) for name in SHARED)
+def _list_parameters(parameters: Parameters) -> tuple[str, ...]:
+    return tuple(parameters.get(name) for name in LIST_PARAMETERS)

@@ -16,7 +16,7 @@ _LAST_PART: Final = b"\x03\x00"
 """An empty final block that terminates the compressed data (RFC 1951 section 3.2)."""
 
 
-class Event:
+class StreamEvent:
     """One piece of text in a stream, with its cached compressed form."""
 
     __slots__ = ("_compressed", "text")
@@ -32,22 +32,22 @@ class Event:
         return self._compressed
 
 
-COMMENT: Final = Event(b":\n\n")
+COMMENT: Final = StreamEvent(b":\n\n")
 
 
-def json_event(name: str, data: Any) -> Event:
+def json_event(name: str, data: Any) -> StreamEvent:
     """Returns a server-sent event with JSON data. The JSON is a single line, so one ``data`` field is enough."""
-    return Event(b"event: %b\ndata: %b\n\n" % (name.encode(), encode_json(data)))
+    return StreamEvent(b"event: %b\ndata: %b\n\n" % (name.encode(), encode_json(data)))
 
 
-async def plain(events: AsyncGenerator[Event, None]) -> AsyncGenerator[bytes, None]:
+async def plain(events: AsyncGenerator[StreamEvent, None]) -> AsyncGenerator[bytes, None]:
     """Yields the stream for clients that do not accept gzip."""
     async with aclosing(events):
         async for event in events:
             yield event.text
 
 
-async def gzipped(events: AsyncGenerator[Event, None]) -> AsyncGenerator[bytes, None]:
+async def gzipped(events: AsyncGenerator[StreamEvent, None]) -> AsyncGenerator[bytes, None]:
     """Yields the stream as gzip (RFC 1952)."""
     head, checksum, size = _HEADER, 0, 0
     async with aclosing(events):

@@ -24,7 +24,7 @@ from rostra.common.role_clients.dns import DnsClient
 from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
-from rostra.gateway.console.dns import dns_service, why_closed
+from rostra.gateway.console.dns import dns_outage, dns_service
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields, response_fields
 from rostra.gateway.http.request import Request
@@ -59,37 +59,37 @@ class Lists:
         self._datacenter = datacenter
 
     async def services(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
-        wanted = console.ListServiceHealthRequest(window=read.window(request.parameters))
-        return await self._fetch_fields(request, lambda client: client.list_service_health(wanted, options), service="", node="")
+        query = console.ListServiceHealthRequest(window=read.window(request.parameters))
+        return await self._fetch_fields(request, lambda client: client.list_service_health(query, options), service="", node="")
 
     async def nodes(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
-        wanted = console.ListNodeHealthRequest(window=read.window(request.parameters), node=request.parameters.get("node"))
-        return await self._fetch_fields(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
+        query = console.ListNodeHealthRequest(window=read.window(request.parameters), node=request.parameters.get("node"))
+        return await self._fetch_fields(request, lambda client: client.list_node_health(query, options), service="", node=query.node)
 
     async def instances(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Lists the instances of a service or of a node, and whether each is in DNS."""
         service, node, instance = (request.parameters.get(name) for name in ("service", "node", "id"))
         if not service and not node:
             raise HttpError(400, "Bad request: the parameter service or node is missing")
-        wanted = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
-        fields = await self._fetch_fields(request, lambda client: client.list_instances(wanted, options), service=service, node=node)
+        query = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
+        fields = await self._fetch_fields(request, lambda client: client.list_instances(query, options), service=service, node=node)
         explained = await self._explain(request, service, fields["rows"])
         if explained["dns_answered"] and not fields["known_leader"]:
             explained |= await self._verify(explained["dns_name"], fields["rows"])
         return {**fields, **explained, "dns_lookups": self._lookups is not None}
 
     async def changes(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
-        wanted = read.changes(request.parameters)
-        names = {} if wanted.kind == console.CHANGE_KIND_KEY else {"service": wanted.service, "node": wanted.node}
-        if wanted.kind in (console.CHANGE_KIND_UNSPECIFIED, console.CHANGE_KIND_KEY) and not (wanted.service or wanted.node):
+        query = read.changes(request.parameters)
+        names = {} if query.kind == console.CHANGE_KIND_KEY else {"service": query.service, "node": query.node}
+        if query.kind in (console.CHANGE_KIND_UNSPECIFIED, console.CHANGE_KIND_KEY) and not (query.service or query.node):
             names["key"] = ""
-        return await self._fetch_fields(request, lambda client: client.list_changes(wanted, options), **names)
+        return await self._fetch_fields(request, lambda client: client.list_changes(query, options), **names)
 
     async def history(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
-        wanted = read.history(request.parameters)
-        node = wanted.node if wanted.id else ""
+        query = read.history(request.parameters)
+        node = query.node if query.id else ""
         return await self._fetch_fields(
-            request, lambda client: client.get_service_history(wanted, options), service=wanted.service, node=node
+            request, lambda client: client.get_service_history(query, options), service=query.service, node=node
         )
 
     async def impact(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
@@ -98,8 +98,8 @@ class Lists:
 
     async def locks(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Lists the locked keys. ``next`` is percent-encoded, because a key may contain any bytes."""
-        wanted = read.locks(request.parameters)
-        response = await self._message(request, lambda client: client.list_locks(wanted, options))
+        query = read.locks(request.parameters)
+        response = await self._call(request, lambda client: client.list_locks(query, options))
         return {**await _fields(request, response, key="", session=""), "next": quote(response.next)}
 
     async def find(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
@@ -111,11 +111,11 @@ class Lists:
         return await self._fetch_fields(request, lambda client: client.get_overview(options), service="", node="", key="")
 
     async def _fetch_fields(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
-        return await _fields(request, await self._message(request, call), **names)
+        return await _fields(request, await self._call(request, call), **names)
 
-    async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
+    async def _call(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Response]]) -> Response:
         try:
-            return await call(self._data.of(self.elsewhere(request)))
+            return await call(self._data.of(self.remote_datacenter(request)))
         except BadRequest as error:
             where = f"the parameter {error.field}: " if error.field else ""
             raise HttpError(400, f"Bad request: {where}{error}") from error
@@ -124,7 +124,7 @@ class Lists:
         except NoPath as error:
             raise no_path() from error
 
-    def elsewhere(self, request: Request) -> str:
+    def remote_datacenter(self, request: Request) -> str:
         """Returns the datacenter that the request names, or an empty string if it is this one."""
         return other_datacenter(request.parameters.get("dc"), self._datacenter)
 
@@ -137,16 +137,16 @@ class Lists:
         """
         processes = self._processes()
         state = dns_service(processes)
-        if reason := why_closed(processes):
+        if reason := dns_outage(processes):
             for row in rows:
                 row["dns"] = {"answered": False, "reason": reason, "detail": ""}
             return {"dns_service": state, "dns_name": "", "dns_ttl_s": 0, "dns_answered": 0}
-        wanted: dict[str, list[tuple[str, str]]] = defaultdict(list)
+        query: dict[str, list[tuple[str, str]]] = defaultdict(list)
         for row in rows:
             row["dns"] = None
-            wanted[row["service"]].append((row["node"], row["id"]))
-        some = itertools.islice(wanted.items(), MAX_EXPLAINED)
-        responses = await asyncio.gather(*(self._explanation(*item, self.elsewhere(request)) for item in some))
+            query[row["service"]].append((row["node"], row["id"]))
+        limited = itertools.islice(query.items(), MAX_EXPLAINED)
+        responses = await asyncio.gather(*(self._explanation(*item, self.remote_datacenter(request)) for item in limited))
         found = {(each.instance.node, each.instance.id): each for response in responses for each in response.explanations}
         for row in rows:
             if (each := found.get((row["node"], row["id"]))) is not None:

@@ -30,7 +30,7 @@ _DEFAULT: Final = "export default "
 _DEFAULT_NAME: Final = "$default"
 
 
-def joined(sources: Mapping[str, str]) -> dict[str, str]:
+def bundle(sources: Mapping[str, str]) -> dict[str, str]:
     """Returns the bundled scripts, by path: ``COMMON``, ``MAIN`` and those in ``PAGES``."""
     imports = {name: [_target(name, reference) for _, reference in _IMPORT.findall(source)] for name, source in sources.items()}
     pages = [name for name in sources if name.startswith(PAGES)]
@@ -41,9 +41,9 @@ def joined(sources: Mapping[str, str]) -> dict[str, str]:
         own = [each for each in _with_imports([name], imports) if each not in common]
         used = {name, *(module for each in own for module in imports[each])}
         others = ", ".join(_variable(each) for each in common if each in used)
-        return "".join([f"const {{ {others} }} = $modules;\n", *(_function(each, sources[each]) for each in own)])
+        return "".join([f"const {{ {others} }} = $modules;\n", *(_wrap_module(each, sources[each]) for each in own)])
 
-    functions = "".join(_function(name, sources[name]) for name in common)
+    functions = "".join(_wrap_module(name, sources[name]) for name in common)
     return {
         COMMON: f"globalThis.$pages = {{}};\n{functions}globalThis.$modules = {{ {', '.join(map(_variable, common))} }};\n",
         MAIN: script(MAIN),
@@ -73,7 +73,7 @@ def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) ->
     return found
 
 
-def _function(name: str, source: str) -> str:
+def _wrap_module(name: str, source: str) -> str:
     """Returns JavaScript that runs the module, and defines a constant with its exports."""
     exports = [exported for _, exported in _EXPORT.findall(source)]
     body = _IMPORT.sub(lambda found: _constants(name, *found.groups()), compact(source))

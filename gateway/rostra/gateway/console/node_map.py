@@ -17,8 +17,8 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.topics import NODES
 from rostra.errors import NoPath
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.hidden import filter_headers, hidden_from
 from rostra.gateway.http.encoding import encode_json, join_list
@@ -43,17 +43,17 @@ class MapNodeRecord(Struct):
     adjustment: float
 
 
-class NodeMap(Subject):
+class NodeMap(EndpointGroup):
     """The endpoint for the map."""
 
-    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+    def __init__(self, context: EndpointContext, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         self._nodes = nodes
 
     async def coordinates(self, request: Request) -> HttpResponse:
         """Lists the nodes that have a coordinate and that the token may see, in order of name."""
-        datacenter, caller = self._other(request), request.permissions.caller
-        coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
+        datacenter, caller = self._remote_datacenter(request), request.permissions.caller
+        coordinates, states, reader = await (self._read_remote(datacenter) if datacenter else self._read_local())
         nodes = (await reader.read(request.permissions.see((NODES,)), Consistency.STALE)).views[0].values()
         zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await start_request()) if isinstance(node, Node)}
         rows = [
@@ -65,12 +65,12 @@ class NodeMap(Subject):
         body = b'{"now_ms":%d,"nodes":%b,"hidden":%b}' % (time.time_ns() // 1_000_000, join_list(rows), encode_json(hidden))
         return render_encoded(request, body, self._settings, headers=filter_headers(hidden))
 
-    async def _here(self) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
+    async def _read_local(self) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
         members, _ = await self._backends.gossip.list_members()
         states = {member.name: _STATES.get(member.status, "") for member in members}
         return await self._nodes(), states, self._backends.reader
 
-    async def _elsewhere(self, datacenter: str) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
+    async def _read_remote(self, datacenter: str) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
         """Reads another datacenter. Its gossip does not reach this agent, so the states of its nodes are unknown."""
         try:
             return await self._backends.datacenters.coordinates(datacenter), {}, self._backends.datacenters.reach(datacenter)

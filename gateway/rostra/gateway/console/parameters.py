@@ -47,18 +47,18 @@ def window(parameters: Parameters) -> console.Window:
     )
 
 
-def limit(parameters: Parameters, most: int = MAX_ROWS) -> int:
+def limit(parameters: Parameters, maximum: int = MAX_ROWS) -> int:
     """Returns the maximum number of rows, or 0 for the list's default."""
-    return number(parameters, "limit", most, least=1)
+    return number(parameters, "limit", maximum, minimum=1)
 
 
-def number(parameters: Parameters, name: str, most: int, *, least: int = 0) -> int:
+def number(parameters: Parameters, name: str, maximum: int, *, minimum: int = 0) -> int:
     """Parses a whole number. Returns 0 if the parameter is missing."""
     text = parameters.get(name)
     if not text:
         return 0
-    if not (text.isascii() and text.isdigit() and len(text) <= len(str(most)) and least <= int(text) <= most):
-        raise invalid(name, text, f"a number from {least} to {most}")
+    if not (text.isascii() and text.isdigit() and len(text) <= len(str(maximum)) and minimum <= int(text) <= maximum):
+        raise invalid(name, text, f"a number from {minimum} to {maximum}")
     return int(text)
 
 
@@ -118,9 +118,9 @@ def required(parameters: Parameters, name: str) -> str:
     return text
 
 
-def invalid(name: str, text: str, wanted: str) -> HttpError:
+def invalid(name: str, text: str, expected: str) -> HttpError:
     """Returns the error for a parameter with an invalid value."""
-    return HttpError(400, f'Bad request: the parameter {name} is "{text[:64]}", not {wanted}')
+    return HttpError(400, f'Bad request: the parameter {name} is "{text[:64]}", not {expected}')
 
 
 def _word(parameters: Parameters, name: str, words: Collection[str]) -> str:

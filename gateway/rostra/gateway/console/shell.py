@@ -14,9 +14,9 @@ from typing import Any, Final
 
 import msgspec
 
-from rostra.gateway.console.events import Event
+from rostra.gateway.console.events import StreamEvent
 
-HEAD: Final = Event(b"""<!doctype html>
+HEAD: Final = StreamEvent(b"""<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
@@ -35,7 +35,7 @@ _BODY: Final = """<link rel="icon" href="{assets}icon.png">
 """
 
 
-def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: bytes = b"") -> Event:
+def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: bytes = b"") -> StreamEvent:
     """Returns the rest of the page. ``version`` is the hash of the assets. ``first`` is the JSON of the initial data, if it is
     available."""
     assets = f"{base}assets/{version}/"
@@ -45,7 +45,7 @@ def body(base: str, api: str, version: str, settings: Mapping[str, Any], first: 
         settings=_in_html(msgspec.json.encode({"base": base, "api": api, "assets": assets, **settings})),
         first=f'<script type="application/json" id="first">{_in_html(first)}</script>\n' if first else "",
     )
-    return Event(text.encode())
+    return StreamEvent(text.encode())
 
 
 def _in_html(document: bytes) -> str:

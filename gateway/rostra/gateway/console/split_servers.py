@@ -11,10 +11,10 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.servers import SERVER_HOST_TAG, is_rostra_agent, is_server, reads_host_tags
 from rostra.gateway.console.troubles import some_names
-from rostra.gateway.console.verdicts import State, Verdict, merged, of_disk, unanswered
+from rostra.gateway.console.verdicts import State, Verdict, disk_verdict, merged, query_failed
 
 
-def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | None:
+def older_agents_verdict(members: Sequence[Member], datacenter: str) -> Verdict | None:
     """Returns a warning that names the agents that are too old to find a split server's addresses, or None if there are none."""
     agents = [each for each in members if each.status is MemberStatus.ALIVE and is_rostra_agent(each.tags, datacenter)]
     split = [each.name for each in agents if is_server(each.tags, datacenter) and each.tags.keys() & {SERVER_HOST_TAG, ADMISSION_HOST_TAG}]
@@ -25,16 +25,16 @@ def of_older_agents(members: Sequence[Member], datacenter: str) -> Verdict | Non
     return Verdict(State.WARNING, text, "Upgrade these agents.")
 
 
-def of_disks(of_local: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:
-    """Returns the verdict on the disk of the log and on ``of_local``. The latter comes from ``/v1/agent/host``, and is the disk of the
+def disks_verdict(local_disk: Mapping[str, Any] | None, processes: Sequence[NodeProcess]) -> Verdict:
+    """Returns the verdict on the disk of the log and on ``local_disk``. The latter comes from ``/v1/agent/host``, and is the disk of the
     local role, or else of the gateway."""
     consensus = next((each for each in processes if "consensus" in each.roles), None)
     if consensus is None or (disk := consensus.disk) is None:
-        return of_disk(of_local)
+        return disk_verdict(local_disk)
     hosts = {each.host for each in processes if "local" in each.roles} or {each.host for each in processes if "gateway" in each.roles}
-    if of_local and (of_local["path"], of_local["total"], hosts) == (disk.path, disk.total_bytes, {consensus.host}):
-        return of_disk(of_local)
+    if local_disk and (local_disk["path"], local_disk["total"], hosts) == (disk.path, disk.total_bytes, {consensus.host}):
+        return disk_verdict(local_disk)
     if not consensus.state.is_up:
-        return merged(unanswered("consensus does not report the disk of the log"), of_disk(of_local))
+        return merged(query_failed("consensus does not report the disk of the log"), disk_verdict(local_disk))
     sizes = {"total": disk.total_bytes, "free": disk.free_bytes, "inodesTotal": disk.total_inodes, "inodesFree": disk.free_inodes}
-    return merged(of_disk({"path": f"the log in {disk.path} on {consensus.host}", **sizes}), of_disk(of_local))
+    return merged(disk_verdict({"path": f"the log in {disk.path} on {consensus.host}", **sizes}), disk_verdict(local_disk))

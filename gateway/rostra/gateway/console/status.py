@@ -25,69 +25,69 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import PermissionDenied, RostraError, Unavailable, UnknownToken, Unsupported
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import UNCHECKED
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
-from rostra.gateway.console.backups import needs_mark, of_backups
+from rostra.gateway.console.backups import backups_verdict, needs_mark
 from rostra.gateway.console.certificates import certificates
+from rostra.gateway.console.cluster_lists import QUERY_TIMEOUT_S, ClusterLists, visible
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
-from rostra.gateway.console.runners import of_agentless, of_runners, of_unrun
-from rostra.gateway.console.situation import RESPONSE_S, Situation, visible
-from rostra.gateway.console.split_servers import of_disks, of_older_agents
-from rostra.gateway.console.troubles import Sight, has_lost_cluster, of_refusal, of_troubles
+from rostra.gateway.console.runners import agentless_verdict, runners_verdict, unrun_checks_verdict
+from rostra.gateway.console.split_servers import disks_verdict, older_agents_verdict
+from rostra.gateway.console.troubles import Observations, has_lost_cluster, rejection_verdict, trouble_verdicts
 from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
 from rostra.v1.common_pb2 import ConnectedReplica
 from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 
-VERDICT_S: Final = 2 * RESPONSE_S + 1
+VERDICT_TIMEOUT_S: Final = 2 * QUERY_TIMEOUT_S + 1
 """The timeout for one verdict. The verdict on the servers waits for gossip, and then for the leader."""
-_JUDGED: Final = ("troubles", "disk")
+_VERDICT_ONLY_FIELDS: Final = ("troubles", "disk")
 """The fields of a process that only the verdicts show."""
 AGENT_READ: Final = "agent:read on this node"
 
 
-class Status(Subject):
+class StatusEndpoint(EndpointGroup):
     """Collects the verdicts about this node and its servers."""
 
-    def __init__(self, context: Context, situation: Situation) -> None:
+    def __init__(self, context: EndpointContext, cluster_lists: ClusterLists) -> None:
         super().__init__(context)
-        self._situation = situation
+        self._cluster_lists = cluster_lists
 
     async def status(self, request: Request, _options: ReadOptions) -> Fields:
         settings = self._settings
-        if self._other(request):
+        if self._remote_datacenter(request):
             raise invalid("dc", request.parameters.get("dc"), f"{settings.datacenter}, because the status is that of this node")
         hidden = hidden_from(request, agent=settings.node_name, node="", operator="")
         processes = () if "agent" in hidden else self._backends.processes()
         async with asyncio.TaskGroup() as tasks:
-            members = tasks.create_task(self._situation.members(request))
-            judges = {
-                "servers": self._of_servers(request, members),
-                "services": self._of_services(processes, hidden),
-                "certificates": self._of_certificates(request, members, hidden),
-                "access": self._of_access(hidden),
-                **({"disk": self._of_disk(hidden)} if self._backends.replica is None else {}),
-                "backups": self._of_backups(request, members),
+            members = tasks.create_task(self._cluster_lists.members(request))
+            checks = {
+                "servers": self._check_servers(request, members),
+                "services": self._check_services(processes, hidden),
+                "certificates": self._check_certificates(request, members, hidden),
+                "access": self._check_access(hidden),
+                **({"disk": self._check_disk(hidden)} if self._backends.replica is None else {}),
+                "backups": self._check_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
             replicas = tasks.create_task(self._replicas(request))
             connected: list[ConnectedReplica] = []
-            runners = tasks.create_task(self._of_runners(request, connected))
-            judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
-            of_servers = await self._situation.server_processes(request, await members or ())
-        found = {subject: task.result() for subject, task in judged.items()}
+            runners = tasks.create_task(self._check_runners(request, connected))
+            check_tasks = {subject: tasks.create_task(_with_timeout(check)) for subject, check in checks.items()}
+            server_processes = await self._cluster_lists.server_processes(request, await members or ())
+        found = {subject: task.result() for subject, task in check_tasks.items()}
         found["servers"] = verdicts.with_own_outage(found["servers"], processes)
-        if (older := of_older_agents(visible(members.result() or (), request), settings.datacenter)) is not None:
+        if (older := older_agents_verdict(visible(members.result() or (), request), settings.datacenter)) is not None:
             found["servers"] = verdicts.merged(found["servers"], older)
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}
-        for subject, verdict in self._of_troubles(request, processes, members.result(), hidden).items():
+        for subject, verdict in self._check_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
         if has_lost_cluster(each for each in visible(members.result() or (), request) if each.name != settings.node_name):
             found["identity"] = msgspec.structs.replace(found["identity"], state=verdicts.State.CRITICAL)
-        if "agent" in hidden and (refusal := of_refusal(self._backends.processes())) is not None:
+        if "agent" in hidden and (refusal := rejection_verdict(self._backends.processes())) is not None:
             found["identity"] = refusal
         if request.permissions is UNCHECKED:
             found = {subject: verdicts.with_unchecked_token(verdict) for subject, verdict in found.items()}
@@ -97,8 +97,10 @@ class Status(Subject):
             "now_ms": time.time_ns() // 1_000_000,
             "state": verdicts.worst(each.state for each in found.values()),
             "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
-            "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key not in _JUDGED} for each in processes],
-            "server_services": of_servers,
+            "services": [
+                {key: value for key, value in msgspec.to_builtins(each).items() if key not in _VERDICT_ONLY_FIELDS} for each in processes
+            ],
+            "server_services": server_processes,
             "replicas": _with_versions(replicas.result(), connected),
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,
@@ -113,7 +115,7 @@ class Status(Subject):
         ):
             return None
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 found = await self._backends.acl.admitted_nodes(only_edges=True)
         except (RostraError, TimeoutError):
             return None
@@ -127,32 +129,34 @@ class Status(Subject):
         if "agent" in hidden:
             return None
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 pool = (await self._backends.gossip.get_status()).pools.get(LAN)
         except (RostraError, TimeoutError):
             return None
         return None if pool is None else pool.encrypted
 
-    async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
+    async def _check_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         # After a restart without a quorum no token can be checked, and a valid token must not see less than a made-up one.
-        cluster = await self._situation.cluster_of(request, await members, names_missing=True)
+        cluster = await self._cluster_lists.cluster_of(request, await members, names_missing=True)
         has_consensus = any("consensus" in each.roles and "gossip" not in each.roles for each in self._backends.processes())
-        return verdicts.of_servers(
-            cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster, has_consensus=has_consensus
+        return verdicts.servers_verdict(
+            cluster, self._backends.unreachable_reason(), is_secure=self._settings.is_secure_cluster, has_consensus=has_consensus
         )
 
-    async def _of_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
+    async def _check_runners(self, request: Request, connected: list[ConnectedReplica]) -> dict[str, Verdict | None]:
         """Returns the verdicts about nodes without an agent, by subject. Most clusters have none. A server outage is left to another
         verdict. As a side effect, adds the replicas that the leader knows to ``connected``."""
         if request.permissions is UNCHECKED or not self._backends.reader.contact.known_leader:
             return {}
         try:
-            (view,) = (await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=RESPONSE_S)).views
+            (view,) = (
+                await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=QUERY_TIMEOUT_S)
+            ).views
         except RostraError:
-            return {"external": verdicts.unanswered("no server has listed the check runners")}
-        runners = of_runners([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
+            return {"external": verdicts.query_failed("no server has listed the check runners")}
+        runners = runners_verdict([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 unrun = await self._backends.console.of("").count_unrun_checks(ReadOptions(consistency=Consistency.STALE))
         except Unsupported:
             return {
@@ -160,41 +164,41 @@ class Status(Subject):
                 and msgspec.structs.replace(runners, text=f"{runners.text} The server is too old to count unrun checks.")
             }
         except (RostraError, TimeoutError):
-            unknown = verdicts.unanswered("no server has counted the checks that nobody runs")
+            unknown = verdicts.query_failed("no server has counted the checks that nobody runs")
             return {"external": unknown if runners is None else verdicts.merged(runners, unknown)}
         connected += unrun.replicas
         if unrun.count:
-            runners = of_unrun(unrun) if runners is None else verdicts.merged(runners, of_unrun(unrun))
-        return {"external": runners, "agentless": of_agentless(unrun.agentless) if unrun.HasField("agentless") else None}
+            runners = unrun_checks_verdict(unrun) if runners is None else verdicts.merged(runners, unrun_checks_verdict(unrun))
+        return {"external": runners, "agentless": agentless_verdict(unrun.agentless) if unrun.HasField("agentless") else None}
 
-    async def _of_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
-        return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.of_services(processes)
+    async def _check_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
+        return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.services_verdict(processes)
 
-    def _of_troubles(
+    def _check_troubles(
         self, request: Request, processes: Sequence[NodeProcess], members: Sequence[Member] | None, hidden: Sequence[str]
     ) -> Mapping[str, Verdict]:
-        lack = None
+        incomplete = None
         if "agent" in hidden or "node" in hidden:
-            lack = verdicts.forbidden(AGENT_READ if "agent" in hidden else "node:read on all nodes")
+            incomplete = verdicts.forbidden(AGENT_READ if "agent" in hidden else "node:read on all nodes")
         elif members is None:
-            lack = verdicts.unanswered("gossip does not answer")
+            incomplete = verdicts.query_failed("gossip does not answer")
         elif not processes or not all(each.state.is_up for each in processes):
-            lack = verdicts.unanswered("not all processes of this node report")
+            incomplete = verdicts.query_failed("not all processes of this node report")
         may_see = partial(request.permissions.caller.allows, Resource.NODE, Level.READ)
-        found = of_troubles(Sight(self._settings.node_name, processes, visible(members or (), request), may_see, lack))
+        found = trouble_verdicts(Observations(self._settings.node_name, processes, visible(members or (), request), may_see, incomplete))
         if found["sync"].state is verdicts.State.PASSING:
-            found["sync"] = verdicts.of_first_sync(processes, is_caught_up=self._backends.reader.contact.caught_up) or found["sync"]
+            found["sync"] = verdicts.first_sync_verdict(processes, is_caught_up=self._backends.reader.contact.caught_up) or found["sync"]
         return found
 
-    async def _of_certificates(self, request: Request, members: Awaitable[Sequence[Member] | None], hidden: Sequence[str]) -> Verdict:
+    async def _check_certificates(self, request: Request, members: Awaitable[Sequence[Member] | None], hidden: Sequence[str]) -> Verdict:
         if (known := await members) is None:
-            return verdicts.unanswered("gossip does not answer")
-        return verdicts.of_certificates(certificates(visible(known, request), time.time()), sees_all="node" not in hidden)
+            return verdicts.query_failed("gossip does not answer")
+        return verdicts.certificates_verdict(certificates(visible(known, request), time.time()), sees_all="node" not in hidden)
 
-    async def _of_access(self, hidden: Sequence[str]) -> Verdict:
+    async def _check_access(self, hidden: Sequence[str]) -> Verdict:
         settings, callers, tokens = self._settings, self._backends.callers, self._backends.tokens
         if callers is None or not callers.is_on:
-            return verdicts.ACCESS_OFF if self._backends.reader.contact.caught_up else verdicts.unanswered("no server has answered yet")
+            return verdicts.ACCESS_OFF if self._backends.reader.contact.caught_up else verdicts.query_failed("no server has answered yet")
         if "agent" in hidden:
             return verdicts.forbidden(AGENT_READ)
         if tokens is None:
@@ -204,39 +208,41 @@ class Status(Subject):
         agent = await _own_token(callers, tokens.for_agent) if is_node else None
         dns = await _own_token(callers, tokens.for_dns) if has_dns else None
         denies = settings.acl_default_policy == "deny"
-        return verdicts.of_access(settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies)
+        return verdicts.access_verdict(
+            settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies
+        )
 
-    async def _of_disk(self, hidden: Sequence[str]) -> Verdict:
+    async def _check_disk(self, hidden: Sequence[str]) -> Verdict:
         if "operator" in hidden:
             return verdicts.forbidden("operator:read")
-        return of_disks(msgspec.json.decode(await self._backends.agent.get_host())["Disk"], self._backends.processes())
+        return disks_verdict(msgspec.json.decode(await self._backends.agent.get_host())["Disk"], self._backends.processes())
 
-    async def _of_backups(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
+    async def _check_backups(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         if (known := await members) is None:
-            return verdicts.unanswered("gossip does not answer")
+            return verdicts.query_failed("gossip does not answer")
         servers = [each for each in known if is_server(each.tags, self._settings.datacenter)]
         if len(visible(servers, request)) < len(servers):
             return verdicts.forbidden("node:read on the servers")
-        present = await self._recovery_mark() if needs_mark(servers) else RecoveryMark()
-        return of_backups(servers, time.time(), present)
+        current_mark = await self._recovery_mark() if needs_mark(servers) else RecoveryMark()
+        return backups_verdict(servers, time.time(), current_mark)
 
     async def _recovery_mark(self) -> RecoveryMark | None:
         """Returns the mark that identifies the current members and secrets, or None if no server responds in time."""
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return await self._backends.secrets.recovery_mark()
         except (RostraError, TimeoutError):
             return None
 
 
-async def _in_time(judge: Awaitable[Verdict]) -> Verdict:
+async def _with_timeout(check: Awaitable[Verdict]) -> Verdict:
     try:
-        async with asyncio.timeout(VERDICT_S):
-            return await judge
+        async with asyncio.timeout(VERDICT_TIMEOUT_S):
+            return await check
     except TimeoutError:
-        return verdicts.unanswered(f"no answer within {VERDICT_S:.0f} s")
+        return verdicts.query_failed(f"no answer within {VERDICT_TIMEOUT_S:.0f} s")
     except RostraError as error:
-        return verdicts.unanswered(str(error))
+        return verdicts.query_failed(str(error))
 
 
 async def _own_token(callers: Callers, secret: str) -> OwnToken:

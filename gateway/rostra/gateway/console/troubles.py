@@ -14,9 +14,9 @@ from msgspec import Struct
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Trouble, TroubleKind, reports_troubles, troubles_in
-from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, merged
+from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged
 
-WELL: Final = {
+HEALTHY_TEXTS: Final = {
     "sync": "This node has no uncommitted changes, and its copy of the catalog is up to date.",
     "identity": "No node reports a name conflict or a second cluster.",
     "network": "No node reports a closed port, a lost address or blocked UDP.",
@@ -24,47 +24,48 @@ WELL: Final = {
     "progress": "No server reports that its disk or its catalog hangs.",
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
-REFUSALS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
-NEWER: Final = TroubleKind(
+REJECTION_KINDS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
+UNKNOWN_KIND: Final = TroubleKind(
     "progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node."
 )
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 
 
-class Sight(Struct, frozen=True):
+class Observations(Struct, frozen=True):
     """What is known at the node ``node``. ``members`` are those that the token may see, and ``may_see`` checks that for any node name. If
-    some information was unavailable, ``lack`` is the verdict for the subjects in which no trouble is found."""
+    some information was unavailable, ``incomplete`` is the verdict for the subjects in which no trouble is found."""
 
     node: str
     processes: Sequence[NodeProcess]
     members: Sequence[Member]
     may_see: Callable[[str], bool]
-    lack: Verdict | None
+    incomplete: Verdict | None
 
 
-def of_troubles(sight: Sight) -> dict[str, Verdict]:
+def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
     """Returns one verdict for each subject. A trouble of another node is at most a warning here; it is critical only in that node's own
     status."""
-    living = [each for each in sight.members if each.status is MemberStatus.ALIVE]
-    own = sorted({each for process in sight.processes for each in process.troubles})
-    has_own = bool(sight.processes)  # if so, this node's tag says nothing new, and is a second behind
+    alive = [each for each in observed.members if each.status is MemberStatus.ALIVE]
+    own = sorted({each for process in observed.processes for each in process.troubles})
+    has_own = bool(observed.processes)  # if so, this node's tag says nothing new, and is a second behind
     others = sorted(
-        (each, member.name) for member in living if not (has_own and member.name == sight.node) for each in troubles_in(member.tags)
+        (each, member.name) for member in alive if not (has_own and member.name == observed.node) for each in troubles_in(member.tags)
     )
-    older = sum(not reports_troubles(member.tags) for member in living)
+    older = sum(not reports_troubles(member.tags) for member in alive)
     note = f" Nodes of an older version, which report nothing: {older:,}." if older else ""
     verdicts = {
-        subject: sight.lack or Verdict(State.PASSING, text + (note if subject in _GOSSIPED else "")) for subject, text in WELL.items()
+        subject: observed.incomplete or Verdict(State.PASSING, text + (note if subject in _GOSSIPED else ""))
+        for subject, text in HEALTHY_TEXTS.items()
     }
-    return verdicts | {subject: found for subject in _SUBJECTS if (found := _found(sight, subject, own, others))}
+    return verdicts | {subject: found for subject in _SUBJECTS if (found := _subject_verdict(observed, subject, own, others))}
 
 
-def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
+def rejection_verdict(processes: Sequence[NodeProcess]) -> Verdict | None:
     """Returns the ``identity`` verdict for a caller without permissions, if the servers reject this node. No token can be checked at such a
     node, so every caller gets this verdict. It has only the fixed text of the trouble's kind, without names and paths."""
     own = {each.kind for process in processes for each in process.troubles}
-    refusals = [Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REFUSALS if kind in own]
+    refusals = [Verdict(State.CRITICAL, KINDS[kind].text, KINDS[kind].advice) for kind in REJECTION_KINDS if kind in own]
     return merged(*refusals) if refusals else None
 
 
@@ -73,28 +74,28 @@ def has_lost_cluster(members: Iterable[Member]) -> bool:
     return any(each.kind == LOST_CLUSTER for member in members if member.status is MemberStatus.ALIVE for each in troubles_in(member.tags))
 
 
-def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:
+def _subject_verdict(observed: Observations, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:
     """Returns the verdict for a subject, or None if it has no trouble. Each kind is described once, with all nodes that report it."""
-    reports = [*((each, sight.node) for each in own), *others]
-    kinds = {each.kind: kind for each, _ in reports if (kind := KINDS.get(each.kind, NEWER)).subject == subject}
+    reports = [*((each, observed.node) for each in own), *others]
+    kinds = {each.kind: kind for each, _ in reports if (kind := KINDS.get(each.kind, UNKNOWN_KIND)).subject == subject}
     if not kinds:
         return None
     sentences = []
     for name, kind in kinds.items():
         sentences.append(f"{some_names(node for each, node in reports if each.kind == name)}: {kind.text}")
-        if about := some_names(each.about for each, _ in reports if each.kind == name and each.about and _is_visible(sight, each)):
+        if about := some_names(each.about for each, _ in reports if each.kind == name and each.about and _is_visible(observed, each)):
             sentences.append(f"It concerns {about}.")
-        sentences += [each.details for each in own if each.kind == name and each.details and _is_visible(sight, each)]
+        sentences += [each.details for each in own if each.kind == name and each.details and _is_visible(observed, each)]
     is_critical = any(kinds[each.kind].is_critical for each in own if each.kind in kinds)
     advice = " ".join(dict.fromkeys(each.advice for each in kinds.values()))
     return Verdict(State.CRITICAL if is_critical else State.WARNING, " ".join(sentences), advice)
 
 
-def _is_visible(sight: Sight, trouble: Trouble) -> bool:
-    return not trouble.about or not KINDS.get(trouble.kind, NEWER).concerns_nodes or sight.may_see(trouble.about)
+def _is_visible(observed: Observations, trouble: Trouble) -> bool:
+    return not trouble.about or not KINDS.get(trouble.kind, UNKNOWN_KIND).concerns_nodes or observed.may_see(trouble.about)
 
 
 def some_names(nodes: Iterable[str]) -> str:
     """Joins the first few names, followed by the number of the others."""
     names = sorted(set(nodes))
-    return ", ".join(names[:MOST_NAMES]) + (f" and {len(names) - MOST_NAMES:,} more" if len(names) > MOST_NAMES else "")
+    return ", ".join(names[:MAX_NAMES]) + (f" and {len(names) - MAX_NAMES:,} more" if len(names) > MAX_NAMES else "")

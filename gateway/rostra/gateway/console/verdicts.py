@@ -21,15 +21,15 @@ from rostra.errors import FOR_CLIENTS
 from rostra.gateway.console.messages import Fields
 
 MB: Final = 1_000_000
-DISK_LEAST_BYTES: Final = 100 * MB
-DISK_SMALL_BYTES: Final = 300 * MB
+DISK_CRITICAL_BYTES: Final = 100 * MB
+DISK_WARNING_BYTES: Final = 300 * MB
 """The minimum free space that a server needs, and the space that it uses without any data
 (docs/guides/operate/requirements.md#hardware-recommendations)."""
 DISK_LOW_SHARE: Final = 0.1
 DISK_PLENTY_BYTES: Final = 3000 * MB
 """With this much free space, a low free share is no problem."""
-INODES_LEAST: Final = 100
-MOST_NAMES: Final = 3
+MIN_FREE_INODES: Final = 100
+MAX_NAMES: Final = 3
 """Maximum number of nodes named in one verdict."""
 FORBIDDEN: Final = "The token may not see this."
 ON_ETCD: Final = "The log is on etcd."
@@ -81,21 +81,21 @@ def forbidden(permission: str) -> Verdict:
 
 def with_unchecked_token(verdict: Verdict) -> Verdict:
     """Rewords a ``forbidden`` verdict for a caller that lacks permissions only because no server could check its token."""
-    return unanswered("no server has checked the token") if verdict.text == FORBIDDEN else verdict
+    return query_failed("no server has checked the token") if verdict.text == FORBIDDEN else verdict
 
 
-def unanswered(reason: str) -> Verdict:
+def query_failed(reason: str) -> Verdict:
     return Verdict(State.UNKNOWN, f"The query failed: {reason}.", "Fix the other problems first, then try again.")
 
 
-def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
-    """Returns the verdict on the servers. ``cluster`` is a description from the module ``cluster``. ``unreached`` says why this node cannot
-    reach a server, and is empty if it can."""
+def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
+    """Returns the verdict on the servers. ``cluster`` is a description from the module ``cluster``. ``unreachable_reason`` says why this
+    node cannot reach a server, and is empty if it can."""
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{_with_role(reason)}." for reason in cluster["reasons"])])
     if "election" in cluster:
-        return Verdict(state, text, _to_elect(cluster))
-    if state is State.CRITICAL and unreached:
+        return Verdict(state, text, _election_advice(cluster))
+    if state is State.CRITICAL and unreachable_reason:
         if cluster["members_known"] and not cluster["voters"]:
             advice = "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows the cause: the address, or the gossip key."
             advice = BOOTSTRAP if has_consensus else advice
@@ -103,7 +103,7 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
             advice = "Check that a server and its catalog are running, and that its port is reachable."
             advice += " With TLS, check that this node's certificate is valid."
             advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
-        return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
+        return Verdict(state, f"This node reaches no server: {unreachable_reason.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
         if cluster["from_leader"]:
             return Verdict(
@@ -129,11 +129,11 @@ def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False, has_
     if state is State.UNKNOWN:
         if "operator" in cluster["hidden"]:
             return forbidden("operator:read")
-        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else unanswered("the leader does not answer")
+        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else query_failed("the leader does not answer")
     return Verdict(state, text)
 
 
-def _to_elect(cluster: Fields) -> str:
+def _election_advice(cluster: Fields) -> str:
     """Returns the advice for a cluster without a leader, as described by ``by_consensus``."""
     missing, absent = cluster["election"]["missing"], cluster["needed"] - cluster["voters"]
     if not cluster["election"]["has_cluster"]:
@@ -160,8 +160,8 @@ def _to_elect(cluster: Fields) -> str:
 def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdict:
     """Prepends the likeliest fix to the verdict on the servers: restarting a process that this node needs to reach the servers, or to be
     one."""
-    missing = {"gossip", "consensus", "catalog"} - _served(processes)
-    names = [each.name for each in _gone(processes) if missing.intersection(each.roles)]
+    missing = {"gossip", "consensus", "catalog"} - _running_roles(processes)
+    names = [each.name for each in _down_processes(processes) if missing.intersection(each.roles)]
     if not names or servers.state is State.PASSING or servers.text == FORBIDDEN:
         return servers
     return Verdict(servers.state, servers.text, f"Restart {', '.join(names)} on this node. If that does not help: {servers.advice}")
@@ -173,7 +173,7 @@ def _with_role(reason: str) -> str:
     return f"{reason} (its consensus is down or partitioned)" if is_silent else reason
 
 
-def of_first_sync(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
+def first_sync_verdict(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
     """Returns the ``sync`` verdict if this node has never synced with a cluster, and otherwise None. A lag is reported as a problem only
     after a while, so the absence of one proves nothing."""
     waiting = (each.reason.partition(": ")[2].split(", ") for each in processes if each.state is ProcessState.WAITING)
@@ -182,13 +182,13 @@ def of_first_sync(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Ve
     return Verdict(State.UNKNOWN, "This node has not synced with a cluster yet.", "Fix the other problems first, then try again.")
 
 
-def of_services(processes: Sequence[NodeProcess]) -> Verdict:
+def services_verdict(processes: Sequence[NodeProcess]) -> Verdict:
     """Returns the verdict on the processes of this node."""
     if not processes:
-        return unanswered("the process list is not available yet")
-    served = _served(processes)
+        return query_failed("the process list is not available yet")
+    served = _running_roles(processes)
     problems = []
-    if gone := _gone(processes):
+    if gone := _down_processes(processes):
         state = State.WARNING if all(served.issuperset(each.roles) for each in gone) else State.CRITICAL
         advice = f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
         if any(each.state is ProcessState.DOWN for each in gone):
@@ -208,11 +208,11 @@ def of_services(processes: Sequence[NodeProcess]) -> Verdict:
     return Verdict(State.PASSING, f"All run, in {count}." + (f" {WITHOUT_LOCAL}" if lacks_local else ""))
 
 
-def _served(processes: Sequence[NodeProcess]) -> set[str]:
+def _running_roles(processes: Sequence[NodeProcess]) -> set[str]:
     return {role for each in processes if each.state.is_up for role in each.roles}
 
 
-def _gone(processes: Sequence[NodeProcess]) -> list[NodeProcess]:
+def _down_processes(processes: Sequence[NodeProcess]) -> list[NodeProcess]:
     return [each for each in processes if each.state in (ProcessState.DOWN, ProcessState.STOPPED)]
 
 
@@ -221,18 +221,18 @@ def _states(processes: Sequence[NodeProcess]) -> str:
     return " ".join(f"{each.name} is {each.state.value}{reason}." for each, reason in reasons)
 
 
-_BY_HAND: Final = "Replace the files, then run rostra reload on each of these nodes."
-_RENEWS: Final = "Cluster-issued certificates are renewed automatically. The node's log shows why renewal failed."
+_RENEW_MANUALLY: Final = "Replace the files, then run rostra reload on each of these nodes."
+_RENEWED_AUTOMATICALLY: Final = "Cluster-issued certificates are renewed automatically. The node's log shows why renewal failed."
 
 
-def of_certificates(found: Fields, *, sees_all: bool) -> Verdict:
+def certificates_verdict(found: Fields, *, sees_all: bool) -> Verdict:
     """Returns the verdict on expiring certificates. ``found`` comes from the module ``certificates``, and ``sees_all`` is whether the token
     may read all nodes."""
-    if rows := found["rows"][:MOST_NAMES]:
-        texts = [f"{row['node']}: the certificate for {row['use']} {_ending(row)}." for row in rows]
+    if rows := found["rows"][:MAX_NAMES]:
+        texts = [f"{row['node']}: the certificate for {row['use']} {_expiry_text(row)}." for row in rows]
         if more := found["count"] - len(rows):
             texts.append(f"Further nodes: {more:,}.")
-        advice = dict.fromkeys(_RENEWS if row.get("renews") else _BY_HAND for row in rows)
+        advice = dict.fromkeys(_RENEWED_AUTOMATICALLY if row.get("renews") else _RENEW_MANUALLY for row in rows)
         return Verdict(State(rows[0]["state"]), " ".join(texts), " ".join(advice))
     if not sees_all:
         return forbidden("node:read on all nodes")
@@ -242,7 +242,7 @@ def of_certificates(found: Fields, *, sees_all: bool) -> Verdict:
     return Verdict(State.PASSING, "No node has a certificate that expires soon.")
 
 
-def _ending(row: Fields) -> str:
+def _expiry_text(row: Fields) -> str:
     when = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(row["ends_ms"] // 1000))
     return f"ended on {when}" if row["state"] == State.CRITICAL else f"ends on {when}"
 
@@ -254,7 +254,7 @@ class OwnToken(Struct, frozen=True):
     is_set: bool
     permissions: Permissions | None
 
-    def lack(self, name: str, permits: str) -> str:
+    def describe_problem(self, name: str, permits: str) -> str:
         if not self.is_set:
             return f"There is no {name} token"
         return f"The {name} token does not exist any more" if self.permissions is None else f"The {name} token may not {permits}"
@@ -268,16 +268,16 @@ ACCESS_WITHOUT_BLOCK: Final = Verdict(
 )
 
 
-def of_access(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
+def access_verdict(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
     """Returns the verdict on the agent's own tokens, for a node with access control. ``dns`` is None if the node has no DNS port. ``agent``
     is None at a replica, which has no node to write. ``denies`` is whether the default policy is ``deny``."""
     texts, steps = [], []
     if agent is not None and (agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node)):
-        texts.append(f"{agent.lack('agent', 'write this node')}, so the node cannot update its own entries.")
-        steps.append(_new_token(f"-node-identity {node}:{datacenter}", "agent"))
+        texts.append(f"{agent.describe_problem('agent', 'write this node')}, so the node cannot update its own entries.")
+        steps.append(_new_token_advice(f"-node-identity {node}:{datacenter}", "agent"))
     if dns is not None and not _finds_instances(dns.permissions):
-        texts.append(f"{dns.lack('DNS', 'read nodes and services')}, so DNS finds no service.")
-        steps.append(_new_token("-templated-policy builtin/dns", "dns", is_replica=agent is None))
+        texts.append(f"{dns.describe_problem('DNS', 'read nodes and services')}, so DNS finds no service.")
+        steps.append(_new_token_advice("-templated-policy builtin/dns", "dns", is_replica=agent is None))
     if report_only:
         text = "Report mode: requests without permission are only logged." + (f" Once it is enforced: {' '.join(texts)}" if texts else "")
         return Verdict(State.WARNING, text, " ".join([*steps, 'When no log has "would be refused" any more, remove report_only.']))
@@ -293,12 +293,12 @@ def _finds_instances(permissions: Permissions | None) -> bool:
     return permissions is not None and all(permissions[each].highest().level >= Level.READ for each in (Resource.NODE, Resource.SERVICE))
 
 
-def _new_token(flags: str, slot: str, *, is_replica: bool = False) -> str:
+def _new_token_advice(flags: str, slot: str, *, is_replica: bool = False) -> str:
     step = f"start the replica with it as acl.tokens.{slot}" if is_replica else f"rostra acl set-agent-token {slot} SECRET"
     return f"Run rostra acl token create {flags}, then {step}."
 
 
-def of_disk(disk: Mapping[str, Any] | None) -> Verdict:
+def disk_verdict(disk: Mapping[str, Any] | None) -> Verdict:
     """Returns the verdict on free disk space. ``disk`` comes from ``/v1/agent/host``. Its path is the data directory, or ``/`` if there is
     none."""
     if not disk:
@@ -310,9 +310,9 @@ def of_disk(disk: Mapping[str, Any] | None) -> Verdict:
         return Verdict(State.UNKNOWN, f"The file system of {path} does not report its size.", "Keep the data directory on a local disk.")
     text, advice = f"{_size(free)} of {_size(total)} are free for {path}.", "Free up disk space, or expand the volume."
     space = Verdict(State.PASSING, text)
-    if free < max(DISK_SMALL_BYTES, min(total * DISK_LOW_SHARE, DISK_PLENTY_BYTES)):
-        space = Verdict(State.CRITICAL if free < DISK_LEAST_BYTES else State.WARNING, f"Only {text}", advice)
-    if disk["inodesTotal"] and disk["inodesFree"] < INODES_LEAST:
+    if free < max(DISK_WARNING_BYTES, min(total * DISK_LOW_SHARE, DISK_PLENTY_BYTES)):
+        space = Verdict(State.CRITICAL if free < DISK_CRITICAL_BYTES else State.WARNING, f"Only {text}", advice)
+    if disk["inodesTotal"] and disk["inodesFree"] < MIN_FREE_INODES:
         files = Verdict(State.CRITICAL, f"The file system of {path} has room for {disk['inodesFree']} more files.", "Remove files there.")
         return merged(files, space)
     return space

@@ -21,7 +21,7 @@ from rostra.views.access.callers import EVERYBODY
 from rostra.views.hub import Hub
 from rostra.views.reader import Reading
 
-CHECK_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 """Equal to the interval of a server's heartbeats."""
 
 
@@ -44,16 +44,16 @@ class WaitingCalls:
     def _schedule(self) -> None:
         if self._readers and not self._is_scheduled:
             self._is_scheduled = True
-            asyncio.get_running_loop().call_later(CHECK_S, self._check)
+            asyncio.get_running_loop().call_later(CHECK_INTERVAL_S, self._check)
 
     def _check(self) -> None:
         self._is_scheduled = False
         self._schedule()
         contact = self.hub.contact
         has_leader = contact.known_leader and not contact.barrier_problem
-        self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_S
+        self._leaderless_s = 0.0 if contact.known_leader or not self._readers else self._leaderless_s + CHECK_INTERVAL_S
         for reader in self._readers:
-            reader.check(has_leader=has_leader, is_cut_off=self._leaderless_s >= self.hub.hold_s)
+            reader.check(has_leader=has_leader, is_partitioned=self._leaderless_s >= self.hub.hold_s)
 
 
 class CallReader(ABC):
@@ -75,20 +75,20 @@ class CallReader(ABC):
         self._interruption: asyncio.Timeout | None = None
 
     @abstractmethod
-    def _take_caller(self, caller: Caller) -> None:
+    def _authorize(self, caller: Caller) -> None:
         """Called before each read. May raise ``PermissionDenied``."""
 
     async def check_token(self) -> None:
         if not self._has_same_permissions():
             await self._hub.callers.permissions(self._secret)
 
-    def check(self, *, has_leader: bool, is_cut_off: bool) -> None:
+    def check(self, *, has_leader: bool, is_partitioned: bool) -> None:
         """Interrupts the wait if the call must read again. Without a leader, a silent watch would wrongly suggest that nothing has changed.
         A stale watch is interrupted only when an outage has outlasted the hold time (``is_partitioned``), and when that outage is over."""
-        has_news = not has_leader
+        must_read = not has_leader
         if self._consistency is Consistency.STALE:
-            has_news = has_leader if self.is_partitioned else is_cut_off
-        if (has_news and self._is_watch) or not self._has_same_permissions():
+            must_read = has_leader if self.is_partitioned else is_partitioned
+        if (must_read and self._is_watch) or not self._has_same_permissions():
             self._interrupt()
 
     @property
@@ -106,7 +106,7 @@ class CallReader(ABC):
         while True:
             self._permissions = await self._hub.callers.permissions(self._secret)
             self._topics = self._permissions.see((self._topic,))
-            self._take_caller(self._permissions.caller)
+            self._authorize(self._permissions.caller)
             if subscribes:
                 self._hub.subscribe(self._topics)
             try:
@@ -124,7 +124,7 @@ class CallReader(ABC):
             return None
         with suppress(TimeoutError, NotReady):
             async with asyncio.timeout(None) as self._interruption:
-                forget = self._permissions.listen(self._interrupt)
+                stop_listening = self._permissions.listen(self._interrupt)
                 self._waiting.add(self)
                 try:
                     reading = await self._hub.wait(self._topics, changed, timeout_s=timeout_s)
@@ -135,7 +135,7 @@ class CallReader(ABC):
                 finally:
                     self._interruption = None
                     self._waiting.remove(self)
-                    forget()
+                    stop_listening()
             if self._has_same_permissions() and reading.views[0].history and changed(reading):  # a dropped view is not an empty list
                 return reading
         return None

@@ -55,7 +55,7 @@ class PublicConsensus:
     ) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         if request.ticket_for:
             raise BadRequest("ticket_for is only for servers, at the server port", field="ticket_for")
-        self._admit()
+        self._check_rate_limit()
         peers = await self._raft.peers()
         await self._refresh()
         return consensus_pb2.ConsensusServiceGetStatusResponse(leadership=self._leadership(), peers=peers)
@@ -65,7 +65,7 @@ class PublicConsensus:
     ) -> AsyncIterator[consensus_pb2.WatchLeadershipResponse]:
         if request.HasField("hello"):
             check_hello(request.hello)
-        self._admit()
+        self._check_rate_limit()
         yield consensus_pb2.WatchLeadershipResponse(hello=make_hello(self._identity, "gateway"))
         await self._refresh()
         while True:
@@ -73,7 +73,7 @@ class PublicConsensus:
             yield consensus_pb2.WatchLeadershipResponse(leadership=self._leadership())
             await self._wait_for_change(sent)
 
-    def _admit(self) -> None:
+    def _check_rate_limit(self) -> None:
         """Applies the rate limit. The shared method table (``who_may_call``) sets none for these methods, because it would also apply
         between servers."""
         if self._rates.is_on:

@@ -25,14 +25,14 @@ def with_default_token(handlers: Handlers, tokens: OwnTokens) -> Handlers:
     streams: set[asyncio.Future[RostraError]] = set()
     secret = tokens.for_requests
 
-    def end_streams() -> None:
+    def close_streams() -> None:
         nonlocal secret
         if tokens.for_requests != secret:
             secret = tokens.for_requests
             while streams:
                 streams.pop().set_result(Unavailable(CHANGED))
 
-    def acting(path: str, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+    def wrap(path: str, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         behaviour = behaviour_of(handler)
 
         async def unary(request: Any, context: Any) -> Any:
@@ -55,6 +55,6 @@ def with_default_token(handlers: Handlers, tokens: OwnTokens) -> Handlers:
 
         return with_behaviour(handler, unary, stream)
 
-    tokens.listen(end_streams)
-    of_xds = f"/{XDS_SERVICE}/"
-    return Handlers({path: each if path.startswith(of_xds) else acting(path, each) for path, each in handlers.methods.items()})
+    tokens.listen(close_streams)
+    xds_prefix = f"/{XDS_SERVICE}/"
+    return Handlers({path: each if path.startswith(xds_prefix) else wrap(path, each) for path, each in handlers.methods.items()})

@@ -29,8 +29,8 @@ from rostra.views.failover.upstreams import Upstream
 RENEW_SESSION: Final = "/rostra.v1.SessionService/RenewSession"
 GET_KEYS: Final = "/rostra.v1.KeyValueService/GetKeys"
 WATCH_KEYS: Final = "/rostra.v1.KeyValueService/WatchKeys"
-PROBES: Final = 3
-LONGEST_SILENCE: Final = 1.5
+PROBES_PER_TTL: Final = 3
+MAX_SILENCE_TTLS: Final = 1.5
 """The longest time since the last successful probe, in TTLs. It allows for the pause between two probes, a stall of one TTL, and the
 catalog's recovery."""
 SAFE_SHARE: Final = 0.9
@@ -77,12 +77,12 @@ class ElectionWatchdog:
         renew: Any = self._upstream.channel.unary_unary(RENEW_SESSION)
         request = RenewSessionRequest(header=self._header, id=self._session_id).SerializeToString()
         while True:
-            sent_at, pause_s = clock(), min(PAUSE_S, self._ttl_s / PROBES)
+            sent_at, pause_s = clock(), min(PAUSE_S, self._ttl_s / PROBES_PER_TTL)
             with suppress(aio.AioRpcError):
-                response = RenewSessionResponse.FromString(await renew(request, timeout=LONGEST_SILENCE * self._ttl_s))
-                ends_in_s = response.ends_in_ms / 1000 or self._ttl_s
-                self._safe_until = sent_at + min(SAFE_SHARE * ends_in_s, LONGEST_SILENCE * self._ttl_s)
-                pause_s = self._ttl_s / PROBES
+                response = RenewSessionResponse.FromString(await renew(request, timeout=MAX_SILENCE_TTLS * self._ttl_s))
+                expires_in_s = response.ends_in_ms / 1000 or self._ttl_s
+                self._safe_until = sent_at + min(SAFE_SHARE * expires_in_s, MAX_SILENCE_TTLS * self._ttl_s)
+                pause_s = self._ttl_s / PROBES_PER_TTL
             await asyncio.sleep(sent_at + pause_s - clock())
 
     async def _wait_for_expiry(self) -> None:

@@ -32,20 +32,20 @@ class HomeChannel:
         self._use_views = use_views
 
     def unary_unary(self, path: str) -> Any:
-        ends_at = _ends_at(path)
+        abort_reason = _abort_reason(path)
 
         async def call(request: bytes, **options: Any) -> Any:
             connection = self._connection()
             method: Any = connection.upstream.channel.unary_unary(path)
-            return await follow(connection, method(request, **options), ends_at)
+            return await follow(connection, method(request, **options), abort_reason)
 
         return call
 
     def unary_stream(self, path: str) -> Any:
-        return lambda request: _Stream(self._connection(), lambda channel: channel.unary_stream(path)(request), _ends_at(path))
+        return lambda request: _Stream(self._connection(), lambda channel: channel.unary_stream(path)(request), _abort_reason(path))
 
     def stream_stream(self, path: str) -> Any:
-        return lambda: _Stream(self._connection(), lambda channel: channel.stream_stream(path)(), _ends_at(path))
+        return lambda: _Stream(self._connection(), lambda channel: channel.stream_stream(path)(), _abort_reason(path))
 
     def admit_stream(self) -> AbstractAsyncContextManager[Connection]:
         return nullcontext(self._connection())
@@ -56,10 +56,10 @@ class HomeChannel:
 
 
 class _Stream:
-    def __init__(self, connection: Connection, start_call: Callable[[aio.Channel], Any], ends_at: Reason | None) -> None:
+    def __init__(self, connection: Connection, start_call: Callable[[aio.Channel], Any], abort_reason: Reason | None) -> None:
         self._connection = connection
         self._call = start_call(connection.upstream.channel)
-        self._ends_at = ends_at
+        self._abort_reason = abort_reason
 
     async def write(self, request: bytes) -> None:
         await self._call.write(request)
@@ -71,23 +71,23 @@ class _Stream:
         self._call.cancel()
 
     async def read(self) -> Any:
-        return await follow(self._connection, self._call.read(), self._ends_at)
+        return await follow(self._connection, self._call.read(), self._abort_reason)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         while (response := await self.read()) is not aio.EOF:
             yield response
 
 
-def _ends_at(path: str) -> Reason | None:
+def _abort_reason(path: str) -> Reason | None:
     """Returns the least severe reason for a failover that aborts a call of this method. Returns None for a write or a backup, which is
     never aborted because it may still succeed."""
     return Reason.BEHIND if path.rpartition("/")[2].startswith(_RESUMABLE) else None
 
 
-async def follow(connection: Connection, response: Awaitable[Any], ends_at: Reason | None) -> Any:
-    """Awaits a response, unless the views leave ``connection`` for ``ends_at`` or a more severe reason. In that case, raises the gRPC error
-    of a broken connection."""
+async def follow(connection: Connection, response: Awaitable[Any], abort_reason: Reason | None) -> Any:
+    """Awaits a response, unless the views leave ``connection`` for ``abort_reason`` or a more severe reason. In that case, raises the gRPC
+    error of a broken connection."""
     try:
-        return await (response if ends_at is None else connection.follow(response, ends_at))
+        return await (response if abort_reason is None else connection.follow(response, abort_reason))
     except Unavailable as error:
         raise aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata(), str(error)) from None

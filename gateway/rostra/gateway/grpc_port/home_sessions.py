@@ -110,14 +110,14 @@ class _Election:
                 return
             connection = Connection(upstream)
             watchdog = ElectionWatchdog(self._home, upstream, self._first, ElectResponse.FromString(response).session)
-            self._watching = asyncio.create_task(_end_at_loss(watchdog, connection), name="election: watchdog")
+            self._watching = asyncio.create_task(_close_on_loss(watchdog, connection), name="election: watchdog")
             while response is not aio.EOF:
                 watchdog.note_response(leads=ElectResponse.FromString(response).leads)
                 yield response
                 response = await follow(connection, self._call.read(), Reason.SILENT)
 
 
-async def _end_at_loss(watchdog: ElectionWatchdog, connection: Connection) -> None:
+async def _close_on_loss(watchdog: ElectionWatchdog, connection: Connection) -> None:
     try:
         await watchdog.wait_for_loss()
     finally:  # a winner must not continue without a watchdog

@@ -15,7 +15,7 @@ from rostra.common.listener.who_may_call import ROWS
 from rostra.errors import PermissionDenied
 from rostra.v1 import acl_pb2, agent_pb2, catalog_stream_pb2, command_pb2, keys_pb2, sessions_pb2
 
-Row: TypeAlias = str | Callable[[Any], Iterable[str]]
+Counterparts: TypeAlias = str | Callable[[Any], Iterable[str]]
 """Either counterparts separated by commas, or a function that returns those of a request. The function is called for each message of a
 stream, and raises ``PermissionDenied`` if it knows none."""
 
@@ -67,52 +67,52 @@ _ACL_KINDS: Final[Mapping[int, tuple[str, str]]] = {
 }
 
 
-def _known(table: Mapping[Any, Any], kind: object) -> Any:
+def _look_up(table: Mapping[Any, Any], kind: object) -> Any:
     if kind not in table:
         raise PermissionDenied(UNKNOWN)
     return table[kind]
 
 
-def _key(method: str, key: bytes, *, is_prefix: bool = False, path: str = "kv") -> tuple[str]:
+def _key_counterpart(method: str, key: bytes, *, is_prefix: bool = False, path: str = "kv") -> tuple[str]:
     return (f"{method} /v1/{path}/{key.decode(errors='ignore' if is_prefix else 'replace')}{'*' if is_prefix else ''}",)
 
 
-def _of_history(change: keys_pb2.HistoryChange) -> tuple[str]:
+def _history_counterparts(change: keys_pb2.HistoryChange) -> tuple[str]:
     path = "kv-history" if change.verb == keys_pb2.HISTORY_VERB_PURGE else "operator/kv-history"
-    return _key("PUT" if change.verb == keys_pb2.HISTORY_VERB_ENABLE else "DELETE", change.key, path=path)
+    return _key_counterpart("PUT" if change.verb == keys_pb2.HISTORY_VERB_ENABLE else "DELETE", change.key, path=path)
 
 
-def _of_command(command: command_pb2.Command) -> Iterator[str]:
+def _command_counterparts(command: command_pb2.Command) -> Iterator[str]:
     match command.WhichOneof("kind"):
         case "group" if command.group.commands:
             for part in command.group.commands:
-                yield from _of_command(part)
+                yield from _command_counterparts(part)
         case "key":
             is_tree = command.key.verb in (keys_pb2.KEY_VERB_DELETE_TREE, keys_pb2.KEY_VERB_GET_TREE)
-            yield from _key("PUT", command.key.key, is_prefix=is_tree)
+            yield from _key_counterpart("PUT", command.key.key, is_prefix=is_tree)
         case "history":
-            yield from _of_history(command.history)
+            yield from _history_counterparts(command.history)
         case kind:
-            yield _known(_COMMANDS, kind)
+            yield _look_up(_COMMANDS, kind)
 
 
-def _of_write(request: catalog_stream_pb2.WriteRequest) -> Iterator[str]:
+def _write_counterparts(request: catalog_stream_pb2.WriteRequest) -> Iterator[str]:
     if request.WhichOneof("content") not in ("hello", "batch"):
         raise PermissionDenied(UNKNOWN)
     for write in request.batch.writes:
-        yield from _of_command(write.command)
+        yield from _command_counterparts(write.command)
 
 
-def _of_get_keys(request: keys_pb2.GetKeysRequest) -> Iterator[str]:
+def _get_keys_counterparts(request: keys_pb2.GetKeysRequest) -> Iterator[str]:
     for key in request.keys or [b""]:
-        yield from _key("GET", key)
+        yield from _key_counterpart("GET", key)
     for each in request.prefixes:
-        yield from _key("GET", each.prefix, is_prefix=True)
+        yield from _key_counterpart("GET", each.prefix, is_prefix=True)
 
 
-def _of_watch(request: catalog_stream_pb2.WatchRequest) -> Iterable[str]:
+def _watch_counterparts(request: catalog_stream_pb2.WatchRequest) -> Iterable[str]:
     if request.HasField("batch"):
-        return [counterpart for each in request.batch.requests for counterpart in _of_watch(each)]
+        return [counterpart for each in request.batch.requests for counterpart in _watch_counterparts(each)]
     if request.WhichOneof("content") in ("hello", "unsubscribe", "barrier", "pace", "receipt"):
         return ("GET /v1/status/leader",)  # the stream names the leader
     if request.HasField("tokens"):
@@ -121,42 +121,44 @@ def _of_watch(request: catalog_stream_pb2.WatchRequest) -> Iterable[str]:
     name = topic.name
     if topic.kind in (catalog_stream_pb2.TOPIC_KIND_KEY, catalog_stream_pb2.TOPIC_KIND_KEYS, catalog_stream_pb2.TOPIC_KIND_KEY_NAMES):
         name = name.encode("latin-1", errors="replace").decode(errors="ignore")  # each character is a byte of the key
-    return [counterpart.format(name) for counterpart in _known(_TOPICS, topic.kind)]
+    return [counterpart.format(name) for counterpart in _look_up(_TOPICS, topic.kind)]
 
 
-def _of_election(request: sessions_pb2.ElectRequest) -> Iterable[str]:
-    return ("PUT /v1/session/create", "PUT /v1/session/renew/*", "PUT /v1/session/destroy/*", *_key("PUT", request.key))
+def _election_counterparts(request: sessions_pb2.ElectRequest) -> Iterable[str]:
+    return ("PUT /v1/session/create", "PUT /v1/session/renew/*", "PUT /v1/session/destroy/*", *_key_counterpart("PUT", request.key))
 
 
-def _of_new_record(request: acl_pb2.SetAclRecordRequest) -> Iterable[str]:
+def _acl_record_counterparts(request: acl_pb2.SetAclRecordRequest) -> Iterable[str]:
     kind = request.record.WhichOneof("record")
     if kind is None:
         raise PermissionDenied(UNKNOWN)
     return (f"PUT /v1/acl/{kind.replace('_', '-')}{'' if request.create else '/*'}",)
 
 
-def _of_maintenance(request: agent_pb2.SetMaintenanceRequest) -> Iterable[str]:
+def _maintenance_counterparts(request: agent_pb2.SetMaintenanceRequest) -> Iterable[str]:
     return (f"PUT /v1/agent/service/maintenance/{request.service_id}" if request.service_id else "PUT /v1/agent/maintenance",)
 
 
-_BY_REQUEST: Final[Mapping[str, Row]] = {
-    "AclService/SetAclRecord": _of_new_record,
-    "AclService/DeleteAclRecord": lambda request: (f"DELETE /v1/acl/{_known(_ACL_KINDS, request.kind)[0]}/*",),
-    "AclService/GetAclRecord": lambda request: (f"GET /v1/acl/{_known(_ACL_KINDS, request.kind)[0]}/*",),
-    "AclService/ListAclRecords": lambda request: (f"GET /v1/acl/{_known(_ACL_KINDS, request.kind)[1]}",),
-    "AgentService/SetMaintenance": _of_maintenance,
-    "CatalogStreamService/Write": _of_write,
-    "CatalogStreamService/Watch": _of_watch,
-    "KeyValueService/GetKeys": _of_get_keys,
-    "KeyValueService/ListKeyValues": lambda request: _key("GET", request.prefix, is_prefix=True),
-    "KeyValueService/ListKeyVersions": lambda request: _key("GET", request.key, is_prefix=request.with_prefix, path="kv-history"),
-    "KeyValueService/ChangeHistory": lambda request: _of_history(request.change),
-    "KeyValueService/PutKey": lambda request: _key("PUT", request.key),
-    "KeyValueService/DeleteKeys": lambda request: _key("DELETE", request.key, is_prefix=request.with_prefix),
-    "KeyValueService/WatchKeys": lambda request: _key("GET", request.key, is_prefix=request.with_prefix),
-    "SessionService/Elect": _of_election,
+_BY_REQUEST: Final[Mapping[str, Counterparts]] = {
+    "AclService/SetAclRecord": _acl_record_counterparts,
+    "AclService/DeleteAclRecord": lambda request: (f"DELETE /v1/acl/{_look_up(_ACL_KINDS, request.kind)[0]}/*",),
+    "AclService/GetAclRecord": lambda request: (f"GET /v1/acl/{_look_up(_ACL_KINDS, request.kind)[0]}/*",),
+    "AclService/ListAclRecords": lambda request: (f"GET /v1/acl/{_look_up(_ACL_KINDS, request.kind)[1]}",),
+    "AgentService/SetMaintenance": _maintenance_counterparts,
+    "CatalogStreamService/Write": _write_counterparts,
+    "CatalogStreamService/Watch": _watch_counterparts,
+    "KeyValueService/GetKeys": _get_keys_counterparts,
+    "KeyValueService/ListKeyValues": lambda request: _key_counterpart("GET", request.prefix, is_prefix=True),
+    "KeyValueService/ListKeyVersions": lambda request: _key_counterpart(
+        "GET", request.key, is_prefix=request.with_prefix, path="kv-history"
+    ),
+    "KeyValueService/ChangeHistory": lambda request: _history_counterparts(request.change),
+    "KeyValueService/PutKey": lambda request: _key_counterpart("PUT", request.key),
+    "KeyValueService/DeleteKeys": lambda request: _key_counterpart("DELETE", request.key, is_prefix=request.with_prefix),
+    "KeyValueService/WatchKeys": lambda request: _key_counterpart("GET", request.key, is_prefix=request.with_prefix),
+    "SessionService/Elect": _election_counterparts,
 }
-COUNTERPARTS: Final[Mapping[str, Row]] = {
+COUNTERPARTS: Final[Mapping[str, Counterparts]] = {
     **{path: row.http for path, row in ROWS.items() if row.http},
     **{f"/rostra.v1.{method}": find for method, find in _BY_REQUEST.items()},
 }

@@ -21,7 +21,7 @@ from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS, UNKNOWN
 from rostra.gateway.settings import GrpcSettings
 
-WHY: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
+EXPLANATION: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
 
 
 def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:
@@ -29,7 +29,7 @@ def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:
     if not (settings.block_endpoints or settings.allow_write_from or settings.refuses_ipv4):
         return handlers
     rules = _Rules(settings)
-    return Handlers({path: _ruled(path, handler, rules) for path, handler in handlers.methods.items()})
+    return Handlers({path: _with_rules(path, handler, rules) for path, handler in handlers.methods.items()})
 
 
 class _Rules:
@@ -42,18 +42,18 @@ class _Rules:
         """Raises ``PermissionDenied`` if HTTP would refuse one of these requests. ``peer`` is ``HOST:PORT`` of the client."""
         client = ip_address(peer.rpartition(":")[0].strip("[]"))
         if self._refuses_ipv4 and client.version == 4 and not client.is_loopback:
-            raise PermissionDenied(f"Permission denied: the HTTP API listens on IPv6 only; {WHY}")
+            raise PermissionDenied(f"Permission denied: the HTTP API listens on IPv6 only; {EXPLANATION}")
         may_write = not self._writers or any(client in network for network in self._writers)
         async for counterpart in in_slices(counterparts):
             method, _, path = counterpart.partition(" ")
             for blocked in self._blocked:
                 if path.startswith(blocked) or (path.endswith("*") and blocked.startswith(path[:-1])):
-                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints covers {blocked}; {WHY}")
+                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints covers {blocked}; {EXPLANATION}")
             if method != "GET" and not may_write:
-                raise PermissionDenied(f"Permission denied: {client} is not in http_config.allow_write_http_from; {WHY}")
+                raise PermissionDenied(f"Permission denied: {client} is not in http_config.allow_write_http_from; {EXPLANATION}")
 
 
-def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any, Any]:
+def _with_rules(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any, Any]:
     """Wraps one method. The wrapper decodes requests itself, because a forwarded method takes bytes."""
     behaviour, row = behaviour_of(handler), COUNTERPARTS.get(path)
     decode = handler.request_deserializer or (lambda data: data)
@@ -62,13 +62,13 @@ def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any,
     def counterparts(data: bytes | None) -> Iterable[str]:
         """Returns the counterparts of a request. ``data`` is None at the start of a request stream."""
         if row is None:
-            raise PermissionDenied(f"{UNKNOWN}; {WHY}")
+            raise PermissionDenied(f"{UNKNOWN}; {EXPLANATION}")
         if isinstance(row, str):
             return row.split(", ")
         assert request_type is not None
         return () if data is None else row(request_type.FromString(data))
 
-    async def admitted(data: bytes | None, context: Any) -> Any:
+    async def check_and_decode(data: bytes | None, context: Any) -> Any:
         """Checks a request against the rules, and returns it in the form that the method takes."""
         try:
             await rules.check(counterparts(data), peer_address(context))
@@ -76,16 +76,16 @@ def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any,
         except DecodeError as error:
             raise BadRequest(f"the request cannot be read: {error}") from None
 
-    async def first(data: bytes | None, context: Any) -> Any:
+    async def check_or_abort(data: bytes | None, context: Any) -> Any:
         try:
-            return await admitted(data, context)
+            return await check_and_decode(data, context)
         except RostraError as error:
             await refuse(path, error, context)
 
-    async def each(requests: AsyncIterator[bytes], refusal: asyncio.Future[RostraError], context: Any) -> AsyncIterator[Any]:
+    async def checked_requests(requests: AsyncIterator[bytes], refusal: asyncio.Future[RostraError], context: Any) -> AsyncIterator[Any]:
         async for data in requests:
             try:
-                request = await admitted(data, context)
+                request = await check_and_decode(data, context)
             except RostraError as error:
                 refusal.set_result(error)
                 # block forever, so that the method does not see a normal end of the requests
@@ -93,15 +93,15 @@ def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any,
             yield request
 
     async def unary(data: bytes, context: Any) -> Any:
-        return await behaviour(await first(data, context), context)
+        return await behaviour(await check_or_abort(data, context), context)
 
     async def stream(data: Any, context: Any) -> AsyncIterator[Any]:
         if handler.request_streaming:
-            await first(None, context)
+            await check_or_abort(None, context)
             refusal: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
-            messages = until_refused(path, behaviour(each(data, refusal, context), context), refusal, context)
+            messages = until_refused(path, behaviour(checked_requests(data, refusal, context), context), refusal, context)
         else:
-            messages = behaviour(await first(data, context), context)
+            messages = behaviour(await check_or_abort(data, context), context)
         async with aclosing(messages):
             async for message in messages:
                 yield message

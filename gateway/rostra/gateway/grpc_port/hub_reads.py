@@ -61,7 +61,7 @@ class HubReader(CallReader):
             reading = await self._wait(is_newer, left_s) or await self._read(subscribes=True)
         return self._state(reading)
 
-    def _take_caller(self, caller: Caller) -> None:
+    def _authorize(self, caller: Caller) -> None:
         self._may_hide = may_hide_instances(caller, service=self._service)
         caller.allows(Resource.SERVICE, Level.READ, self._service)  # in report-only mode, this logs a missing permission
 

@@ -43,7 +43,7 @@ class KeyWatch(CallReader):
         self._history = ""
         self._may_hide = b""
 
-    def _take_caller(self, caller: Caller) -> None:
+    def _authorize(self, caller: Caller) -> None:
         """Checks the permissions for the key. The server enforces the key list policy when the topic is subscribed."""
         if self._request.with_prefix:
             self._may_hide = WatchKeysResponse(may_hide=may_hide_keys(caller, self._request.key)).SerializeToString()
@@ -63,9 +63,9 @@ class KeyWatch(CallReader):
                 if not self._hub.marks_merged_deltas:
                     return
                 if feed is None or reading.views[0] is not feed.view:
-                    former, feed = feed, self._feeds.join(self._hub, reading.views[0], self)
-                    if former is not None:
-                        self._feeds.leave(former, self)
+                    previous, feed = feed, self._feeds.join(self._hub, reading.views[0], self)
+                    if previous is not None:
+                        self._feeds.leave(previous, self)
                 async with aclosing(self._catch_up(feed, is_confirmed=is_confirmed)) as responses:
                     async for response in responses:
                         self._report_missing_permissions(response)

@@ -100,7 +100,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers = with_refusal_log(handlers, RefusalLog())
     ready |= backends.readiness
     ready |= {"rostra.v1.NodeService": lambda: True, XDS_SERVICE: ready["rostra.v1.CatalogService"]}
-    has_strangers = hub.callers.is_on and not settings.verifies_clients
+    allows_unauthenticated = hub.callers.is_on and not settings.verifies_clients
     senders = CachedSenders(hub.callers, lambda: backends.tokens.for_requests if backends.tokens else "")
     return GrpcListener(
         "gRPC port",
@@ -112,7 +112,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         if_taken=TakenPorts() if settings.is_port_optional else None,
         is_public=True,
         ports=ports,
-        limits=PortLimits("grpc", settings.handshake_timeout_s, senders if has_strangers else None),
+        limits=PortLimits("grpc", settings.handshake_timeout_s, senders if allows_unauthenticated else None),
         keepalive_s=settings.keepalive_s,
         explain_missing=explain_missing,
     )
@@ -128,34 +128,34 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
     ready: dict[str, Any] = {CONSENSUS_SERVICE: backends.servers.is_known}
     for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
         ready |= readiness(SERVICES_BY_ROLE[role], channels.channel(role))
-    following: ServerChannel | HomeChannel | None = None
+    catalog_channel: ServerChannel | HomeChannel | None = None
     if settings.follows_views and not channels.is_here("catalog"):
-        following = ServerChannel(backends.servers)
-        targets["catalog"] = cast("aio.Channel", following)
+        catalog_channel = ServerChannel(backends.servers)
+        targets["catalog"] = cast("aio.Channel", catalog_channel)
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_BY_ROLE["catalog"]}
     elif home is not None:
-        following = HomeChannel(home, backends.hub.use)
-        targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", following), "catalog", backends.servers.hold_s))
-    if home is not None and following is not None:
-        targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], following.admit_stream, home, backends.identity))
+        catalog_channel = HomeChannel(home, backends.hub.use)
+        targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", catalog_channel), "catalog", backends.servers.hold_s))
+    if home is not None and catalog_channel is not None:
+        targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], catalog_channel.admit_stream, home, backends.identity))
     if home is not None:
         for name in (CONSENSUS_SERVICE, *(f"rostra.v1.{service}" for service in SERVICES_BY_ROLE["catalog"])):
             ready[name] = partial(_is_ready, backends, ready[name])
     for role, channel in targets.items():
-        handlers.merge(_naming_client(forward(SERVICES_BY_ROLE[role], channel, settings.call_limit_s)))
+        handlers.merge(_with_client_address(forward(SERVICES_BY_ROLE[role], channel, settings.call_limit_s)))
     return handlers, ready
 
 
-def _is_ready(backends: GrpcBackends, at_home: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
+def _is_ready(backends: GrpcBackends, own_catalog_ready: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
     """Returns the health of a service that another server can provide. After a failover to another server, the health of this server's own
     catalog does not count."""
-    return backends.servers.is_known() and backends.hub.is_wired if backends.hub.is_away else at_home()
+    return backends.servers.is_known() and backends.hub.is_wired if backends.hub.is_away else own_catalog_ready()
 
 
-def _naming_client(forwarded: Handlers) -> Handlers:
+def _with_client_address(forwarded: Handlers) -> Handlers:
     """Wraps the methods, so that they pass on the caller's address for the audit log."""
 
-    def naming(handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+    def wrap(handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         behaviour = behaviour_of(handler)
 
         async def unary(request: bytes, context: Any) -> Any:
@@ -170,4 +170,4 @@ def _naming_client(forwarded: Handlers) -> Handlers:
 
         return with_behaviour(handler, unary, stream)
 
-    return Handlers({path: naming(handler) for path, handler in forwarded.methods.items()})
+    return Handlers({path: wrap(handler) for path, handler in forwarded.methods.items()})

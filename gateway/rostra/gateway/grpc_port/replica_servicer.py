@@ -89,42 +89,42 @@ class ReplicaAgent:
         return response
 
     async def RegisterService(self, request: agent_pb2.RegisterServiceRequest, context: Any) -> Any:
-        return await self._pass_on("register_service", request, context)
+        return await self._forward("register_service", request, context)
 
     async def DeregisterService(self, request: agent_pb2.DeregisterServiceRequest, context: Any) -> Any:
         with warning_if_unknown("service", request.service_id):
-            return await self._pass_on("deregister_service", request, context)
+            return await self._forward("deregister_service", request, context)
 
     async def RegisterCheck(self, request: agent_pb2.RegisterCheckRequest, context: Any) -> Any:
         if not request.check.service_id:
             raise Unsupported(f"a check needs a ServiceID here, because {NO_AGENT}")
-        return await self._pass_on("register_check", request, context)
+        return await self._forward("register_check", request, context)
 
     async def DeregisterCheck(self, request: agent_pb2.DeregisterCheckRequest, context: Any) -> Any:
         with warning_if_unknown("check", request.check_id):
-            return await self._pass_on("deregister_check", request, context)
+            return await self._forward("deregister_check", request, context)
 
     async def SetMaintenance(self, request: agent_pb2.SetMaintenanceRequest, context: Any) -> Any:
         if not request.service_id:
             raise Unsupported(NO_AGENT)
-        return await self._pass_on("set_maintenance", request, context)
+        return await self._forward("set_maintenance", request, context)
 
     async def UpdateTtl(self, request: agent_pb2.UpdateTtlRequest, context: Any) -> Any:
-        return await self._pass_on("update_ttl", request, context)
+        return await self._forward("update_ttl", request, context)
 
     async def ListLocalServices(self, request: agent_pb2.ListLocalServicesRequest, context: Any) -> Any:
-        return await self._pass_on("list_services", request, context)
+        return await self._forward("list_services", request, context)
 
     async def ListLocalChecks(self, request: agent_pb2.ListLocalChecksRequest, context: Any) -> Any:
-        return await self._pass_on("list_checks", request, context)
+        return await self._forward("list_checks", request, context)
 
     async def WaitForLocalService(self, request: agent_pb2.WaitForLocalServiceRequest, context: Any) -> Any:
         with suppress(Unavailable):
-            return await self._pass_on("wait_for_service", request, context, requested_wait_s(request))
+            return await self._forward("wait_for_service", request, context, requested_wait_s(request))
         # A call is retried only within the hold time. If its server fails later, this fetches the current service from another one.
-        return await self._pass_on("wait_for_service", agent_pb2.WaitForLocalServiceRequest(known=request.known), context)
+        return await self._forward("wait_for_service", agent_pb2.WaitForLocalServiceRequest(known=request.known), context)
 
-    async def _pass_on(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
+    async def _forward(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
         address, sender = self._addresses(context)
         try:
             if kind == "update_ttl":

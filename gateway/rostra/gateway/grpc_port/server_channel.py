@@ -31,7 +31,7 @@ from rostra.views.streams.writes import NOT_DONE
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300
 """Maximum concurrent streams and unary calls. They share a connection with the agent's own requests, and a server accepts 1000 on it."""
-SHORT_CALLS: Final = 200
+RESERVED_CALLS: Final = 200
 """The part of ``MAX_CALLS`` that blocking reads cannot take."""
 MAX_RENEWALS: Final = 100
 """Further calls that only session renewals may use, so that a flood of writes cannot starve them."""
@@ -59,7 +59,7 @@ class ServerChannel:
     @asynccontextmanager
     async def admit_stream(self) -> AsyncIterator[Connection]:
         """Counts one stream, and waits for a server."""
-        with _as_status(), self._streams.taken():
+        with _as_status(), self._streams.acquire():
             yield await self._servers.connection()
 
     async def _call_unary(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
@@ -76,7 +76,7 @@ class ServerChannel:
                 raise
 
         is_read = OPERATIONS.get(path) is Operation.READ
-        with _as_status(), self._slots_for(path, request).taken():
+        with _as_status(), self._slots_for(path, request).acquire():
             try:
                 return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY if is_read else RetryPolicy.NEVER)
             except Unavailable as error:  # applications retry a call after this status
@@ -87,7 +87,7 @@ class ServerChannel:
         they count as streams."""
         if path in URGENT and self._calls.is_full:
             return self._renewals
-        if self._calls.free <= SHORT_CALLS and forwarded_wait_s(path, request):
+        if self._calls.free <= RESERVED_CALLS and forwarded_wait_s(path, request):
             return self._streams
         return self._calls
 
@@ -102,7 +102,7 @@ class _CallSlots:
         return not self.free
 
     @contextmanager
-    def taken(self) -> Iterator[None]:
+    def acquire(self) -> Iterator[None]:
         """Holds one slot. Raises ``Busy`` if none is free."""
         if not self.free:
             raise Busy(self._refusal)

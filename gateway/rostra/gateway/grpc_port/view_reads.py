@@ -79,16 +79,16 @@ class _ViewReads:
         self._hub = hub
         self._datacenter = datacenter
         self._others = others
-        self._waiting_at = lru_cache(maxsize=64)(WaitingCalls)  # bounded, because each replaced link leaves a closed hub behind
+        self._waiting_calls_of = lru_cache(maxsize=64)(WaitingCalls)  # bounded, because each replaced link leaves a closed hub behind
         self._schemas_of = cache(schemas_of)
         self._key_feeds = KeyFeeds()
         self._waiting = 0
 
     async def list(self, request: catalog_pb2.ListServiceInstancesRequest, context: Any) -> Any:
         if _needs_view(request) and (hub := self._hub_for(request)) is not None:
-            reader, selection = HubReader(self._waiting_at(hub), request), self._selection(request)
+            reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
             page = NamedPage(request, f"instances/{request.service.lower()}", parts=2)
-            with self._counted() if request.options.wait_index else nullcontext(), _unless_without_view(hub):
+            with self._counted() if request.options.wait_index else nullcontext(), _suppress_view_errors(hub):
                 state = await reader.read(request.options)
                 if not hub.has_old_server:  # a new hub knows this only now
                     return await list_response(state, selection, page)
@@ -97,8 +97,8 @@ class _ViewReads:
     async def watch(self, request: catalog_pb2.WatchServiceInstancesRequest, context: Any) -> AsyncIterator[Any]:
         with self._counted():
             if (hub := self._hub_for(request)) is not None:
-                reader, selection = HubReader(self._waiting_at(hub), request), self._selection(request)
-                with _unless_without_view(hub):
+                reader, selection = HubReader(self._waiting_calls_of(hub), request), self._selection(request)
+                with _suppress_view_errors(hub):
                     async with aclosing(watch_responses(reader, selection, in_parts=request.in_parts)) as responses:
                         async for response in responses:
                             yield response
@@ -110,8 +110,8 @@ class _ViewReads:
         with self._counted():
             hub = self._hub_for(request) if self._has_key_topic(request) else None
             if hub is not None and hub.marks_merged_deltas:
-                watch = KeyWatch(self._waiting_at(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
-                with _unless_without_view(hub):
+                watch = KeyWatch(self._waiting_calls_of(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
+                with _suppress_view_errors(hub):
                     async with aclosing(watch.responses()) as responses:
                         async for response in responses:
                             yield response
@@ -173,7 +173,7 @@ def _needs_view(request: catalog_pb2.ListServiceInstancesRequest) -> bool:
 
 
 @contextmanager
-def _unless_without_view(hub: Hub) -> Iterator[None]:
+def _suppress_view_errors(hub: Hub) -> Iterator[None]:
     """Suppresses the errors after which the catalog may still respond: there is no room for the view, or it has not arrived in time."""
     try:
         yield

@@ -29,7 +29,7 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """Alternative names of fields. The canonical name has precedence, unless its value is empty."""
     ignored: ClassVar[Set[str]] = frozenset()
     """Fields that reads return but a write cannot set. They are accepted and ignored."""
-    unserved: ClassVar[Mapping[str, str]] = {}
+    unsupported: ClassVar[Mapping[str, str]] = {}
     """Fields of other Consul versions, each with the reason why it is rejected. They are accepted if empty or ``default``."""
     null_is_empty: ClassVar[Set[str]] = frozenset()
     """Canonical names of fields for which null is an empty value, unlike an absent field."""
@@ -44,7 +44,7 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
 T = TypeVar("T")
 
 _CONTAINERS: Final = (dict, list)
-_HINT: Final = "Request decode failed: "
+_ERROR_PREFIX: Final = "Request decode failed: "
 _NAME_LENGTH: Final = 64
 """Maximum number of characters of a field's name in an error."""
 
@@ -53,22 +53,22 @@ class _BadBodyError(Exception):
     """The text says what is wrong with the body."""
 
 
-def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
+def decode_body(body: bytes, kind: type[T], error_prefix: str = _ERROR_PREFIX) -> T:
     """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them.
 
-    Raises a 400 that names the invalid field; a kind with ``forbid_unknown_fields`` also rejects unknown ones. ``hint`` starts the error
-    text, and differs between endpoints. Raises a 413 that names a list with too many items.
+    Raises a 400 that names the invalid field; a kind with ``forbid_unknown_fields`` also rejects unknown ones. ``error_prefix`` starts the
+    error text, and differs between endpoints. Raises a 413 that names a list with too many items.
     """
     try:
         if len(body) > LOWEST_LIMIT and sum(map(body.count, b",[{")) > LOWEST_LIMIT:  # each item follows one of these
             _count_items(body, getattr(kind, "max_items", {}))
-        if (usual := _decode_usual(body, kind)) is not None:
-            return usual
-        return _decoded(body, kind)
+        if (decoded := _decode_fast(body, kind)) is not None:
+            return decoded
+        return _decode_leniently(body, kind)
     except _BadBodyError as error:
-        raise HttpError(400, f"{hint}{error}") from None
+        raise HttpError(400, f"{error_prefix}{error}") from None
     except RecursionError:
-        raise HttpError(400, f"{hint}nested too deeply") from None
+        raise HttpError(400, f"{error_prefix}nested too deeply") from None
 
 
 def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
@@ -84,7 +84,7 @@ def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
                 elif path:
                     visit(item, f"{path}.{key[:_NAME_LENGTH]}", MAX_ITEMS)
                 else:
-                    visit(item, key[:_NAME_LENGTH], max_items.get(_plain(key), MAX_ITEMS))
+                    visit(item, key[:_NAME_LENGTH], max_items.get(_normalized(key), MAX_ITEMS))
 
     try:
         if type(whole := _parsed(body)[0]) in _CONTAINERS:
@@ -93,25 +93,25 @@ def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
         raise HttpError(413, str(error)) from None
 
 
-_UNUSUAL: Final = (b"null", b"Definition", b"Connect", b"\\")
+_SLOW_PATH_MARKERS: Final = (b"null", b"Definition", b"Connect", b"\\")
 """A body that contains one of these needs the slow path. A null can stand for an empty value. ``Definition`` and ``Connect`` ignore unknown
 fields, and so would ignore known ones in another spelling. An escape can hide either name."""
 _decoders: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {}
 
 
-def _decode_usual(body: bytes, kind: type[T]) -> T | None:
+def _decode_fast(body: bytes, kind: type[T]) -> T | None:
     """Decodes a body whose fields all have their canonical names, in a quarter of the time. Returns None for any other or invalid body, and
     for a kind that ignores unknown fields, because it would ignore known ones in another spelling too."""
     config = getattr(kind.__args__[0] if isinstance(kind, types.GenericAlias) else kind, "__struct_config__", None)
-    if config is None or not config.forbid_unknown_fields or any(each in body for each in _UNUSUAL):
+    if config is None or not config.forbid_unknown_fields or any(each in body for each in _SLOW_PATH_MARKERS):
         return None
     try:
         body.decode()
         decoder = _decoders.get(kind) or _decoders.setdefault(kind, msgspec.json.Decoder(kind))
-        usual: T = decoder.decode(body)
+        decoded: T = decoder.decode(body)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
-    return usual
+    return decoded
 
 
 def _parsed(body: bytes) -> tuple[Any, bool]:
@@ -130,7 +130,7 @@ def _parsed(body: bytes) -> tuple[Any, bool]:
         raise _BadBodyError("unexpected EOF" if "truncated" in str(error) else str(error)) from None
 
 
-def _decoded(body: bytes, kind: type[T]) -> T:
+def _decode_leniently(body: bytes, kind: type[T]) -> T:
     raw, is_replaced = _parsed(body)
     if raw is None:
         raw = _zero(kind)
@@ -150,7 +150,7 @@ def _refuse_replaced(value: object, path: str) -> None:
             raise _BadBodyError(f"not UTF-8, or half of a surrogate pair, at `{path.removeprefix('.')}`")
     elif isinstance(value, msgspec.Struct):
         for attribute, name in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
-            if _plain(name) not in getattr(value, "free_text", ()):
+            if _normalized(name) not in getattr(value, "free_text", ()):
                 _refuse_replaced(getattr(value, attribute), f"{path}.{name}")
     elif isinstance(value, dict):
         for item in (*value, *value.values()):
@@ -164,10 +164,10 @@ def _refuse_replaced(value: object, path: str) -> None:
 def _fields(kind: type[Body]) -> Mapping[str, tuple[str, Any]]:
     """Returns the canonical name and the type of each field, keyed by both its canonical and its normalized name."""
     fields = {field.encode_name: (field.encode_name, field.type) for field in msgspec.structs.fields(kind)}
-    return fields | {_plain(name): field for name, field in fields.items()}
+    return fields | {_normalized(name): field for name, field in fields.items()}
 
 
-def _plain(name: str) -> str:
+def _normalized(name: str) -> str:
     """Returns the name in lower case, without underscores."""
     return name.lower().replace("_", "")
 
@@ -186,7 +186,7 @@ def _bare(kind: Any) -> Any:
 
 
 @lru_cache
-def _inner(kind: Any) -> Any:
+def _item_type(kind: Any) -> Any:
     """Returns the type of the items of a list or of the values of a map; None if it is not declared."""
     return next((each for each in reversed(typing.get_args(kind)) if each is not Ellipsis), None)
 
@@ -205,12 +205,12 @@ def _canonical(value: object, kind: Any) -> object:
         return value
     kind = _bare(kind)
     if isinstance(value, list):
-        inner = _inner(kind)
+        inner = _item_type(kind)
         return value if inner is None or inner is Any else [_zero(inner) if item is None else _canonical(item, inner) for item in value]
     assert isinstance(value, dict)
     if isinstance(kind, type) and issubclass(kind, Body):
         return _object(value, kind)
-    inner = _inner(kind)
+    inner = _item_type(kind)
     if inner is None or inner is Any:
         return value
     return {key: _zero(inner) if item is None else _canonical(item, inner) for key, item in value.items()}
@@ -220,7 +220,7 @@ def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
     """Returns a JSON object with the field names of ``kind``. Refuses other fields, unless they are ignored or have no effect."""
     fields, found, others = _fields(kind), dict[str, object](), []
     for key, item in value.items():
-        field = fields.get(key) or fields.get(_plain(key))
+        field = fields.get(key) or fields.get(_normalized(key))
         if field is None:
             others.append(key)
         elif item is not None:
@@ -228,16 +228,16 @@ def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
         elif field[0] in kind.null_is_empty:
             found[field[0]] = _zero(field[1])
     for key in others if kind.__struct_config__.forbid_unknown_fields else ():
-        name, item = _plain(key), value[key]
+        name, item = _normalized(key), value[key]
         if name in kind.wrappers and type(item) in _CONTAINERS and not found.get("Name"):
             raise _BadBodyError(f'json: unknown field "{key}": only configuration files have this wrapper; send one definition without it')
         if name in kind.aliases:
             own_name, own_type = fields[kind.aliases[name]]
             if item is not None and not found.get(own_name):
                 found[own_name] = _canonical(item, own_type)
-        elif name in kind.unserved:
+        elif name in kind.unsupported:
             if not _has_no_effect(item):
-                raise _BadBodyError(f'"{key}" is not served: {kind.unserved[name]}')
+                raise _BadBodyError(f'"{key}" is not served: {kind.unsupported[name]}')
         elif name not in kind.ignored:
             raise _BadBodyError(f'json: unknown field "{key}"')
     return found

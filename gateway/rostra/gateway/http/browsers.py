@@ -30,12 +30,12 @@ from typing import Final
 
 SETTING: Final = "http_config.web_origins"
 READ_ONLY: Final = "ui_config.read_only"
-FOR_PROGRAMS: Final = ". A client that is not a browser can omit the header Accept-Language"
+NON_BROWSER_ADVICE: Final = ". A client that is not a browser can omit the header Accept-Language"
 _WITHOUT_ORIGIN: Final = frozenset({"GET", "HEAD"})
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 
 
-class WebPages:
+class BrowserPolicy:
     """Applies the table above. ``names`` are this node's host names, and ``domains`` those that its DNS serves. ``origins`` and
     ``read_only`` may change at any time."""
 
@@ -60,21 +60,21 @@ class WebPages:
         if not is_from_browser(headers):
             return ""
         origin, host, site = headers.get("origin"), headers.get("host", "").lower(), headers.get("sec-fetch-site")
-        may_be_program = origin is None and site is None
-        advice = FOR_PROGRAMS if may_be_program else ""
+        may_be_non_browser = origin is None and site is None
+        advice = NON_BROWSER_ADVICE if may_be_non_browser else ""
         if writes and self.read_only and not is_login:
             return f"Writes from web pages are refused, because {READ_ONLY} is set{advice}"
-        if may_be_program and method not in _WITHOUT_ORIGIN:
+        if may_be_non_browser and method not in _WITHOUT_ORIGIN:
             return ""
         if _host(host) in self._hosts if origin is None else _normalized(origin) in self._origins:
             return ""
-        if site is None and not is_tls and not self._is_own(_host(host)):
+        if site is None and not is_tls and not self._is_trusted_host(_host(host)):
             return f'Web pages of "{_host(host)}" are refused: if it is a name of this agent, add its origin to {SETTING}{advice}'
-        if not writes or (origin != "null" and (site in ("same-origin", "none") if site is not None else _is_of(origin, host))):
+        if not writes or (origin != "null" and (site in ("same-origin", "none") if site is not None else _is_same_origin(origin, host))):
             return ""
         return f"Writes from web pages of another origin are refused; {SETTING} lists the allowed origins"
 
-    def _is_own(self, host: str) -> bool:
+    def _is_trusted_host(self, host: str) -> bool:
         """Whether no attacker's DNS can serve the name: it is an address, has no dot, or belongs to this node."""
         if "." not in host or host in self._names or host.endswith((".localhost", *self._domains)):
             return True
@@ -93,7 +93,7 @@ def is_from_browser(headers: Mapping[str, str]) -> bool:
     return "accept-language" in headers and "sec-fetch-mode" not in headers
 
 
-def _is_of(origin: str | None, host: str) -> bool:
+def _is_same_origin(origin: str | None, host: str) -> bool:
     """Whether the page came from this host. The scheme may differ if a proxy terminates TLS. A default port may be missing."""
     if origin is None:
         return True

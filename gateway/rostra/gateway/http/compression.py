@@ -17,7 +17,7 @@ LARGE_BYTES: Final = 256 * 1024
 """Compressing a larger body takes milliseconds, so it is done in a thread (zlib releases the GIL)."""
 
 GZIP: Final[Header] = (b"Content-Encoding", b"gzip")
-BEST: Final = 9
+BEST_LEVEL: Final = 9
 """The compression level for data that is compressed once and sent often."""
 _LEVEL: Final = 1
 _GZIP_FORMAT: Final = 31
@@ -27,8 +27,8 @@ _THREAD: Final = ThreadPoolExecutor(1, "gateway-gzip")
 
 def accepts_gzip(value: str) -> bool:
     """Whether ``Accept-Encoding`` allows gzip."""
-    for part in value.split(","):
-        name, _, parameters = part.partition(";")
+    for deflate_block in value.split(","):
+        name, _, parameters = deflate_block.partition(";")
         if name.strip().lower() in ("gzip", "*"):
             quality = parameters.replace(" ", "").lower()
             return quality not in ("q=0", "q=0.0", "q=0.00", "q=0.000")
@@ -53,17 +53,17 @@ async def compressed_stream(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerat
 async def compress_part(text: bytes) -> bytes:
     """Compresses one block of a stream, in a thread if it is large. The block ends on a byte boundary, and refers to no earlier data."""
     if len(text) < LARGE_BYTES:
-        return part(text)
-    return await asyncio.get_running_loop().run_in_executor(_THREAD, part, text)
+        return deflate_block(text)
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, deflate_block, text)
 
 
-def part(text: bytes, level: int = _LEVEL) -> bytes:
+def deflate_block(text: bytes, level: int = _LEVEL) -> bytes:
     """Compresses one self-contained block of a stream, synchronously."""
     packer = zlib.compressobj(level, wbits=_RAW_FORMAT)
     return packer.compress(text) + packer.flush(zlib.Z_SYNC_FLUSH)
 
 
-def is_worth_it(headers: Sequence[Header], body: bytes) -> bool:
+def should_compress(headers: Sequence[Header], body: bytes) -> bool:
     """Whether to compress a response for a client that accepts it."""
     return len(body) >= MIN_BYTES and not any(name == b"Content-Encoding" for name, _ in headers)
 
@@ -74,8 +74,8 @@ def compressed_now(response: HttpResponse) -> HttpResponse:
 
 
 async def compressed(response: HttpResponse) -> HttpResponse:
-    """Returns the response, compressed if ``is_worth_it``. A large body is compressed in a thread."""
-    if not is_worth_it(response.headers, response.body):
+    """Returns the response, compressed if ``should_compress``. A large body is compressed in a thread."""
+    if not should_compress(response.headers, response.body):
         return response
     if len(response.body) < LARGE_BYTES:
         return compressed_now(response)

@@ -27,7 +27,7 @@ BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
 """A percent sign without two hexadecimal digits after it."""
 
 
-class Refused(Exception):
+class RequestRefused(Exception):
     """Refuses a request with this status and text, and closes the connection. ``why`` is the label in the metrics."""
 
     def __init__(self, why: str, status: int, text: str) -> None:
@@ -35,19 +35,19 @@ class Refused(Exception):
         self.why, self.status, self.text = why, status, text
         self.headers: Mapping[str, str] = {}
 
-    def of(self, headers: Mapping[str, str]) -> Refused:
+    def with_headers(self, headers: Mapping[str, str]) -> RequestRefused:
         """Adds the headers of the request, so that the response can carry the request ID."""
         self.headers = headers
         return self
 
 
-def bad_request(problem: str) -> Refused:
+def bad_request(problem: str) -> RequestRefused:
     """Returns a 400 with the text of Consul's server."""
-    return Refused("not_http", 400, f"400 Bad Request: {problem}")
+    return RequestRefused("not_http", 400, f"400 Bad Request: {problem}")
 
 
 def check_head(version: str, headers: Headers, by_name: Mapping[str, str]) -> None:
-    """Raises ``Refused`` for an invalid head. ``by_name`` has one value for each header name."""
+    """Raises ``RequestRefused`` for an invalid head. ``by_name`` has one value for each header name."""
     if version not in ("1.0", "1.1"):
         raise bad_request("unsupported protocol version")
     host = by_name.get("host")
@@ -67,15 +67,15 @@ def _check_transfer_encoding(version: str, headers: Headers) -> None:
     if version == "1.0":
         raise bad_request("Transfer-Encoding in HTTP/1.0")
     if any(name == "transfer-encoding" and value.lower() != "chunked" for name, value in headers):
-        raise Refused("not_http", 501, "Unsupported transfer encoding")
+        raise RequestRefused("not_http", 501, "Unsupported transfer encoding")
 
 
 def awaits_continue(version: str, headers: Headers, by_name: Mapping[str, str]) -> bool:
     """Whether a client with ``Expect`` sends its body only after ``100 Continue`` (RFC 9110 section 10.1.1). One without a body or with
-    HTTP/1.0 does not wait. Raises ``Refused`` for any other expectation."""
+    HTTP/1.0 does not wait. Raises ``RequestRefused`` for any other expectation."""
     for name, value in headers:
         if name == "expect" and any(each.strip(" \t").lower() not in ("100-continue", "") for each in value.split(",")):
-            raise Refused("expectation", 417, "Expectation failed: only 100-continue is known")
+            raise RequestRefused("expectation", 417, "Expectation failed: only 100-continue is known")
     return version == "1.1" and (by_name.get("content-length", "0") != "0" or "transfer-encoding" in by_name)
 
 
@@ -91,7 +91,7 @@ def escape_line(data: bytes) -> tuple[bytes, bool]:
 
 def split_target(target: bytes) -> tuple[bytes, bytes]:
     """Returns the path and query of a request target, which is a path, or a whole URL in requests to a proxy (RFC 9112 section 3.2). Raises
-    ``Refused``."""
+    ``RequestRefused``."""
     if target.startswith(b"/"):
         path, _, query = target.partition(b"?")
     else:

@@ -98,7 +98,7 @@ class Request(Struct, frozen=True):
     secret: str = ""
     permissions: TokenPermissions = EVERYBODY
 
-    def acting(self, secret: str, permissions: TokenPermissions) -> Request:
+    def with_token(self, secret: str, permissions: TokenPermissions) -> Request:
         """Returns a copy of the request with its token and that token's permissions."""
         return replace(self, secret=secret, permissions=permissions)
 

@@ -20,11 +20,11 @@ ACL_POLICY: Final = b"X-Consul-Default-ACL-Policy"
 """Sent with every response, as in Consul since 1.9."""
 VARY: Final[Header] = (b"Vary", b"Accept-Encoding")
 
-KEEPS: Final = b""
+KEEP_ALIVE: Final = b""
 """The ``Connection`` header for a connection that stays open: none, because this is the default of HTTP/1.1."""
-KEEPS_OLD: Final = b"Connection: keep-alive\r\n"
+KEEP_ALIVE_HTTP10: Final = b"Connection: keep-alive\r\n"
 """The same for an HTTP/1.0 client that requested it."""
-CLOSES: Final = b"Connection: close\r\n"
+CLOSE: Final = b"Connection: close\r\n"
 
 LENGTH: Final = b"Content-Length: %d\r\n"
 CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
@@ -52,12 +52,12 @@ class HttpResponse(Struct, frozen=True):
 
 
 class StreamedResponse(Struct, frozen=True):
-    """A response of unknown length, sent in chunks until they run out or the client disconnects. If the stream is finite (``has_end``), an
-    error in the middle aborts the connection, so that an incomplete response does not look complete."""
+    """A response of unknown length, sent in chunks until they run out or the client disconnects. If the stream is finite (``is_finite``),
+    an error in the middle aborts the connection, so that an incomplete response does not look complete."""
 
     headers: Sequence[Header]
     chunks: AsyncIterator[bytes]
-    has_end: bool = False
+    is_finite: bool = False
 
 
 FILTERED: Final[Header] = (b"X-Consul-Results-Filtered-By-ACLs", b"true")
@@ -100,7 +100,7 @@ def error_response(error: RostraError) -> HttpResponse:
             return text_response(http_status(error), str(error))
 
 
-class Date:
+class DateHeader:
     """The value of the Date header, formatted at most once a second."""
 
     def __init__(self) -> None:
@@ -127,6 +127,6 @@ def with_request_id(encoded: bytes, trace: str) -> bytes:
     return encoded.replace(b"\r\n", b"\r\nX-Request-Id: %b\r\n" % trace.partition(" ")[0].encode(), 1)
 
 
-def encode(response: HttpResponse, date: bytes, connection: bytes = KEEPS) -> bytes:
+def encode(response: HttpResponse, date: bytes, connection: bytes = KEEP_ALIVE) -> bytes:
     """Encodes the whole response in wire format."""
     return encode_head(response.status, response.headers, date, LENGTH % len(response.body), connection) + response.body

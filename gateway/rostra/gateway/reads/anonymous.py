@@ -44,12 +44,12 @@ def token_need(permissions: TokenPermissions, topics: Sequence[Topic], *, has_fi
     return TokenNeed.NEVER if has_filter else TokenNeed.IF_HIDDEN
 
 
-def need_headers(need: TokenNeed, views: Sequence[View]) -> tuple[Header, ...]:
+def token_need_headers(need: TokenNeed, views: Sequence[View]) -> tuple[Header, ...]:
     is_needed = need and any(view.hides or (need is TokenNeed.IF_EMPTY_OR_HIDDEN and not len(view)) for view in views)
     return (NEEDS_TOKEN,) if is_needed else ()
 
 
-def needs_token_below(caller: Caller, prefix: bytes) -> bool:
+def needs_token_for_prefix(caller: Caller, prefix: bytes) -> bool:
     """Whether the request has no token, and may not read all keys with this prefix."""
     return is_anonymous(caller) and not caller.allows_all(Resource.KEY, Level.READ, rule_prefix(prefix))
 
@@ -68,6 +68,6 @@ def _lacks_permission(caller: Caller, topic: Topic) -> bool:
         case TopicKind.NODES | TopicKind.CHECKS:
             return not caller.allows_any(Resource.NODE, Level.READ)
         case TopicKind.KEYS:
-            return needs_token_below(caller, key_bytes(topic.name))
+            return needs_token_for_prefix(caller, key_bytes(topic.name))
         case _:
             return False

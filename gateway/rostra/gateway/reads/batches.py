@@ -19,7 +19,7 @@ from rostra.views.barriers import Barrier
 from rostra.views.reader import BarrierReader
 
 
-class Waiting(Protocol):
+class BatchedRequest(Protocol):
     """A request in a batch. ``shared_read`` is its read if all requests for that read get the same bytes, and None otherwise."""
 
     @property
@@ -29,12 +29,12 @@ class Waiting(Protocol):
 
     def serve_from_views(self, barrier: Barrier | None) -> None: ...
 
-    def reached(self, future: asyncio.Future[Barrier]) -> None: ...
+    def on_barrier(self, future: asyncio.Future[Barrier]) -> None: ...
 
     def fail(self, error: Exception) -> None: ...
 
 
-class Batch:
+class ReadBatch:
     """Collects the reads of one consistency level. ``cached_response`` returns the encoded response to a read, or empty bytes if it is not
     ready."""
 
@@ -42,59 +42,59 @@ class Batch:
         self._reader = reader
         self._cached_response = cached_response
         self._consistency = consistency
-        self._filling: list[Waiting] = []
-        self._waiting: dict[asyncio.Future[Barrier], list[Waiting]] = {}
+        self._open_batch: list[BatchedRequest] = []
+        self._waiting: dict[asyncio.Future[Barrier], list[BatchedRequest]] = {}
 
-    def join(self, cycle: Waiting) -> None:
+    def join(self, request: BatchedRequest) -> None:
         """Adds a request. At the end of this loop iteration, it is served or waits for the shared barrier."""
-        if not self._filling:
+        if not self._open_batch:
             asyncio.get_running_loop().call_soon(self._close)
-        self._filling.append(cycle)
+        self._open_batch.append(request)
 
     def _close(self) -> None:
-        batch, self._filling = self._filling, []
+        batch, self._open_batch = self._open_batch, []
         barrier = self._reader.immediate_barrier(self._consistency, len(batch))
         if barrier is None:
             self._await_barrier(batch)
         else:
             self._serve(batch, barrier)
 
-    def _await_barrier(self, batch: list[Waiting]) -> None:
+    def _await_barrier(self, batch: list[BatchedRequest]) -> None:
         """Waits for the hub's shared barrier. The hub counts and limits requests, so the barrier is requested once for each."""
-        for cycle in batch:
+        for request in batch:
             try:
                 future = self._reader.barrier(self._consistency)
             except RostraError as error:
-                cycle.fail(error)
+                request.fail(error)
                 continue
             if future not in self._waiting:
                 self._waiting[future] = []
-                future.add_done_callback(self._reached)
-            self._waiting[future].append(cycle)
+                future.add_done_callback(self._on_barrier)
+            self._waiting[future].append(request)
 
-    def _reached(self, future: asyncio.Future[Barrier]) -> None:
+    def _on_barrier(self, future: asyncio.Future[Barrier]) -> None:
         has_failed = future.cancelled() or future.exception() is not None
         sharing = []
-        for cycle in self._waiting.pop(future):
-            if has_failed or cycle.shared_read is None:
-                future.add_done_callback(cycle.reached)
+        for request in self._waiting.pop(future):
+            if has_failed or request.shared_read is None:
+                future.add_done_callback(request.on_barrier)
             else:
-                sharing.append(cycle)
+                sharing.append(request)
         if sharing:
             self._serve(sharing, future.result())
 
-    def _serve(self, batch: list[Waiting], barrier: Barrier) -> None:
+    def _serve(self, batch: list[BatchedRequest], barrier: Barrier) -> None:
         """Serves the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
         responses: dict[Read | None, bytes] = {}
-        for cycle in batch:
-            read = cycle.shared_read
+        for request in batch:
+            read = request.shared_read
             try:
                 encoded = responses.get(read)
                 if encoded is None:
                     encoded = responses[read] = b"" if read is None else self._cached_response(read, barrier)
                 if encoded:
-                    cycle.write(encoded)
+                    request.write(encoded)
                 else:
-                    cycle.serve_from_views(barrier)
+                    request.serve_from_views(barrier)
             except Exception as error:  # a bug affects only the request that hit it, not the others in the batch
-                cycle.fail(error)
+                request.fail(error)

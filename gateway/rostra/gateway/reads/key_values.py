@@ -55,13 +55,13 @@ def key_json(record: KeyValue) -> bytes:
 
 def keys_json(records: Sequence[KeyValue]) -> bytes:
     """Encodes the records as a JSON list."""
-    shown = []
+    converted = []
     for each in records:
         key = each.key.decode() if each.key.isascii() else Raw(key_name(each.key))
-        shown.append(
+        converted.append(
             _KeyRecord(each.lock_index, key, each.flags, each.value or None, each.session or UNSET, each.create_index, each.modify_index)
         )
-    return encode_json(shown)
+    return encode_json(converted)
 
 
 def names_json(records: Sequence[KeyValue]) -> bytes:
@@ -100,7 +100,7 @@ def raw_response(body: bytes, _pretty: bool, headers: Sequence[Header]) -> HttpR
     """Returns the response with the raw value, or a 404 if ``body`` is empty. Consul shows flags and session only in JSON."""
     if not body:
         return HttpResponse(404, (VARY, *headers))
-    shown, _, value = body.partition(b"\n")
-    _, flags, lock_index, session = shown.split(b" ", 3)
+    metadata, _, value = body.partition(b"\n")
+    _, flags, lock_index, session = metadata.split(b" ", 3)
     locked = ((b"X-Rostra-Session", session),) if session else ()
     return HttpResponse(200, (*RAW, *headers, (b"X-Rostra-Flags", flags), (b"X-Rostra-Lock-Index", lock_index), *locked), value)

@@ -23,24 +23,24 @@ from rostra.gateway.http.response import JSON, VARY, Header, HttpResponse, Strea
 from rostra.gateway.reads.lookup import Listing, Row, Views
 from rostra.gateway.reads.read import Read
 
-PIECE_BYTES: Final = 64 * 1024
+CHUNK_BYTES: Final = 64 * 1024
 """Rows are collected into a chunk until it reaches this size. Each chunk is sent in one call."""
 PART_ROWS: Final = 128
 """Number of rows that are processed in one batch."""
-INDENT_BYTES: Final = 4 * 1024 * 1024
+MAX_INDENT_BYTES: Final = 4 * 1024 * 1024
 """The largest list from a view that is indented in one step, which takes 40 ms. A longer one is streamed too."""
 MAX_TOPICS: Final = 4096
 
-Parts = AsyncGenerator[list[Row], None]
+RowBatches = AsyncGenerator[list[Row], None]
 Distance = Callable[[str], float] | None
 
 
-class FirstReads:
+class ReadHistory:
     """Remembers which topics have been read before. Only a topic that is read repeatedly is worth a large view."""
 
     def __init__(self, may_be_large: Callable[[Topic], bool]) -> None:
         self._may_be_large = may_be_large
-        self._read: OrderedDict[Topic, bool] = OrderedDict()
+        self._is_very_large: OrderedDict[Topic, bool] = OrderedDict()
         """For each topic that was read, whether it is very large. ``ViewWarmup`` decides when such a topic gets its view."""
 
     def __contains__(self, read: Read) -> bool:
@@ -52,53 +52,53 @@ class FirstReads:
 
     def may_skip_view(self, topic: Topic) -> bool:
         """Whether the topic was never read, or is very large."""
-        return self._read.get(topic, True)
+        return self._is_very_large.get(topic, True)
 
     def set_very_large(self, topic: Topic, *, is_very_large: bool) -> None:
-        self.note(topic)
-        self._read[topic] = is_very_large
+        self.record(topic)
+        self._is_very_large[topic] = is_very_large
 
     def was_read(self, topic: Topic) -> bool:
-        return topic in self._read
+        return topic in self._is_very_large
 
-    def note(self, topic: Topic) -> None:
+    def record(self, topic: Topic) -> None:
         """Records a read without a view, so that the next read of the topic creates one."""
-        self._read.setdefault(topic, False)
-        if len(self._read) > MAX_TOPICS:
-            self._read.popitem(last=False)
+        self._is_very_large.setdefault(topic, False)
+        if len(self._is_very_large) > MAX_TOPICS:
+            self._is_very_large.popitem(last=False)
 
 
-def is_for_size(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
+def may_be_size_error(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
     """Whether a read may have failed only because its views are large: there is no memory for them, or they did not load in time."""
     is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_healthy
     return is_late or isinstance(error, NoRoomForView | ViewLoading | ViewLate)
 
 
-def is_indented_in_parts(read: Read) -> bool:
-    return read.pretty and len(read.results.body) > INDENT_BYTES and read.lookup.listing is not None
+def needs_streamed_indent(read: Read) -> bool:
+    return read.pretty and len(read.results.body) > MAX_INDENT_BYTES and read.lookup.listing is not None
 
 
 async def list_response(
-    read: Read, listing: Listing, parts: Parts, headers: Sequence[Header], distance: Distance
+    read: Read, listing: Listing, parts: RowBatches, headers: Sequence[Header], distance: Distance
 ) -> HttpResponse | StreamedResponse:
     """Returns the response with the rows of ``parts``, and closes ``parts``. It is streamed unless it fits into one chunk."""
-    pieces = _pieces(_in_order(parts, distance), listing.brackets, pretty=read.pretty)
-    first, second = await anext(pieces), await anext(pieces, None)
+    json_chunks = _json_chunks(_in_order(parts, distance), listing.brackets, pretty=read.pretty)
+    first, second = await anext(json_chunks), await anext(json_chunks, None)
     if second is None:
         return json_response(first, headers=headers)
 
     async def chunks() -> AsyncGenerator[bytes, None]:
-        async with aclosing(pieces):
+        async with aclosing(json_chunks):
             yield first + second
-            async for piece in pieces:
-                yield piece
+            async for chunk in json_chunks:
+                yield chunk
 
     if read.gzip:
-        return StreamedResponse((GZIP, JSON, VARY, *headers), compressed_stream(chunks()), has_end=True)
-    return StreamedResponse((JSON, VARY, *headers), chunks(), has_end=True)
+        return StreamedResponse((GZIP, JSON, VARY, *headers), compressed_stream(chunks()), is_finite=True)
+    return StreamedResponse((JSON, VARY, *headers), chunks(), is_finite=True)
 
 
-async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -> Parts:
+async def catalog_rows(listing: Listing, found: ListedTopic, *, by_node: bool) -> RowBatches:
     """Renders the pages from the catalog. Each page becomes one row. With ``by_node``, each record becomes a row, so that the rows can be
     sorted by distance."""
     async with aclosing(found.pages):
@@ -109,22 +109,22 @@ async def listed_parts(listing: Listing, found: ListedTopic, *, by_node: bool) -
                 yield [Row(page[0], "", listing.render(page)[1:-1])]
 
 
-async def followed_by(parts: Parts, at_end: Callable[[], None]) -> Parts:
-    """Yields the parts, and calls ``at_end`` if all of them were consumed."""
+async def with_completion_callback(parts: RowBatches, on_complete: Callable[[], None]) -> RowBatches:
+    """Yields the parts, and calls ``on_complete`` if all of them were consumed."""
     async with aclosing(parts):
         async for rows in parts:
             yield rows
-    at_end()
+    on_complete()
 
 
-async def view_parts(read: Read, views: Views) -> Parts:
+async def view_rows(read: Read, views: Views) -> RowBatches:
     """Yields, in batches, the rows that the read selects from frozen views."""
-    steps = read.lookup.steps(views, read.match)
-    while some := list(islice(steps, PART_ROWS)):
-        yield list(filter(None, some))
+    steps = read.lookup.filtered_rows(views, read.match)
+    while batch := list(islice(steps, PART_ROWS)):
+        yield list(filter(None, batch))
 
 
-async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[bytes], None]:
+async def _in_order(parts: RowBatches, distance: Distance) -> AsyncGenerator[list[bytes], None]:
     """Yields the encoded rows in batches. With ``distance``, they are sorted by it, so nothing is yielded until all have arrived."""
     by_distance: dict[float, list[bytes]] = {}
     async with aclosing(parts):
@@ -137,23 +137,23 @@ async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[byt
                     by_distance.setdefault(distance(row.node), []).append(row.encoded)
             if time_slice.is_over():
                 await time_slice.next()
-    for alike in map(by_distance.pop, sorted(by_distance)):
-        for start in range(0, len(alike), PART_ROWS):
-            yield alike[start : start + PART_ROWS]
+    for same_distance in map(by_distance.pop, sorted(by_distance)):
+        for start in range(0, len(same_distance), PART_ROWS):
+            yield same_distance[start : start + PART_ROWS]
             if time_slice.is_over():
                 await time_slice.next()
 
 
-async def _pieces(rows: AsyncGenerator[list[bytes], None], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes, None]:
+async def _json_chunks(rows: AsyncGenerator[list[bytes], None], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes, None]:
     """Yields the JSON of all rows, in at least one chunk."""
     opening, closing = brackets[:1], brackets[1:]
-    piece, has_rows = opening, False
+    chunk, has_rows = opening, False
     async with aclosing(rows):
-        async for some in rows:
-            if inner := b",".join(some):
-                piece += (b"," if has_rows else b"") + (indent_json(opening + inner + closing)[1:-3] if pretty else inner)
+        async for batch in rows:
+            if inner := b",".join(batch):
+                chunk += (b"," if has_rows else b"") + (indent_json(opening + inner + closing)[1:-3] if pretty else inner)
                 has_rows = True
-            if len(piece) >= PIECE_BYTES:
-                yield piece
-                piece = b""
-    yield piece + (b"\n" if pretty and has_rows else b"") + closing + (b"\n" if pretty else b"")
+            if len(chunk) >= CHUNK_BYTES:
+                yield chunk
+                chunk = b""
+    yield chunk + (b"\n" if pretty and has_rows else b"") + closing + (b"\n" if pretty else b"")

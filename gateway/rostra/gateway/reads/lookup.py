@@ -50,38 +50,38 @@ class Lookup(Struct, frozen=True):
     rows: Callable[[Views], Iterable[Row | None]]
     """Yields the items that meet every condition except ``?filter``. It may yield None for each other item, so that its caller can yield to
     the event loop."""
-    shape: Callable[[Views, list[bytes]], bytes]
+    join_rows: Callable[[Views, list[bytes]], bytes]
     """Joins the encoded rows into the response body."""
-    whole: Callable[[Views], bytes] | None = None
+    render_all: Callable[[Views], bytes] | None = None
     """A faster way to render the same body, for a read without conditions."""
     supports_near: bool = False
     """Whether ``?near`` sorts the response."""
     is_heavy: bool = False
     """Whether a long response is slow to render after every change, and so always needs time slices. Otherwise only its first rendering is
     slow."""
-    present: Callable[[bytes, bool, Sequence[Header]], HttpResponse] | None = None
+    to_response: Callable[[bytes, bool, Sequence[Header]], HttpResponse] | None = None
     """Builds the HTTP response, for endpoints that do not simply return the rendered body as JSON. The arguments are the body, whether to
     indent it, and the headers with its index."""
-    signal: Callable[[Views], int] | None = None
+    wake_index: Callable[[Views], int] | None = None
     """Returns a log index. When it grows, the response counts as changed even if its bytes are the same."""
-    since: Callable[[Views], int] | None = None
+    earlier_index: Callable[[Views], int] | None = None
     """Returns an index that also identifies the response, although it may be below the index of the views. Returns 0 if there is none."""
     listing: Callable[[], Listing] | None = None
     """Returns how to read the same list without views. It is set for lists that can be too large for them."""
 
     def render(self, views: Views, match: Match | None = None, near: Callable[[str], float] | None = None) -> bytes:
         """Renders the response body. ``match`` is the filter, and ``near`` returns the distance of a node."""
-        if self.whole is not None and match is None and near is None:
-            return self.whole(views)
-        return self.put_together(views, [row for row in self.rows(views) if row and (match is None or match(row.record))], near)
+        if self.render_all is not None and match is None and near is None:
+            return self.render_all(views)
+        return self.assemble(views, [row for row in self.rows(views) if row and (match is None or match(row.record))], near)
 
-    def steps(self, views: Views, match: Match | None) -> Iterator[Row | None]:
+    def filtered_rows(self, views: Views, match: Match | None) -> Iterator[Row | None]:
         """Yields the rows for ``render``, and None for each row that the filter excludes. The caller can thus pause after every row."""
         for row in self.rows(views):
             yield row if row and (match is None or match(row.record)) else None
 
-    def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
+    def assemble(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
         """Builds the response body from the selected rows, sorted by ``near`` if given."""
         if near is not None and self.supports_near:
             rows.sort(key=lambda row: near(row.node))
-        return self.shape(views, [row.encoded for row in rows])
+        return self.join_rows(views, [row.encoded for row in rows])

@@ -32,44 +32,44 @@ Wake = Callable[[Reading | None, dict[Read, bytes]], None]
 responses already sent in the same time slice; the callback may reuse them and add its own."""
 
 
-class Parked:
+class ParkedQuery:
     """One parked query."""
 
-    __slots__ = ("_lot", "_wake", "index")
+    __slots__ = ("_group", "_wake", "index")
 
-    def __init__(self, lot: _Lot, index: int, wake: Wake) -> None:
+    def __init__(self, group: _WaitGroup, index: int, wake: Wake) -> None:
         self.index = index
-        self._lot = lot
+        self._group = group
         self._wake = wake
 
-    def end(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
+    def wake(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
         """Unparks the query and calls its callback."""
-        self.leave()
+        self.cancel()
         self._wake(reading, responses)
 
-    def leave(self) -> None:
+    def cancel(self) -> None:
         """Unparks the query without waking it, because the client is gone."""
-        self._lot.remove(self)
+        self._group.remove(self)
 
 
-class _Lot:
+class _WaitGroup:
     """All queries that wait for the same response, and the task that watches it."""
 
     def __init__(self, parking: Parking, read: Read) -> None:
         self._parking = parking
         self._read = read
         self._results: ResultSet = read.results
-        self._parked: set[Parked] = set()
+        self._parked: set[ParkedQuery] = set()
         self._watch: asyncio.Task[None] | None = None
 
-    def add(self, parked: Parked) -> None:
+    def add(self, parked: ParkedQuery) -> None:
         self._parked.add(parked)
         if self._watch is None:
             self._watch = self._parking.spawn(self._run())
 
-    def remove(self, parked: Parked) -> None:
+    def remove(self, parked: ParkedQuery) -> None:
         self._parked.discard(parked)
-        self._parking.left(parked)
+        self._parking.on_unparked(parked)
         if not self._parked:
             self.close()
 
@@ -85,7 +85,7 @@ class _Lot:
             try:
                 reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=WATCH_RENEWAL_S)
             except Busy:  # no memory for the view; each query reads once more, and gets the error
-                await self._end(list(self._parked), None)
+                await self._wake_all(list(self._parked), None)
             except RostraError:
                 await asyncio.sleep(RETRY_S)
             else:
@@ -99,16 +99,16 @@ class _Lot:
 
     async def _wake_due(self, reading: Reading) -> None:
         await self._parking.reads.slices.refreshed(self._read, reading.views)
-        await self._end([parked for parked in self._parked if self._results.is_due(parked.index)], reading)
+        await self._wake_all([parked for parked in self._parked if self._results.is_due(parked.index)], reading)
 
-    async def _end(self, due: list[Parked], reading: Reading | None) -> None:
+    async def _wake_all(self, due: list[ParkedQuery], reading: Reading | None) -> None:
         time_slice, responses = TimeSlice(), dict[Read, bytes]()
         for parked in due:
             if time_slice.is_over():
                 await time_slice.next()
                 responses = {}
             if parked in self._parked:
-                parked.end(reading, responses)
+                parked.wake(reading, responses)
 
 
 class Parking:
@@ -117,25 +117,25 @@ class Parking:
     def __init__(self, reads: Reads, spawn: Callable[..., asyncio.Task[None]]) -> None:
         self.reads = reads
         self.spawn = spawn
-        self._lots: dict[ResultSet, _Lot] = {}
-        self._deadlines: Deadlines[Parked] = Deadlines(lambda parked: parked.end(None, {}))
+        self._groups: dict[ResultSet, _WaitGroup] = {}
+        self._deadlines: Deadlines[ParkedQuery] = Deadlines(lambda parked: parked.wake(None, {}))
 
-    def park(self, read: Read, wake: Wake) -> Parked:
+    def park(self, read: Read, wake: Wake) -> ParkedQuery:
         """Parks a query until its response is due or it times out. Raises ``Busy`` if too many are parked."""
         self.reads.query_slots.acquire()
-        lot = self._lots.get(read.results)
-        if lot is None:
-            lot = self._lots[read.results] = _Lot(self, read)
-        parked = Parked(lot, read.options.index, wake)
-        lot.add(parked)
+        group = self._groups.get(read.results)
+        if group is None:
+            group = self._groups[read.results] = _WaitGroup(self, read)
+        parked = ParkedQuery(group, read.options.index, wake)
+        group.add(parked)
         self._deadlines.add(parked, asyncio.get_running_loop().time() + self.reads.wait_s(read))
         return parked
 
-    def left(self, parked: Parked) -> None:
+    def on_unparked(self, parked: ParkedQuery) -> None:
         """Removes the deadline of an unparked query, and frees its slot."""
         self._deadlines.discard(parked)
         self.reads.query_slots.release()
 
     def forget(self, results: ResultSet) -> None:
         """Removes the group for a response that no query waits for any more."""
-        self._lots.pop(results, None)
+        self._groups.pop(results, None)

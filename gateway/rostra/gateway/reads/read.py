@@ -18,16 +18,16 @@ class Read:
 
     __slots__ = (
         "consistency",
+        "filter_text",
         "gzip",
         "is_cached",
-        "limited",
         "lookup",
         "match",
         "near",
         "options",
         "pretty",
+        "restricted",
         "results",
-        "text",
         "token_need",
         "topics",
         "variant",
@@ -40,19 +40,19 @@ class Read:
         options: ReadOptions,
         *,
         topics: tuple[Topic, ...] = (),
-        text: str = "",
+        filter_text: str = "",
         match: Match | None = None,
         pretty: bool = False,
         cacheable: bool = False,
         near: str = "",
         gzip: bool = False,
         token_need: TokenNeed = TokenNeed.NEVER,
-        limited: tuple[bool, ...] = (),
+        restricted: tuple[bool, ...] = (),
     ) -> None:
         self.lookup = lookup
         self.topics = topics or lookup.topics
         """The topics of the lookup, as the token of the request may see them."""
-        self.text = text
+        self.filter_text = filter_text
         self.results = results
         self.options = options
         self.match = match
@@ -60,21 +60,21 @@ class Read:
         self.near = near
         self.gzip = gzip
         self.token_need = token_need
-        self.limited = limited
+        self.restricted = restricted
         """For each topic, whether the token's rules could hide entries; see ``restricted_topics``."""
         self.is_cached = cacheable and options.cached
         self.consistency = Consistency.STALE if self.is_cached else options.consistency
         """Consistency to request from the views. ``?cached`` reads the view as it is: like Consul's cache, it is kept up to date in the
         background (https://developer.hashicorp.com/consul/api-docs/features/caching)."""
-        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value, token_need, limited)
+        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value, token_need, restricted)
         """Key of this read's responses in ``results.encoded_responses``."""
 
-    def at(self, contact: Contact) -> Read:
+    def with_staleness_limit(self, contact: Contact) -> Read:
         """Returns this read, or a copy with default consistency if the views are older than its ``max_stale``. ``contact`` is the server's
         last heartbeat, which says how fresh they are."""
         limit_s = self.options.max_stale_s
         if not limit_s or (contact.caught_up and contact.last_contact_ms <= limit_s * 1000):
             return self
         options = replace(self.options, consistency=Consistency.DEFAULT, max_stale_s=0.0)
-        return Read(self.lookup, self.results, options, topics=self.topics, text=self.text, match=self.match, pretty=self.pretty,
-                    near=self.near, gzip=self.gzip, token_need=self.token_need, limited=self.limited)  # fmt: skip
+        return Read(self.lookup, self.results, options, topics=self.topics, filter_text=self.filter_text, match=self.match, pretty=self.pretty,
+                    near=self.near, gzip=self.gzip, token_need=self.token_need, restricted=self.restricted)  # fmt: skip

@@ -31,7 +31,7 @@ from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.errors import Busy, NoPath, NotReady, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
-from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
+from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, should_compress
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import ReadOptions
 from rostra.gateway.http.response import (
@@ -44,21 +44,21 @@ from rostra.gateway.http.response import (
     filtered_if,
     json_response,
 )
-from rostra.gateway.reads.anonymous import NEEDS_TOKEN, TokenNeed, need_headers, token_need
+from rostra.gateway.reads.anonymous import NEEDS_TOKEN, TokenNeed, token_need, token_need_headers
 from rostra.gateway.reads.hidden import may_lack_entries
 from rostra.gateway.reads.large_lists import (
-    FirstReads,
-    followed_by,
-    is_for_size,
-    is_indented_in_parts,
+    ReadHistory,
+    catalog_rows,
     list_response,
-    listed_parts,
-    view_parts,
+    may_be_size_error,
+    needs_streamed_indent,
+    view_rows,
+    with_completion_callback,
 )
 from rostra.gateway.reads.lookup import Listing, Lookup, Match, Views
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
-from rostra.gateway.reads.slices import Slices, is_quick
+from rostra.gateway.reads.slices import SlicedRenderer, is_quick
 from rostra.gateway.reads.view_warmup import READS_PER_VIEW, ViewWarmup
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
@@ -69,7 +69,7 @@ JITTER_FRACTION: Final = 1 / 16
 """Maximum random extension of a blocking query, as a fraction of its wait time, so that queries that started together time out at different
 times."""
 
-LEVEL: Final[Mapping[Consistency, Header]] = {
+CONSISTENCY_HEADERS: Final[Mapping[Consistency, Header]] = {
     Consistency.DEFAULT: (b"X-Consul-Effective-Consistency", b"leader"),
     Consistency.CONSISTENT: (b"X-Consul-Effective-Consistency", b"consistent"),
     Consistency.STALE: (b"X-Consul-Effective-Consistency", b"stale"),
@@ -101,14 +101,14 @@ def read_response(read: Read, body: bytes, reading: Reading) -> HttpResponse:
 
 def _view_headers(read: Read, reading: Reading, index: int) -> tuple[Header, ...]:
     headers = _headers(read, index, reading.contact, hides=any(map(_hides, reading.views)))
-    return (*need_headers(read.token_need, reading.views), *headers)
+    return (*token_need_headers(read.token_need, reading.views), *headers)
 
 
 def _headers(read: Read, index: int, contact: Contact, *, hides: bool) -> tuple[Header, ...]:
     headers = [FILTERED] if hides else []
     if read.is_cached:
         headers += [(b"X-Cache", b"HIT"), (b"Age", b"%d" % (contact.last_contact_ms // 1000))]
-    return (*headers, LEVEL[read.options.consistency], *contact_headers(index, contact))
+    return (*headers, CONSISTENCY_HEADERS[read.options.consistency], *contact_headers(index, contact))
 
 
 class QuerySlots:
@@ -135,8 +135,8 @@ class QuerySlots:
         self.release()
 
 
-class _Freshness:
-    """A period in which no view, no information about the leader and no ``Date`` header changed. A response cached in the current
+class _CacheGeneration:
+    """A period in which no view, no information about the leader and no ``DateHeader`` header changed. A response cached in the current
     generation is still valid. Compared by identity."""
 
     __slots__ = ("changes", "contact", "date")
@@ -153,52 +153,52 @@ class Reads:
     def __init__(self, reader: BarrierReader, lists: TopicListClient, coordinates: Coordinates, settings: GatewaySettings) -> None:
         self.reader = reader
         self.query_slots = QuerySlots(settings.limits.blocked_queries)
-        self.first_reads = FirstReads(lists.may_be_large)
+        self.read_history = ReadHistory(lists.may_be_large)
         self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
         self.results = ResultSets(max_bytes=settings.limits.response_bytes)
-        self.slices = Slices()
+        self.slices = SlicedRenderer()
         self._warmup = ViewWarmup(reader, self.slices, is_remote=lists.is_remote)
-        self._selecting = 0
+        self._catalog_reads = 0
         """The number of first reads of large lists that are waiting for the catalog."""
-        self._freshness = _Freshness(-1, Contact(), b"")
+        self._generation = _CacheGeneration(-1, Contact(), b"")
 
     def prepare(
         self,
         lookup: Lookup,
         options: ReadOptions,
         *,
-        text: str = "",
+        filter_text: str = "",
         match: Match | None = None,
         pretty: bool = False,
         cacheable: bool = False,
         near: str = "",
         gzip: bool = False,
         permissions: TokenPermissions = EVERYBODY,
-        limited: tuple[bool, ...] = (),
+        restricted: tuple[bool, ...] = (),
     ) -> Read:
-        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, or None if the lookup applies it.
+        """Prepares a read. ``filter_text`` is a filter expression, and ``match`` its compiled form, or None if the lookup applies it.
         ``permissions`` decide what the response shows."""
         topics = permissions.see(lookup.topics)
-        render = (lookup.whole or lookup.render) if match is None else partial(lookup.render, match=match)
-        key_bytes = len(repr((lookup.key, text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
-        results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since, key_bytes)
-        need = token_need(permissions, topics, has_filter=bool(text))
-        return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
-                    gzip=gzip, token_need=need, limited=limited)  # fmt: skip
+        render = (lookup.render_all or lookup.render) if match is None else partial(lookup.render, match=match)
+        key_bytes = len(repr((lookup.key, filter_text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
+        results = self.results.get((topics, lookup.key, filter_text), render, lookup.wake_index, lookup.earlier_index, key_bytes)
+        need = token_need(permissions, topics, has_filter=bool(filter_text))
+        return Read(lookup, results, options, topics=topics, filter_text=filter_text, match=match, pretty=pretty, cacheable=cacheable, near=near,
+                    gzip=gzip, token_need=need, restricted=restricted)  # fmt: skip
 
     async def serve(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
         """Returns the response. A blocking query waits until the response changes, unless ``may_block`` is false. An error becomes a
         response with the usual headers."""
-        read = read.at(self.reader.contact)
+        read = read.with_staleness_limit(self.reader.contact)
         try:
             if read.is_cached:
                 self.reader.subscribe(read.topics)
-            if response := await self.first_response(read):
+            if response := await self.serve_first_read(read):
                 return response
             reading = await self.reader.read(read.topics, read.consistency)
-            if (fresher := read.at(reading.contact)) is not read:  # a cached result may be older than the last heartbeat
+            if (fresher := read.with_staleness_limit(reading.contact)) is not read:  # a cached result may be older than the last heartbeat
                 return await self.serve(fresher, may_block=may_block)
             results = read.results
             await self.slices.refreshed(read, reading.views)
@@ -206,70 +206,74 @@ class Reads:
                 reading = await self._block(read)
             return await self._finish(read, reading)
         except RostraError as error:
-            is_large = is_for_size(error, read.consistency, self.reader.contact)
-            return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_response(error)
+            is_large = may_be_size_error(error, read.consistency, self.reader.contact)
+            return (is_large and await self.serve_without_views(read, may_block=may_block)) or self.failed_response(error)
 
-    async def first_response(self, read: Read, view_read: Read | None = None) -> HttpResponse | StreamedResponse | None:
+    async def serve_first_read(self, read: Read, view_read: Read | None = None) -> HttpResponse | StreamedResponse | None:
         """Serves the first read of a large list from the catalog, without a view, and also later reads while a very large list has no view
         yet. Returns None if the views must serve the read. ``view_read`` names the views to build, if they are not those of ``read``."""
         view_read = view_read or read
-        if read not in self.first_reads or self._warmup.is_ready(view_read):
+        if read not in self.read_history or self._warmup.is_ready(view_read):
             return None
-        if self._selecting >= READS_PER_VIEW and self.first_reads.was_read(read.topics[0]):
+        if self._catalog_reads >= READS_PER_VIEW and self.read_history.was_read(read.topics[0]):
             return None  # a burst is served sooner by one view
         assert read.lookup.listing is not None
         listing = read.lookup.listing()
-        self.first_reads.note(read.topics[0])
+        self.read_history.record(read.topics[0])
         found = await self._select_if_large(read, listing) if self.reader.contact.is_healthy else None
         is_very_large = found is not None and self._lists.is_very_large(listing.selection)
-        self.first_reads.set_very_large(read.topics[0], is_very_large=is_very_large)
+        self.read_history.set_very_large(read.topics[0], is_very_large=is_very_large)
         if found is None:
             return None
         if read.results.index or read.results.in_progress:  # the views have served this read meanwhile, possibly with a lower index
             await found.pages.aclose()
             return None
-        count = partial(copy_context().run, self._warmup.count, view_read, (read.lookup.key, read.text))
+        count = partial(copy_context().run, self._warmup.count, view_read, (read.lookup.key, read.filter_text))
         return await self._catalog_list_response(read, listing, found, count if is_very_large else None)
 
     async def _select_if_large(self, read: Read, listing: Listing) -> ListedTopic | None:
-        self._selecting += 1
+        self._catalog_reads += 1
         try:
-            return await self._lists.list(listing.selection, catalog.ReadOptions(read.consistency, filter=read.text), only_if_large=True)
+            return await self._lists.list(
+                listing.selection, catalog.ReadOptions(read.consistency, filter=read.filter_text), only_if_large=True
+            )
         except (Unsupported, Busy, NoPath):
             return None
         finally:
-            self._selecting -= 1
+            self._catalog_reads -= 1
 
-    async def without_views(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse | None:
+    async def serve_without_views(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse | None:
         """Has the catalog select the list. Returns None if the read is not a list, or if the server is too old."""
         try:
-            return await self._listed(read.at(self.reader.contact), may_block=may_block)
+            return await self._list_from_catalog(read.with_staleness_limit(self.reader.contact), may_block=may_block)
         except Unsupported:
             return None
         except RostraError as error:
             return self.failed_response(error)
 
-    async def _listed(self, read: Read, *, may_block: bool) -> HttpResponse | StreamedResponse | None:
+    async def _list_from_catalog(self, read: Read, *, may_block: bool) -> HttpResponse | StreamedResponse | None:
         if read.lookup.listing is None:
             return None
         listing, found = read.lookup.listing(), None
         if may_block and read.options.index:
-            blocking = catalog.ReadOptions(read.consistency, read.options.index, max(self.wait_s(read), 0.001), read.text)
+            blocking = catalog.ReadOptions(read.consistency, read.options.index, max(self.wait_s(read), 0.001), read.filter_text)
             with self.query_slots, suppress(Unavailable):  # if the server is lost, the next one responds without blocking
                 found = await self._lists.list(listing.selection, blocking)
-        options = catalog.ReadOptions(read.consistency, filter=read.text)
+        options = catalog.ReadOptions(read.consistency, filter=read.filter_text)
         found = found or await self._lists.list(listing.selection, options)
         return None if found is None else await self._catalog_list_response(read, listing, found)
 
     async def _catalog_list_response(
-        self, read: Read, listing: Listing, found: ListedTopic, at_end: Callable[[], None] | None = None
+        self, read: Read, listing: Listing, found: ListedTopic, on_complete: Callable[[], None] | None = None
     ) -> HttpResponse | StreamedResponse:
         headers = _headers(read, found.index, found.contact, hides=found.hides)
         if read.token_need and (found.hides or (read.token_need is TokenNeed.IF_EMPTY_OR_HIDDEN and found.is_empty)):
             headers = (NEEDS_TOKEN, *headers)
         distance = await self._distance(read.near) if read.near else None
-        parts = listed_parts(listing, found, by_node=distance is not None)
-        return await list_response(read, listing, parts if at_end is None else followed_by(parts, at_end), headers, distance)
+        parts = catalog_rows(listing, found, by_node=distance is not None)
+        return await list_response(
+            read, listing, parts if on_complete is None else with_completion_callback(parts, on_complete), headers, distance
+        )
 
     def failed_response(self, error: RostraError) -> HttpResponse:
         """Returns the response to a failed read. Its index 1 makes the client start over."""
@@ -282,20 +286,20 @@ class Reads:
         return self._render(read, self._results_of(read, reading), reading)
 
     def _render(self, read: Read, results: ResultSet, reading: Reading) -> HttpResponse:
-        present = read.lookup.present
-        if present is None:
+        to_response = read.lookup.to_response
+        if to_response is None:
             response = read_response(read, results.formatted_body(read.pretty), reading)
         else:
-            hidden = filtered_if(may_lack_entries(read.limited, reading.views))
-            headers = (*need_headers(read.token_need, reading.views), *hidden, *contact_headers(results.index, reading.contact))
-            response = present(results.body, read.pretty, headers)
+            hidden = filtered_if(may_lack_entries(read.restricted, reading.views))
+            headers = (*token_need_headers(read.token_need, reading.views), *hidden, *contact_headers(results.index, reading.contact))
+            response = to_response(results.body, read.pretty, headers)
         if not read.gzip or len(response.body) < MIN_BYTES:
             return response
-        packed = results.compressed_bodies.get(read.pretty)
-        if packed is None and len(response.body) < LARGE_BYTES:
-            packed = compress(response.body)
-            results.keep_compressed(read.pretty, packed)
-        return response if packed is None else HttpResponse(response.status, (GZIP, *response.headers), packed)
+        compressed_body = results.compressed_bodies.get(read.pretty)
+        if compressed_body is None and len(response.body) < LARGE_BYTES:
+            compressed_body = compress(response.body)
+            results.cache_compressed(read.pretty, compressed_body)
+        return response if compressed_body is None else HttpResponse(response.status, (GZIP, *response.headers), compressed_body)
 
     def can_render_now(self, read: Read, reading: Reading) -> bool:
         """Whether ``render`` returns the complete response without blocking the loop for long."""
@@ -304,7 +308,7 @@ class Reads:
             if not is_quick(read, reading.views):
                 return False
             results.refresh(reading.views)
-        if read.pretty and is_indented_in_parts(read):
+        if read.pretty and needs_streamed_indent(read):
             return False
         return not read.gzip or len(results.body) < LARGE_BYTES // 2 or read.pretty in results.compressed_bodies
 
@@ -314,24 +318,24 @@ class Reads:
         while read.results.is_body_dropped:
             await self.slices.refreshed(read, reading.views)
         results = self._results_of(read, reading)
-        if is_indented_in_parts(read):
-            return await self._in_parts(read, reading, None)
+        if needs_streamed_indent(read):
+            return await self._stream_from_views(read, reading, None)
         body, response = results.body, self.render(read, reading)
-        if not read.gzip or not is_worth_it(response.headers, response.body):
+        if not read.gzip or not should_compress(response.headers, response.body):
             return response
         response = await compressed(response)
         if results.body is body:
-            results.keep_compressed(read.pretty, response.body)
+            results.cache_compressed(read.pretty, response.body)
         return response
 
     def cached_response(self, read: Read, barrier: Barrier | None, date: bytes, extra: tuple[Header, ...]) -> bytes:
         """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. If nothing has changed, a repeated
         stale read costs only a lookup."""
-        freshness = self._freshness_at(date) if barrier is None else None
-        if freshness is not None:
-            kept = read.results.encoded_responses.get(read.variant)
-            if kept is not None and kept.freshness is freshness:
-                return kept.encoded
+        generation = self._current_generation(date) if barrier is None else None
+        if generation is not None:
+            cached = read.results.encoded_responses.get(read.variant)
+            if cached is not None and cached.generation is generation:
+                return cached.encoded
         try:
             reading = self.reader.peek(read.topics, barrier)
         except RostraError:
@@ -343,26 +347,26 @@ class Reads:
         if is_first and not reading.views[0].lasts:
             return self._encode(read, reading, date, extra)
         encoded = self.encoded_response(read, reading, date, extra)
-        read.results.encoded_responses[read.variant].freshness = freshness
+        read.results.encoded_responses[read.variant].generation = generation
         return encoded
 
-    def _freshness_at(self, date: bytes) -> _Freshness:
+    def _current_generation(self, date: bytes) -> _CacheGeneration:
         """Returns the same object as long as no input of any response changes. The date changes every second, so cached responses read
         their views that often, which keeps the hub active."""
-        changes, contact, freshness = self.reader.changes, self.reader.contact, self._freshness
-        if freshness.changes != changes or freshness.contact is not contact or freshness.date is not date:
-            freshness = self._freshness = _Freshness(changes, contact, date)
-        return freshness
+        changes, contact, generation = self.reader.changes, self.reader.contact, self._generation
+        if generation.changes != changes or generation.contact is not contact or generation.date is not date:
+            generation = self._generation = _CacheGeneration(changes, contact, date)
+        return generation
 
     def encoded_response(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:
         """Returns the whole response as bytes, for a connection that stays open. Equal reads get the same object while nothing changes."""
         results, contact = self._results_of(read, reading), reading.contact
-        kept = results.encoded_responses.get(read.variant)
+        cached = results.encoded_responses.get(read.variant)
         hides = any(map(_hides, reading.views))
-        if kept is not None and kept.matches(date, contact, hides=hides):
-            return kept.encoded
+        if cached is not None and cached.matches(date, contact, hides=hides):
+            return cached.encoded
         encoded = self._encode(read, reading, date, extra)
-        results.keep(read.variant, EncodedResponse(encoded, date, contact, hides=hides))
+        results.cache_response(read.variant, EncodedResponse(encoded, date, contact, hides=hides))
         return encoded
 
     def _encode(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:
@@ -393,7 +397,7 @@ class Reads:
                 await self.slices.refreshed(read, reading.views)
                 if results.is_due(index):
                     return reading
-        reading = await self.reader.read(read.topics, read.at(self.reader.contact).consistency)
+        reading = await self.reader.read(read.topics, read.with_staleness_limit(self.reader.contact).consistency)
         await self.slices.refreshed(read, reading.views)
         return reading
 
@@ -402,17 +406,19 @@ class Reads:
             return await self.render_in_slices(read, reading)
         distance = await self._distance(read.near)
         await self.slices.refreshed(read, reading.views)
-        if is_indented_in_parts(read):
-            return await self._in_parts(read, reading, distance)
+        if needs_streamed_indent(read):
+            return await self._stream_from_views(read, reading, distance)
         views, headers = await self._freeze(read, reading)
-        body = read.lookup.put_together(views, await self.slices.rows(read, views), distance)
+        body = read.lookup.assemble(views, await self.slices.rows(read, views), distance)
         response = json_response(indent_json(body) if read.pretty else body, headers=headers)
         return await compressed(response) if read.gzip else response
 
-    async def _in_parts(self, read: Read, reading: Reading, distance: Callable[[str], float] | None) -> HttpResponse | StreamedResponse:
+    async def _stream_from_views(
+        self, read: Read, reading: Reading, distance: Callable[[str], float] | None
+    ) -> HttpResponse | StreamedResponse:
         assert read.lookup.listing is not None
         views, headers = await self._freeze(read, reading)
-        return await list_response(read, read.lookup.listing(), view_parts(read, views), headers, distance)
+        return await list_response(read, read.lookup.listing(), view_rows(read, views), headers, distance)
 
     async def _freeze(self, read: Read, reading: Reading) -> tuple[Views, tuple[Header, ...]]:
         """Returns frozen views, and the headers of the same state."""

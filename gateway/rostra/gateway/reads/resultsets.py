@@ -9,7 +9,7 @@ and waits until the bytes change.
 Any other index identifies a response that is unknown here: another gateway returned it, or this one did before it evicted the read. Such a
 client gets a response immediately. That response may be redundant, but no change is missed.
 
-For some reads, clients treat the index as a sign of changes that the response does not show. Such a read has a ``signal`` function, and
+For some reads, clients treat the index as a sign of changes that the response does not show. Such a read has a ``wake_index`` function, and
 gets a new index when its value grows. So one response can have several indexes.
 
 After a rollback of the log, the views have a new *history*, and the indexes returned before are meaningless. A client that has one gets a
@@ -39,10 +39,10 @@ token is deleted. A blocking query is always repeated sooner."""
 MAX_BYTES: Final = 64 * 1024 * 1024
 """Maximum bytes of cached responses. Beyond this, the oldest keep only their length and hash, which suffice to detect a change."""
 
-LONG_KEY: Final = 1024
+LONG_KEY_BYTES: Final = 1024
 MAX_KEY_BYTES: Final = 16 * 1024 * 1024
-"""Maximum total size of the cache keys (names, tags and filters) that are longer than ``LONG_KEY``. Beyond this, the oldest result set with
-such a key is evicted."""
+"""Maximum total size of the cache keys (names, tags and filters) that are longer than ``LONG_KEY_BYTES``. Beyond this, the oldest result
+set with such a key is evicted."""
 
 SHARED_BYTES: Final = 8192
 """Equal responses of at least this size are stored only once. They occur when different tokens see the same records."""
@@ -58,7 +58,7 @@ Variant: TypeAlias = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
 ``TokenNeed``, and the ``restricted_topics``."""
 
 
-Signal: TypeAlias = Callable[[Sequence[View]], int] | None
+IndexOfViews: TypeAlias = Callable[[Sequence[View]], int] | None
 
 Versions: TypeAlias = tuple[tuple[str, int, int], ...]
 """The history, index and load number of each view at one time. The history identifies the log, and the load number the snapshot that the
@@ -74,13 +74,13 @@ def versions_of(views: Sequence[View]) -> Versions:
 
 
 class EncodedResponse:
-    """A whole response in wire format. ``freshness`` is the last cache generation (see ``reads``) in which it was found to be valid."""
+    """A whole response in wire format. ``generation`` is the last cache generation (see ``reads``) in which it was found to be valid."""
 
-    __slots__ = ("_contact", "_date", "_hides", "encoded", "freshness")
+    __slots__ = ("_contact", "_date", "_hides", "encoded", "generation")
 
     def __init__(self, encoded: bytes, date: bytes, contact: Contact, *, hides: bool = False) -> None:
         self.encoded = encoded
-        self.freshness: object = None
+        self.generation: object = None
         self._date = date
         self._contact = contact
         self._hides = hides
@@ -98,16 +98,16 @@ class ResultSet:
 
     __slots__ = (
         "_digest",
-        "_lost_index",
+        "_earlier_index",
+        "_last_wake_index",
+        "_max_former_index",
         "_on_growth",
         "_pretty",
         "_render",
-        "_signal",
-        "_signalled",
-        "_since",
         "_versions",
+        "_wake_index",
         "body",
-        "changed",
+        "changed_index",
         "compressed_bodies",
         "encoded_responses",
         "in_progress",
@@ -121,31 +121,31 @@ class ResultSet:
         self,
         render: Callable[[Sequence[View]], bytes],
         on_growth: Callable[[ResultSet], None] = lambda _: None,
-        signal: Signal = None,
-        since: Signal = None,
+        wake_index: IndexOfViews = None,
+        earlier_index: IndexOfViews = None,
     ) -> None:
-        """``on_growth`` is called whenever the result set may hold more bytes than before. ``signal`` and ``since`` are those of the
-        ``Lookup``."""
+        """``on_growth`` is called whenever the result set may hold more bytes than before. ``wake_index`` and ``earlier_index`` are those
+        of the ``Lookup``."""
         self._render = render
         self._on_growth = on_growth
-        self._signal = signal
-        self._signalled = 0
-        self._since = since
+        self._wake_index = wake_index
+        self._last_wake_index = 0
+        self._earlier_index = earlier_index
         self._versions: Versions = ()
         self._digest: tuple[int, int] | None = None
         """Length and hash of ``body`` after it was dropped."""
         self.body = b""
-        self.changed = 0
+        self.changed_index = 0
         """Index at which ``body`` last changed."""
         self.index = 0
-        """The index for clients: ``changed``, or a later one that is known to identify the same response."""
+        """The index for clients: ``changed_index``, or a later one that is known to identify the same response."""
         self.views_index = 0
-        self._lost_index = 0
+        self._max_former_index = 0
         """Highest index that this response may have had in an earlier history."""
         self.encoded_responses: dict[Variant, EncodedResponse] = {}
-        """Encoded responses built from ``body`` and ``index``; emptied whenever one of these changes. ``keep`` adds to them."""
+        """Encoded responses built from ``body`` and ``index``; emptied whenever one of these changes. ``cache_response`` adds to them."""
         self.compressed_bodies: dict[bool, bytes] = {}
-        """``body`` compressed, by whether it is indented. ``keep_compressed`` adds to it."""
+        """``body`` compressed, by whether it is indented. ``cache_compressed`` adds to it."""
         self.in_progress: asyncio.Future[None] | None = None
         """A future that exists while the response is rendered in time slices, and completes afterwards."""
         self._pretty: bytes | None = None
@@ -160,13 +160,13 @@ class ResultSet:
 
     def update(self, versions: Versions, render: Callable[[], bytes], views: Sequence[View] = ()) -> ResultSet:
         """Stores the response that ``render`` returns for views with these ``versions``, unless it is older than the current one. Assigns a
-        new index if it has changed. ``views`` is passed to ``_signal`` and ``_since``."""
+        new index if it has changed. ``views`` is passed to ``_wake_index`` and ``_earlier_index``."""
         pairs = list(zip(versions, self._versions, strict=False))
         if pairs and any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
             return self  # the views were released, or newer ones were seen since: a response never regresses
         is_new_history = bool(pairs) and any(now[0] != before[0] for now, before in pairs)
         if is_new_history:
-            self._lost_index = max(self._lost_index, self.views_index, self.index)
+            self._max_former_index = max(self._max_former_index, self.views_index, self.index)
         body = render()
         self._versions = versions
         self.views_index = max(1, *map(_index, versions))
@@ -175,22 +175,26 @@ class ResultSet:
             self.body, self._pretty, self._digest = body, None, None
             self.compressed_bodies.clear()
             self._on_growth(self)
-        signalled, self._signalled = self._signalled, self._signal(views) if self._signal else 0
-        if is_new_history and self.views_index < self.changed:
-            self.changed = self.views_index
-            self._set_index(self.changed)
-        elif not is_same or (self._signalled > signalled and self.views_index > self.changed):
-            self.changed = max(self.views_index, (self.index if is_new_history else self.changed) + 1)
-            if self._since is not None and not self._lost_index and 0 < (since := self._since(views)) < self.views_index:
-                self.changed = since
-            self._set_index(self.changed)
+        previous_wake_index, self._last_wake_index = self._last_wake_index, self._wake_index(views) if self._wake_index else 0
+        if is_new_history and self.views_index < self.changed_index:
+            self.changed_index = self.views_index
+            self._set_index(self.changed_index)
+        elif not is_same or (self._last_wake_index > previous_wake_index and self.views_index > self.changed_index):
+            self.changed_index = max(self.views_index, (self.index if is_new_history else self.changed_index) + 1)
+            if (
+                self._earlier_index is not None
+                and not self._max_former_index
+                and 0 < (earlier_index := self._earlier_index(views)) < self.views_index
+            ):
+                self.changed_index = earlier_index
+            self._set_index(self.changed_index)
         return self
 
     def is_current(self, views: Sequence[View]) -> bool:
         """Whether this is the response that the views give now."""
         return tuple(map(_version, views)) == self._versions
 
-    def was_made_of(self, views: Sequence[View]) -> bool:
+    def has_same_snapshots(self, views: Sequence[View]) -> bool:
         """Whether the body was rendered from an earlier state of these views, and they have loaded no new snapshot since."""
         return [loads for _, _, loads in self._versions] == [view.loads for view in views]
 
@@ -207,14 +211,14 @@ class ResultSet:
 
         A client with an index beyond that of the views waits until the views reach it, unless the index is of an earlier history.
         """
-        if index in (self.changed, self.index):
+        if index in (self.changed_index, self.index):
             return False
         if index > self.views_index:
-            return index <= self._lost_index
-        if index == self.views_index > self.changed:
+            return index <= self._max_former_index
+        if index == self.views_index > self.changed_index:
             self._set_index(index)
             return False
-        if index > self.changed:
+        if index > self.changed_index:
             self._set_index(self.views_index)
         return True
 
@@ -231,18 +235,18 @@ class ResultSet:
             self._on_growth(self)
         return self._pretty
 
-    def keep(self, variant: Variant, response: EncodedResponse) -> None:
+    def cache_response(self, variant: Variant, response: EncodedResponse) -> None:
         """Caches an encoded response that was built from the current body."""
         self.encoded_responses[variant] = response
         self._on_growth(self)
 
-    def keep_compressed(self, pretty: bool, body: bytes) -> None:
+    def cache_compressed(self, pretty: bool, body: bytes) -> None:
         """Caches the compressed form of ``formatted_body(pretty)``."""
         self.compressed_bodies[pretty] = body
         self._on_growth(self)
 
     @property
-    def kept_bytes(self) -> int:
+    def cached_bytes(self) -> int:
         """Size of all bytes that the result set holds."""
         size = len(self.body) + len(self._pretty or b"")
         for body in self.compressed_bodies.values():
@@ -279,9 +283,9 @@ class ResultSets:
         self.max_bytes = max_bytes
         self._limit = limit
         self._sets: OrderedDict[Hashable, ResultSet] = OrderedDict()
-        self._kept: OrderedDict[ResultSet, int] = OrderedDict()
+        self._sizes: OrderedDict[ResultSet, int] = OrderedDict()
         """Bytes that each result set holds, in order of the last growth."""
-        self._kept_bytes = 0
+        self._total_bytes = 0
         self._by_length: dict[int, ResultSet] = {}
         self._long_keys: dict[Hashable, None] = {}
         self._key_bytes = 0
@@ -296,19 +300,24 @@ class ResultSets:
         return found is not None and found.index > 0
 
     def get(
-        self, key: Hashable, render: Callable[[Sequence[View]], bytes], signal: Signal = None, since: Signal = None, key_bytes: int = 0
+        self,
+        key: Hashable,
+        render: Callable[[Sequence[View]], bytes],
+        wake_index: IndexOfViews = None,
+        earlier_index: IndexOfViews = None,
+        key_bytes: int = 0,
     ) -> ResultSet:
         """Returns the result set for ``key``, and creates it if necessary. ``key_bytes`` is the approximate memory that the key takes."""
         found = self._sets.get(key)
         if found is None:
-            found = self._sets[key] = ResultSet(render, self._on_growth, signal, since)
-            if key_bytes > LONG_KEY:
+            found = self._sets[key] = ResultSet(render, self._on_growth, wake_index, earlier_index)
+            if key_bytes > LONG_KEY_BYTES:
                 found.key_bytes, self._long_keys[key] = key_bytes, None
                 self._key_bytes += key_bytes
                 while self._key_bytes > MAX_KEY_BYTES:
-                    self._forget(next(iter(self._long_keys)))
+                    self._evict(next(iter(self._long_keys)))
             if len(self._sets) > self._limit:
-                self._forget(next(iter(self._sets)))
+                self._evict(next(iter(self._sets)))
         else:
             self._sets.move_to_end(key)
         found.period = self._period
@@ -318,10 +327,10 @@ class ResultSets:
         """Starts a new period, and evicts the result sets that have been unused for too long. Call it every ``UNUSED_S``."""
         self._period += 1
         for key in [key for key, results in self._sets.items() if self._period - results.period > UNUSED_PERIODS]:
-            self._forget(key)
+            self._evict(key)
         self._by_length.clear()
 
-    def _forget(self, key: Hashable) -> None:
+    def _evict(self, key: Hashable) -> None:
         results = self._sets.pop(key)
         if results.key_bytes:
             del self._long_keys[key]
@@ -330,14 +339,14 @@ class ResultSets:
 
     def _on_growth(self, results: ResultSet) -> None:
         if len(results.body) >= SHARED_BYTES:
-            self._share(results)
-        size = results.kept_bytes + results.key_bytes  # an evicted result set also gets here, while its request lasts
-        self._kept_bytes += size - self._kept.pop(results, 0)
-        self._kept[results] = size
-        while self._kept_bytes > self.max_bytes and len(self._kept) > 1:
-            self._drop_body(next(iter(self._kept)))
+            self._deduplicate(results)
+        size = results.cached_bytes + results.key_bytes  # an evicted result set also gets here, while its request lasts
+        self._total_bytes += size - self._sizes.pop(results, 0)
+        self._sizes[results] = size
+        while self._total_bytes > self.max_bytes and len(self._sizes) > 1:
+            self._drop_body(next(iter(self._sizes)))
 
-    def _share(self, results: ResultSet) -> None:
+    def _deduplicate(self, results: ResultSet) -> None:
         """Makes a result set share its bytes with the last one that has an equal response."""
         twin = self._by_length.get(len(results.body), results)
         if twin is not results and twin.body == results.body:
@@ -353,5 +362,5 @@ class ResultSets:
         self._by_length[len(results.body)] = results
 
     def _drop_body(self, results: ResultSet) -> None:
-        self._kept_bytes -= self._kept.pop(results, 0)
+        self._total_bytes -= self._sizes.pop(results, 0)
         results.drop_body()

@@ -17,29 +17,29 @@ from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import versions_of
 from rostra.views.view import View
 
-LARGE: Final = 500
+MAX_UNSLICED_ENTRIES: Final = 500
 """Maximum number of entries that are filtered or rendered without yielding to the event loop. This takes a few milliseconds at most."""
-LARGE_JOIN: Final = 10_000
+MAX_UNSLICED_JOIN: Final = 10_000
 """Maximum number of already rendered entries that are selected and joined without yielding. This takes some tens of milliseconds."""
-SMALL: Final = 32
+SMALL_VIEW_ENTRIES: Final = 32
 """Maximum number of entries that are rendered without waiting for a turn."""
 
 
 def is_quick(read: Read, views: Sequence[View]) -> bool:
     """Whether the response for these views is already cached, or can be rendered without yielding to the event loop."""
-    if read.results.is_current(views) or (size := sum(map(len, views))) <= LARGE:
+    if read.results.is_current(views) or (size := sum(map(len, views))) <= MAX_UNSLICED_ENTRIES:
         return True
-    return size <= LARGE_JOIN and _is_light(read) and read.results.was_made_of(views)
+    return size <= MAX_UNSLICED_JOIN and _is_light(read) and read.results.has_same_snapshots(views)
 
 
 def has_turn(read: Read, views: Sequence[View]) -> bool:
     """Whether a response that ``is_quick`` may be rendered in this iteration of the event loop."""
-    return read.results.is_current(views) or sum(map(len, views)) <= SMALL or try_start_request()
+    return read.results.is_current(views) or sum(map(len, views)) <= SMALL_VIEW_ENTRIES or try_start_request()
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
     """Whether the response can be rendered without yielding after each change, so that a blocking query needs no task."""
-    return _is_light(read) or sum(map(len, views)) <= LARGE
+    return _is_light(read) or sum(map(len, views)) <= MAX_UNSLICED_ENTRIES
 
 
 def _is_light(read: Read) -> bool:
@@ -47,7 +47,7 @@ def _is_light(read: Read) -> bool:
     return read.match is None and not read.lookup.is_heavy
 
 
-class Slices:
+class SlicedRenderer:
     """Renders the slow responses of one gateway."""
 
     async def refreshed(self, read: Read, views: Sequence[View]) -> None:
@@ -61,13 +61,13 @@ class Slices:
         wanted = versions_of(views)
         while not results.is_as_new_as(wanted):
             if results.in_progress is None:
-                await self._make(read, views)
+                await self._render(read, views)
                 return
             await asyncio.shield(results.in_progress)
 
     async def rows(self, read: Read, views: Sequence[View]) -> list[Row]:
         """Returns the rows that the read selects from these frozen views."""
-        return [row async for row in in_slices(read.lookup.steps(views, read.match), await start_request()) if row is not None]
+        return [row async for row in in_slices(read.lookup.filtered_rows(views, read.match), await start_request()) if row is not None]
 
     async def index_of(self, read: Read, views: Sequence[View]) -> int:
         """Returns the index that identifies the response of these frozen views. The shared result set may be older or newer than they
@@ -75,17 +75,17 @@ class Slices:
         results = read.results
         if results.is_current(views):
             return results.index
-        body = read.lookup.put_together(views, await self.rows(read, views))
+        body = read.lookup.assemble(views, await self.rows(read, views))
         results.update(versions_of(views), lambda: body, views)
         return results.index if results.body == body else max(1, *(view.index for view in views))
 
-    async def _make(self, read: Read, views: Sequence[View]) -> None:
+    async def _render(self, read: Read, views: Sequence[View]) -> None:
         results = read.results
         in_progress = results.in_progress = asyncio.get_running_loop().create_future()
         try:
             frozen, versions = [view.frozen() for view in views], versions_of(views)
             rows = await self.rows(read, frozen)
-            results.update(versions, lambda: read.lookup.put_together(frozen, rows), frozen)
+            results.update(versions, lambda: read.lookup.assemble(frozen, rows), frozen)
         finally:
             results.in_progress = None
             in_progress.set_result(None)  # also after a cancellation: one of the waiting requests then renders the response

@@ -12,7 +12,7 @@ from msgspec import Struct
 
 from rostra.errors import RostraError
 from rostra.gateway.reads.read import Read
-from rostra.gateway.reads.slices import Slices
+from rostra.gateway.reads.slices import SlicedRenderer
 from rostra.views.reader import BarrierReader
 
 READS_PER_VIEW: Final = 8
@@ -20,7 +20,7 @@ READS_PER_VIEW: Final = 8
 MAX_LISTS: Final = 4096
 
 
-class _List(Struct):
+class _ListState(Struct):
     queries: list[int] = []
     """The hash of the query of each read that a catalog has served since the last build started."""
     is_building: bool = False
@@ -31,11 +31,11 @@ class ViewWarmup:
     """Tracks very large lists. A view is built after ``READS_PER_VIEW`` reads. With a remote catalog, it is also built as soon as a query
     is repeated, because the view then takes load off the servers, and serves stale reads during an outage."""
 
-    def __init__(self, reader: BarrierReader, slices: Slices, *, is_remote: bool) -> None:
+    def __init__(self, reader: BarrierReader, slices: SlicedRenderer, *, is_remote: bool) -> None:
         self._reader = reader
         self._slices = slices
         self._is_remote = is_remote
-        self._lists: OrderedDict[Hashable, _List] = OrderedDict()
+        self._lists: OrderedDict[Hashable, _ListState] = OrderedDict()
         self._builds: set[asyncio.Task[None]] = set()
 
     def is_ready(self, read: Read) -> bool:
@@ -50,7 +50,7 @@ class ViewWarmup:
 
     def count(self, read: Read, query: Hashable) -> None:
         """Counts a complete response from a catalog. If a build is due, starts it with the caller's token."""
-        found = self._lists.setdefault(_key(read), _List())
+        found = self._lists.setdefault(_key(read), _ListState())
         if len(self._lists) > MAX_LISTS:
             self._lists.popitem(last=False)
         if found.is_building or found.is_built:
@@ -61,7 +61,7 @@ class ViewWarmup:
             found.queries.clear()
             self._start(read, found)
 
-    def _start(self, read: Read, found: _List) -> None:
+    def _start(self, read: Read, found: _ListState) -> None:
         try:
             self._reader.subscribe(read.topics)
             self._reader.peek(read.topics)  # subscribes to lists
@@ -72,7 +72,7 @@ class ViewWarmup:
         self._builds.add(task)
         task.add_done_callback(self._builds.discard)
 
-    async def _build(self, read: Read, found: _List) -> None:
+    async def _build(self, read: Read, found: _ListState) -> None:
         """Encodes the records, but stores no result: its index could be below one that a catalog has returned meanwhile."""
         try:
             with suppress(RostraError):  # later reads start another build

@@ -7,7 +7,7 @@
 ``rules``           checks that come before the token
 ``guard``           resolves a request's token, and checks its permissions
 ``router``          finds the route of a request and runs it; ``unserved`` handles Consul's endpoints that rostra lacks
-``plain_reads``     small reads, which the catalog serves directly: keys, and the first reads of a service or node
+``small_reads``     small reads, which the catalog serves directly: keys, and the first reads of a service or node
 ``view_reads``      repeated and blocking reads, which are served from views without a task
 ``last_responses``  caches the members, services and leader while they do not change
 ``reply``           sends a response, whole or as a stream

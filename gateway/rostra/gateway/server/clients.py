@@ -12,13 +12,13 @@ from typing import Final
 from rostra.gateway.server.router import Head
 from rostra.gateway.settings import Limits
 
-WAITING: Final = ("index", "wait", "hash")
+BLOCKING_PARAMETERS: Final = ("index", "wait", "hash")
 """Parameters of a blocking query."""
 TOO_MANY: Final = "Too many connections of this address (limits.http_max_conns_per_client)"
 TOO_MANY_WATCHES: Final = "Too many blocking queries of this address (limits.http_max_watch_conns_per_client)"
 
 
-class Use(IntEnum):
+class ConnectionUse(IntEnum):
     """What a connection is used for. The value is its position in the counts of an address."""
 
     NEW = 0
@@ -30,7 +30,7 @@ class Use(IntEnum):
     """It has sent a blocking query. It keeps this use between two queries."""
 
 
-class Clients:
+class ConnectionCounts:
     """The open connections by address and use. Those of unix sockets have no address, and no limit."""
 
     def __init__(self) -> None:
@@ -39,43 +39,43 @@ class Clients:
     def add(self, peer: str, limits: Limits) -> bool:
         """Counts a ``NEW`` connection. Returns False if its address has too many."""
         counts = self._counts.setdefault(peer, [0, 0, 0, 0])
-        counts[Use.NEW] += 1
-        most = limits.connections_per_client + limits.watches_per_client
-        return not _is_limited(peer, limits) or sum(counts) <= most
+        counts[ConnectionUse.NEW] += 1
+        maximum = limits.connections_per_client + limits.watches_per_client
+        return not _is_limited(peer, limits) or sum(counts) <= maximum
 
-    def remove(self, peer: str, use: Use) -> None:
+    def remove(self, peer: str, use: ConnectionUse) -> None:
         counts = self._counts[peer]
         counts[use] -= 1
         if not any(counts):
             del self._counts[peer]
 
-    def use_after(self, head: Head, peer: str, use: Use, limits: Limits) -> Use | str:
+    def use_after(self, head: Head, peer: str, use: ConnectionUse, limits: Limits) -> ConnectionUse | str:
         """Reclassifies a connection that sends this request, and returns its new use. If it must be refused, returns the reason instead."""
         can_wait = head.method == "GET" and head.route is not None and "wait" in head.route.parameters
-        waits = can_wait and head.parameters is not None and not head.parameters.isdisjoint(WAITING)
+        waits = can_wait and head.parameters is not None and not head.parameters.isdisjoint(BLOCKING_PARAMETERS)
         is_limited, counts = _is_limited(peer, limits), self._counts[peer]
         if waits and limits.watches_per_client:
-            if is_limited and counts[Use.WATCH] >= limits.watches_per_client:
+            if is_limited and counts[ConnectionUse.WATCH] >= limits.watches_per_client:
                 return TOO_MANY_WATCHES
-            new = Use.WATCH
-        elif use is Use.ORDINARY:
+            new = ConnectionUse.WATCH
+        elif use is ConnectionUse.ORDINARY:
             return use
-        elif not is_limited or counts[Use.ORDINARY] < limits.connections_per_client:
-            new = Use.ORDINARY
-        elif can_wait and use is Use.NEW:
-            new = Use.ON_TRIAL
+        elif not is_limited or counts[ConnectionUse.ORDINARY] < limits.connections_per_client:
+            new = ConnectionUse.ORDINARY
+        elif can_wait and use is ConnectionUse.NEW:
+            new = ConnectionUse.ON_TRIAL
         else:
             return TOO_MANY
         counts[use] -= 1
         counts[new] += 1
         return new
 
-    def is_surplus(self, peer: str, use: Use, limits: Limits) -> bool:
+    def is_surplus(self, peer: str, use: ConnectionUse, limits: Limits) -> bool:
         """Whether a connection exceeds the ordinary limit, and so may stay open only if it soon turns out to be a watch."""
-        if use in (Use.ORDINARY, Use.WATCH) or not _is_limited(peer, limits):
+        if use in (ConnectionUse.ORDINARY, ConnectionUse.WATCH) or not _is_limited(peer, limits):
             return False
         counts = self._counts[peer]
-        return sum(counts) - counts[Use.WATCH] > limits.connections_per_client
+        return sum(counts) - counts[ConnectionUse.WATCH] > limits.connections_per_client
 
 
 def _is_limited(peer: str, limits: Limits) -> bool:

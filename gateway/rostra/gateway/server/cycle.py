@@ -24,11 +24,11 @@ from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step, is_recording
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, STATE_KEY, accept
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.compression import accepts_gzip, compressed
-from rostra.gateway.http.response import KEEPS, HttpResponse, StreamedResponse
-from rostra.gateway.reads.plain import Form, KeyForm, form_of
+from rostra.gateway.http.response import KEEP_ALIVE, HttpResponse, StreamedResponse
 from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.templates import KeyReadTemplate, ReadTemplate, template_of
 from rostra.gateway.server.refused_writes import log_refused_write
-from rostra.gateway.server.reply import ClientGone, Reply
+from rostra.gateway.server.reply import ClientGone, ResponseWriter
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.router import response_key
 from rostra.gateway.server.view_reads import KeyViewRead, ViewRead
@@ -40,10 +40,10 @@ SPAN_METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", 
 """The methods that a span may name, by the conventions of OpenTelemetry."""
 
 
-class Cycle(Reply):
-    """One request and its response. If ``ready`` is set, that response is sent, and all steps are skipped."""
+class RequestCycle(ResponseWriter):
+    """One request and its response. If ``preset_response`` is set, that response is sent, and all steps are skipped."""
 
-    ready: HttpResponse | None = None
+    preset_response: HttpResponse | None = None
     streams_body: bool = False
     awaits_continue: bool = False
     excess_bytes: int = 0
@@ -54,37 +54,37 @@ class Cycle(Reply):
     logged: StartedRequest | None = None
     step: Step | None = None
     """The tracing step of a traced request, if it has a span or calls other services."""
-    way: str = "route"
+    read_path: str = "route"
     """What serves the request: ``view``, ``catalog`` or ``route``."""
     _body: bytearray = field(default_factory=bytearray)
-    _is_whole: bool = False
-    _arrived: asyncio.Event | None = None
+    _is_body_complete: bool = False
+    _body_arrived: asyncio.Event | None = None
     _view_read: ViewRead | None = None
 
     # The body
 
-    def take(self, part: bytes, *, is_last: bool = False) -> None:
+    def receive_body(self, part: bytes, *, is_last: bool = False) -> None:
         """Buffers a part of the body. Drops it if the response has already started, or if the request is a GET, which may block for
         minutes."""
         if part and not self.response_started and self.head.method != "GET":
             self._body += part
-        self._is_whole = is_last
-        if self._arrived is not None:
-            self._arrived.set()
+        self._is_body_complete = is_last
+        if self._body_arrived is not None:
+            self._body_arrived.set()
 
     @property
     def is_full(self) -> bool:
         """Whether the handler must read the body before more of it is received."""
         return self.streams_body and len(self._body) > STREAM_BUFFER_BYTES
 
-    async def _parts(self) -> AsyncIterator[bytes]:
-        arrived = self._arrived = asyncio.Event()
+    async def _body_parts(self) -> AsyncIterator[bytes]:
+        arrived = self._body_arrived = asyncio.Event()
         while not self.is_gone:
             if self._body:
                 part, self._body = bytes(self._body), bytearray()
                 self._protocol.adjust_reading()
                 yield part
-            elif self._is_whole:
+            elif self._is_body_complete:
                 return
             else:
                 arrived.clear()
@@ -97,7 +97,7 @@ class Cycle(Reply):
         """Runs the request's steps once they can start. Called when this request is next on its connection, and again when its body is
         complete. A GET does not wait for its body."""
         head, route, protocol = self.head, self.head.route, self._protocol
-        if self.is_started or not (self._is_whole or self.streams_body or head.method == "GET" or self.ready is not None):
+        if self.is_started or not (self._is_body_complete or self.streams_body or head.method == "GET" or self.preset_response is not None):
             return
         self.is_started = True
         try:
@@ -109,11 +109,11 @@ class Cycle(Reply):
                 span = SPANS.start("gateway", f"{method} {route.path}" if route else method, self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)
             is_read_only = route is not None and route.is_read_only
-            ready = self.ready or self.listener.rules.refusal(
+            preset_response = self.preset_response or self.listener.rules.refusal(
                 head.method, head.path, protocol.peer, headers, is_tls=protocol.is_tls, is_read_only=is_read_only
             )
-            if ready is not None:
-                self.send(ready)
+            if preset_response is not None:
+                self.send(preset_response)
             elif route is not None and route.version is not None and (version := route.version()) is not None:
                 self._serve_versioned(route, version)
             elif route is None or route.read is None or not self._start_without_task(route):
@@ -126,11 +126,12 @@ class Cycle(Reply):
         handler."""
         listener = self.listener
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
-        is_plain = self.connection is KEEPS and not (self.trace and is_recording())  # a recorded trace must show the call to the service
-        if request is None or not is_plain or (key := response_key(self.head, request.secret)) is None:
+        # a recorded trace must show the call to the service
+        is_cacheable = self.connection is KEEP_ALIVE and not (self.trace and is_recording())
+        if request is None or not is_cacheable or (key := response_key(self.head, request.secret)) is None:
             self.serve_in_task()
         elif response := listener.last_responses.find(key, (version, request.permissions)):
-            listener.at_end_of_turn(partial(self.write, response))
+            listener.defer(partial(self.write, response))
         else:
             self.send_later(partial(self._serve_and_cache, key, (version, request.permissions)))
 
@@ -139,12 +140,12 @@ class Cycle(Reply):
         if isinstance(response, HttpResponse) and response.status == 200:
             if accepts_gzip(self.head.headers.get("accept-encoding", "")):
                 response = await compressed(response)
-            self.listener.last_responses.keep(key, version, response)
+            self.listener.last_responses.store(key, version, response)
         return response
 
     def _start_without_task(self, route: Route) -> bool:
         listener = self.listener
-        if (known := listener.router.form(self.head)) is not None and self._read_in_form(known):
+        if (known_template := listener.router.template(self.head)) is not None and self._read_with_template(known_template):
             return True
         request = listener.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
@@ -152,13 +153,17 @@ class Cycle(Reply):
         read = listener.router.prepare(self.head, request)
         if read is None:
             return False
-        if isinstance(read, KeyForm):
-            return self._read_plainly(read, request.secret, request.permissions)
-        if read.results.index or (form := form_of(read)) is None or not self._read_plainly(form, request.secret, request.permissions):
+        if isinstance(read, KeyReadTemplate):
+            return self._start_small_read(read, request.secret, request.permissions)
+        if (
+            read.results.index
+            or (template := template_of(read)) is None
+            or not self._start_small_read(template, request.secret, request.permissions)
+        ):
             self._read_views(read, request.permissions)
         return True
 
-    def _read_in_form(self, form: Form) -> bool:
+    def _read_with_template(self, template: ReadTemplate) -> bool:
         """Serves a read with the template of an earlier request, and skips the steps that produced it. Returns False if that is not
         possible. No permission check is needed here: a read's permissions only hide records, or are checked by the catalog."""
         guard, head = self.listener.guard, self.head
@@ -167,36 +172,40 @@ class Cycle(Reply):
         if (permissions := guard.permissions_now(secret)) is None:
             return False
         if (
-            not isinstance(form, KeyForm)
+            not isinstance(template, KeyReadTemplate)
             and (read := self.listener.router.known_read(head, permissions)) is not None
             and read.results.index
         ):
             self._read_views(read, permissions)
             return True
         is_repeated = (
-            isinstance(form, KeyForm) and self.listener.plain_reads.is_repeated(head, form) and not (self.trace and is_recording())
+            isinstance(template, KeyReadTemplate)
+            and self.listener.small_reads.is_repeated(head, template)
+            and not (self.trace and is_recording())
         )
         if is_repeated and (read := self.listener.router.key_read(head, secret, permissions)) is not None:
-            self.way = "view"
-            fallback = partial(self._read_key_plainly, form, secret, permissions)
-            self.listener.batches[form.consistency].join(KeyViewRead(self, read, permissions, fallback, _may_block=False))
+            self.read_path = "view"
+            fallback = partial(self._read_key_from_catalog, template, secret, permissions)
+            self.listener.batches[template.consistency].join(KeyViewRead(self, read, permissions, fallback, _may_block=False))
             return True
-        return self._read_plainly(form, secret, permissions)
+        return self._start_small_read(template, secret, permissions)
 
-    def _read_key_plainly(self, form: Form, secret: str, permissions: TokenPermissions, *, may_block: bool = False) -> None:
-        if not (permissions.is_current and self._read_plainly(form, secret, permissions)):
+    def _read_key_from_catalog(
+        self, template: ReadTemplate, secret: str, permissions: TokenPermissions, *, may_block: bool = False
+    ) -> None:
+        if not (permissions.is_current and self._start_small_read(template, secret, permissions)):
             self.serve_in_task(may_block=may_block)
 
     def _read_views(self, read: Read, permissions: TokenPermissions) -> None:
-        self.way = "view"
+        self.read_path = "view"
         self._view_read = ViewRead(self, read, permissions, self.serve_in_task, _may_block=read.options.index > 0)
         self._view_read.start()
 
-    def _read_plainly(self, form: Form, secret: str, permissions: TokenPermissions) -> bool:
-        self.way = "catalog"
-        if self.listener.plain_reads.start(self, form, secret, permissions):
+    def _start_small_read(self, template: ReadTemplate, secret: str, permissions: TokenPermissions) -> bool:
+        self.read_path = "catalog"
+        if self.listener.small_reads.start(self, template, secret, permissions):
             return True
-        self.way = "route"
+        self.read_path = "route"
         return False
 
     def _own_step(self) -> Step:
@@ -216,7 +225,7 @@ class Cycle(Reply):
         assert head.route is not None
         request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
-            request = replace(request, stream=self._parts())
+            request = replace(request, stream=self._body_parts())
         return await listener.guard.act_for(head.route, request, partial(listener.router.serve, head, may_block=may_block))
 
     # Completion
@@ -225,38 +234,38 @@ class Cycle(Reply):
         log_refused_write(self.listener.refusal_log, self.head, self._body, self._protocol.peer, response)
 
     @property
-    def has_no_end(self) -> bool:
+    def may_run_indefinitely(self) -> bool:
         """Whether the request is a waiting blocking query or has a streamed response."""
         return self.is_stream or (self._view_read is not None and self._view_read.is_parked)
 
-    def end_step(self, start: bytes) -> None:
+    def finish_trace(self, start: bytes) -> None:
         """Finishes the tracing step. ``start`` is the start of the response, or empty if the client left before it was complete."""
         assert self.step is not None
         head = self.head
         if self.step.span is None:
             self.step.trace = ""
             return
-        about: dict[str, str | int] = {
+        attributes: dict[str, str | int] = {
             "http.request.method": head.method if head.method in SPAN_METHODS else "_OTHER",
             "url.scheme": "https" if self._protocol.is_tls else "http",
             "url.path": head.route.path if head.route else "/REDACTED",  # the true path may have a key or a token
         }
         if head.method and head.method not in SPAN_METHODS:
-            about["http.request.method_original"] = head.method
+            attributes["http.request.method_original"] = head.method
         if head.route:
-            about["http.route"] = head.route.path
+            attributes["http.route"] = head.route.path
         if start:
-            about["http.response.status_code"] = int(start[9:12])
-        self.step.end(start[9:12].decode() if start[9:10] == b"5" else "", **about)
+            attributes["http.response.status_code"] = int(start[9:12])
+        self.step.end(start[9:12].decode() if start[9:10] == b"5" else "", **attributes)
 
     def cancel(self) -> None:
         super().cancel()
         if self.step is not None:
-            self.end_step(b"")
+            self.finish_trace(b"")
         if self._view_read is not None:
-            self._view_read.leave()
-        if self._arrived is not None:
-            self._arrived.set()
+            self._view_read.cancel()
+        if self._body_arrived is not None:
+            self._body_arrived.set()
         self.release()
 
     def release(self) -> None:

@@ -22,7 +22,7 @@ from rostra.views.access.callers import EVERYBODY, Callers, TokenPermissions
 
 T = TypeVar("T")
 
-DECIDED_LATER: Final = frozenset({Resource.KEY, Resource.KEYRING})
+CHECKED_ELSEWHERE: Final = frozenset({Resource.KEY, Resource.KEYRING})
 """Resources that the guard does not check. Only the catalog knows the exact name of a key, and keyring errors have their own format."""
 
 
@@ -106,11 +106,11 @@ class Guard:
         """Returns the token resolver for the datacenter that the request names, if the route supports ``?dc``, and otherwise the local
         one."""
         named = request.parameters.get("dc") if "dc" in request.parameters else ""
-        elsewhere = other_datacenter(named, self._datacenter) if named and "dc" in route.parameters else ""
-        if not elsewhere or self._callers is None or self._datacenters is None:
+        remote = other_datacenter(named, self._datacenter) if named and "dc" in route.parameters else ""
+        if not remote or self._callers is None or self._datacenters is None:
             return self._callers
         try:
-            return self._datacenters.reach(elsewhere).callers
+            return self._datacenters.reach(remote).callers
         except NoPath as error:
             if not self.is_on:  # the catalog may know a path already
                 return self._callers
@@ -119,11 +119,16 @@ class Guard:
     def _admit(self, request: Request, needed: Sequence[Requirement], secret: str, permissions: TokenPermissions) -> Request:
         """Raises ``PermissionDenied`` if the token lacks a permission that the endpoint always needs."""
         for permission in needed:
-            if permission.hides or permission.either or permission.on is On.ELSEWHERE or permission.resource in DECIDED_LATER:
+            if (
+                permission.hides
+                or permission.is_alternative
+                or permission.on is On.BODY_OR_RECORD
+                or permission.resource in CHECKED_ELSEWHERE
+            ):
                 continue
-            if permission.on is On.BELOW:
+            if permission.on is On.PATH_PREFIX:
                 permissions.caller.require_all(permission.resource, permission.level, request.tail)
             else:
                 name = request.tail if permission.on is On.PATH else self._node if permission.on is On.AGENT else ""
                 permissions.caller.require(permission.resource, permission.level, name)
-        return request.acting(secret, permissions)
+        return request.with_token(secret, permissions)

@@ -1,7 +1,8 @@
 """Caches the last responses of routes that have a ``version`` function, such as the member list. A response is reused while the version
 stays the same.
 
-It is reused only within the second of its ``Date`` header. So a service that hangs, and no longer updates its version, is still noticed.
+It is reused only within the second of its ``DateHeader`` header. So a service that hangs, and no longer updates its version, is still
+noticed.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from rostra.common.hints import SAVED_READS
-from rostra.gateway.http.response import KEEPS, LENGTH, Date, Header, HttpResponse, encode_head
+from rostra.gateway.http.response import KEEP_ALIVE, LENGTH, DateHeader, Header, HttpResponse, encode_head
 
 MAX_BYTES: Final = 16 << 20
 KEY_BYTES: Final = 8192
@@ -19,7 +20,7 @@ KEY_BYTES: Final = 8192
 class LastResponses:
     """Encoded responses for keep-alive connections. ``headers`` are added to each."""
 
-    def __init__(self, date: Date, headers: tuple[Header, ...]) -> None:
+    def __init__(self, date: DateHeader, headers: tuple[Header, ...]) -> None:
         self._date = date
         self._headers = headers
         self._responses: dict[object, tuple[object, bytes]] = {}
@@ -37,11 +38,11 @@ class LastResponses:
         self._hits += 1
         return response
 
-    def keep(self, key: object, version: object, response: HttpResponse) -> None:
+    def store(self, key: object, version: object, response: HttpResponse) -> None:
         """Caches a response. ``version`` must have been read before the response was requested."""
         self._size += len(response.body) + KEY_BYTES
         if self._size <= MAX_BYTES:
-            start = encode_head(response.status, (*response.headers, *self._headers), self._second, LENGTH % len(response.body), KEEPS)
+            start = encode_head(response.status, (*response.headers, *self._headers), self._second, LENGTH % len(response.body), KEEP_ALIVE)
             self._responses[key] = version, start + response.body
 
     def clear(self) -> None:

@@ -15,27 +15,27 @@ from rostra.common.model.small_reads import InProcessReads
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.gateway import metrics
 from rostra.gateway.api.base.route import Table
-from rostra.gateway.http.response import Date
-from rostra.gateway.reads.batches import Batch
+from rostra.gateway.http.response import DateHeader
+from rostra.gateway.reads.batches import ReadBatch
 from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.refusal_log import RefusalLog
-from rostra.gateway.server.clients import Clients, Use
+from rostra.gateway.server.clients import ConnectionCounts, ConnectionUse
 from rostra.gateway.server.fast_path import FastPath
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.last_responses import LastResponses
 from rostra.gateway.server.memo import Memo
-from rostra.gateway.server.plain_reads import PlainReads
 from rostra.gateway.server.request_log import RequestLog
 from rostra.gateway.server.router import Router
 from rostra.gateway.server.rules import Rules
+from rostra.gateway.server.small_reads import SmallReads
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.traffic import Traffic
 from rostra.views.barriers import Barrier
 
-SWEEP_S: Final = 1.0
-QUERIES_IN_A_TURN: Final = 4
+SWEEP_INTERVAL_S: Final = 1.0
+QUERIES_PER_ITERATION: Final = 4
 """Maximum number of blocking queries that start in one iteration of the event loop. Each takes a fraction of a millisecond, and thousands
 may arrive together."""
 SWEEP_BATCH_SIZE: Final = 1000
@@ -45,11 +45,11 @@ STOP_S: Final = 5.0
 """How long responses in progress may take when the listener closes."""
 
 
-class Member(Protocol):
+class ListenerConnection(Protocol):
     """The part of a connection that the listener uses."""
 
     peer: str
-    use: Use
+    use: ConnectionUse
 
     def sweep(self, now: float) -> None: ...
 
@@ -59,7 +59,7 @@ class Member(Protocol):
 
     def hand_over(self) -> bool: ...
 
-    def give_up(self) -> None: ...
+    def abort(self) -> None: ...
 
 
 class HttpListener:
@@ -84,34 +84,34 @@ class HttpListener:
         self.limits = settings.limits
         """A new value applies to open connections too."""
         self.client_address_header = settings.client_address_header
-        self.clients = Clients()
+        self.clients = ConnectionCounts()
         self.rules = Rules(settings)
         self.router = Router(table, reads, self.rules, self.guard, settings, self.rates.writes)
-        self.date = Date()
+        self.date = DateHeader()
         self.last_responses = LastResponses(self.date, self.rules.headers)
-        self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.plain_reads = PlainReads(reads, keys, in_process, self.spawn, read_hint)
+        self.batches = {each: ReadBatch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        self.small_reads = SmallReads(reads, keys, in_process, self.spawn, read_hint)
         self.parking = Parking(reads, self.spawn)
-        self.bursts = TurnLimit(QUERIES_IN_A_TURN)
+        self.burst_limit = TurnLimit(QUERIES_PER_ITERATION)
         self.excess_bytes = 0
         """The extra memory of all blocking queries with long heads; see ``long_queries``."""
         self.request_log = RequestLog()
         self.refusal_log = RefusalLog()
-        fast_path = FastPath(self.plain_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
+        fast_path = FastPath(self.small_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
         self.memo = Memo(self.router.head, None if in_process is None else fast_path)
-        self.served = dict.fromkeys(metrics.WAYS, 0)
+        self.served = dict.fromkeys(metrics.REQUESTS_BY_READ_PATH, 0)
         """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()
         self.tally = self.traffic.tally
         self._drain_s = settings.drain_s
         self.is_closing = False
         """Whether each further response closes its connection."""
-        self._awaited: set[Member] = set()
-        self._all_gone = asyncio.Event()
-        self._connections: set[Member] = set()
+        self._draining: set[ListenerConnection] = set()
+        self._drained = asyncio.Event()
+        self._connections: set[ListenerConnection] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._sweeper: asyncio.TimerHandle | None = None
-        self._steps: list[Callable[[], None]] = []
+        self._deferred: list[Callable[[], None]] = []
 
     @property
     def connections(self) -> int:
@@ -122,16 +122,17 @@ class HttpListener:
         """Returns the encoded response for a keep-alive connection if it needs no waiting, and otherwise empty bytes."""
         return self.reads.cached_response(read, barrier, self.date.now(), self.rules.headers)
 
-    def at_end_of_turn(self, step: Callable[[], None]) -> None:
-        """Calls ``step`` after all requests of this event loop iteration have been read. All deferred callbacks share one ``call_soon``."""
-        if not self._steps:
-            asyncio.get_running_loop().call_soon(self._end_turn)
-        self._steps.append(step)
+    def defer(self, callback: Callable[[], None]) -> None:
+        """Calls ``callback`` after all requests of this event loop iteration have been read. All deferred callbacks share one
+        ``call_soon``."""
+        if not self._deferred:
+            asyncio.get_running_loop().call_soon(self._run_deferred)
+        self._deferred.append(callback)
 
-    def _end_turn(self) -> None:
-        steps, self._steps = self._steps, []
-        for step in steps:
-            step()
+    def _run_deferred(self) -> None:
+        callbacks, self._deferred = self._deferred, []
+        for callback in callbacks:
+            callback()
 
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Starts a task that the listener owns. It is cancelled when the listener closes."""
@@ -140,22 +141,22 @@ class HttpListener:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    def enter(self, connection: Member) -> bool:
+    def add_connection(self, connection: ListenerConnection) -> bool:
         """Adds a connection. Returns False if its client has too many."""
         self._connections.add(connection)
         if self._sweeper is None:
             metrics.CONNECTIONS.set_function(self._connections.__len__)
-            self._sweeper = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
+            self._sweeper = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self._sweep)
         return self.clients.add(connection.peer, self.limits)
 
-    def leave(self, connection: Member) -> None:
+    def remove_connection(self, connection: ListenerConnection) -> None:
         """Removes a closed connection."""
         if connection not in self._connections:
             return
         self._connections.discard(connection)
-        self._awaited.discard(connection)
-        if self.is_closing and not self._awaited:
-            self._all_gone.set()
+        self._draining.discard(connection)
+        if self.is_closing and not self._draining:
+            self._drained.set()
         self.clients.remove(connection.peer, connection.use)
 
     def forget_unused(self) -> None:
@@ -163,14 +164,14 @@ class HttpListener:
         then requests its result set again, which marks that as used."""
         self.memo.clear()
         self.last_responses.clear()
-        self.router.forget()
+        self.router.clear_caches()
         self.reads.results.forget_unused()
 
     def sweep(self) -> None:
         """Closes connections that have timed out. Called about once a second while there are connections."""
-        self._sweep_some(list(self._connections))
+        self._sweep_batch(list(self._connections))
 
-    def _sweep_some(self, connections: list[Member]) -> None:
+    def _sweep_batch(self, connections: list[ListenerConnection]) -> None:
         loop = asyncio.get_running_loop()
         now = loop.time()
         for connection in connections[-SWEEP_BATCH_SIZE:]:
@@ -178,29 +179,29 @@ class HttpListener:
                 connection.sweep(now)
         del connections[-SWEEP_BATCH_SIZE:]
         if connections:
-            loop.call_soon(self._sweep_some, connections)
+            loop.call_soon(self._sweep_batch, connections)
 
     def _sweep(self) -> None:
         self._sweeper = None
-        self._count()
+        self._update_metrics()
         if self._connections:
             self.sweep()
-            self._sweeper = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
+            self._sweeper = asyncio.get_running_loop().call_later(SWEEP_INTERVAL_S, self._sweep)
 
-    def _count(self) -> None:
+    def _update_metrics(self) -> None:
         metrics.BLOCKED.set(self.reads.query_slots.taken)
         self.last_responses.report()
         self.traffic.report(sum(self.served.values()))
-        for way, counter in metrics.WAYS.items():
-            counter.inc(self.served[way])
-            self.served[way] = 0
+        for read_path, counter in metrics.REQUESTS_BY_READ_PATH.items():
+            counter.inc(self.served[read_path])
+            self.served[read_path] = 0
 
-    async def _await_end(self, connections: Iterable[Member], timeout_s: float) -> None:
-        self._awaited = set(connections)
-        if self._awaited:
-            self._all_gone.clear()
+    async def _wait_until_closed(self, connections: Iterable[ListenerConnection], timeout_s: float) -> None:
+        self._draining = set(connections)
+        if self._draining:
+            self._drained.clear()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._all_gone.wait(), timeout_s)
+                await asyncio.wait_for(self._drained.wait(), timeout_s)
 
     async def stop(self, *, has_successor: bool = False) -> None:
         """Closes all connections. For ``drain_s``, requests on keep-alive connections are still served, with ``Connection: close``, because
@@ -213,11 +214,11 @@ class HttpListener:
         self.is_closing = True
         # No request is in flight behind a blocking query. The port is already closed, so each needless wait prolongs a restart.
         may_send = [each for each in self._connections if not each.has_blocking_query()]
-        await self._await_end(may_send, HAND_OVER_S if has_successor else self._drain_s)
+        await self._wait_until_closed(may_send, HAND_OVER_S if has_successor else self._drain_s)
         busy = [each for each in tuple(self._connections) if (each.hand_over() if has_successor else each.finish())]
-        await self._await_end(busy, STOP_S)
+        await self._wait_until_closed(busy, STOP_S)
         for connection in tuple(self._connections):
-            connection.give_up()
+            connection.abort()
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -17,8 +17,8 @@ from typing import Final, TypeVar
 from msgspec import Struct
 
 from rostra.gateway.http.request_token import TOKEN_KEY
-from rostra.gateway.server.fast_path import Decision, FastPath
-from rostra.gateway.server.router import KEYS, Head
+from rostra.gateway.server.fast_path import CachedDecision, FastPath
+from rostra.gateway.server.router import KV_PATH, Head
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -27,10 +27,10 @@ MAX_HEAD_BYTES: Final = 2048
 """Longer heads are always parsed."""
 MAX_HEADS: Final = 1024
 """Maximum number of entries in each table. A full table is cleared."""
-MISSES: Final = 8
+MAX_MISSES: Final = 8
 """After this many misses in a row, only every ``TRY_EVERY``-th request of a connection is looked up and remembered."""
 TRY_EVERY: Final = 32
-UNUSUAL: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
+UNCACHEABLE_HEADERS: Final = frozenset({"transfer-encoding", "expect", "upgrade"})
 """Requests with these headers are always parsed."""
 
 _LINE: Final = re.compile(rb"(?:GET|PUT|DELETE) /[A-Za-z0-9/._~!$&'()*+,;=:@-]*(?:\?[A-Za-z0-9/._~!$&'()*+,;=:@%-]*)? HTTP/1\.1")
@@ -45,7 +45,7 @@ class _Headers(Struct):
     """Headers that the parser has accepted."""
 
     by_name: Mapping[str, str]
-    length: int
+    body_length: int
     varying: Sequence[str] = ()
     """The names of the headers whose values may vary, in order."""
 
@@ -61,7 +61,7 @@ class Memo:
         """Known headers, keyed by their bytes, or by the pieces between their varying values."""
         self._heads: dict[bytes, Head] = {}
         """Whole requests without a body. Blocking queries are left out, because their index changes."""
-        self._decisions: dict[tuple[object, ...], Decision] = {}
+        self._decisions: dict[tuple[object, ...], CachedDecision] = {}
         """The fast path's decisions, keyed by headers, route and query."""
 
     def clear(self) -> None:
@@ -69,28 +69,28 @@ class Memo:
         self._heads.clear()
         self._decisions.clear()
 
-    def find(self, data: bytes, *, may_response: bool = False) -> tuple[Head, bytes] | bytes | None:
-        """Returns the head and body if ``data`` is one whole request with known headers, and otherwise None. With ``may_response``, returns
+    def find(self, data: bytes, *, may_respond: bool = False) -> tuple[Head, bytes] | bytes | None:
+        """Returns the head and body if ``data`` is one whole request with known headers, and otherwise None. With ``may_respond``, returns
         the encoded response instead if the fast path can produce it."""
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:
             return head, b""
-        line, end = _ends(data)
-        pieces = _VARYING.split(data[line:end])
+        line_end, head_end = _find_ends(data)
+        pieces = _VARYING.split(data[line_end:head_end])
         values = pieces[2::3]
         del pieces[2::3]
         key: bytes | tuple[bytes, ...] = tuple(pieces)
-        small = _SMALL_READ.fullmatch(data, 0, line) if self._fast_path is not None and len(data) == end else None
+        small = _SMALL_READ.fullmatch(data, 0, line_end) if self._fast_path is not None and len(data) == head_end else None
         decision = small and self._decisions.get((key, small[1], small[3]))
-        if may_response and small and decision and self._fast_path and (response := self._fast_path.response(decision, small[2], values)):
+        if may_respond and small and decision and self._fast_path and (response := self._fast_path.response(decision, small[2], values)):
             return response
-        known = self._headers.get(key) or self._headers.get(key := data[line:end])
-        if known is None or len(data) - end != known.length or not (decision or _LINE.fullmatch(data, 0, line)):
+        known = self._headers.get(key) or self._headers.get(key := data[line_end:head_end])
+        if known is None or len(data) - head_end != known.body_length or not (decision or _LINE.fullmatch(data, 0, line_end)):
             return None
         headers = known.by_name
         if known.varying:
             headers = dict(headers)
             headers.update(zip(known.varying, map(bytes.decode, values), strict=False))
-        method, target, _ = data[:line].split(b" ")
+        method, target, _ = data[:line_end].split(b" ")
         head = self._make_head(method.decode(), target, headers)
         if (
             small
@@ -99,37 +99,37 @@ class Memo:
             and isinstance(key, tuple)
             and (decision := self._fast_path.decide(head, known.varying))
         ):
-            _keep(self._decisions, (key, small[1], small[3]), decision)
-        is_of_keys = small and small[1] == KEYS  # the fast path is quicker than a cached head
-        if not (known.length or is_of_keys or b"index=" in head.query) and known.varying in ((), (TOKEN_KEY,)):
-            _keep(self._heads, data, head)
-        return head, data[end:]
+            _store(self._decisions, (key, small[1], small[3]), decision)
+        is_key_read = small and small[1] == KV_PATH  # the fast path is quicker than a cached head
+        if not (known.body_length or is_key_read or b"index=" in head.query) and known.varying in ((), (TOKEN_KEY,)):
+            _store(self._heads, data, head)
+        return head, data[head_end:]
 
     def remember(self, data: bytes, headers: Mapping[str, str]) -> None:
         """Adds the headers of a request that the parser has accepted, and that was all of ``data``."""
-        line, end = _ends(data)
-        if not _LINE.fullmatch(data, 0, line) or not UNUSUAL.isdisjoint(headers):
+        line_end, head_end = _find_ends(data)
+        if not _LINE.fullmatch(data, 0, line_end) or not UNCACHEABLE_HEADERS.isdisjoint(headers):
             return
-        length = int(headers.get("content-length", "0"))
-        if len(data) - end != length:
+        body_length = int(headers.get("content-length", "0"))
+        if len(data) - head_end != body_length:
             return
-        block = data[line:end]
+        block = data[line_end:head_end]
         pieces = _VARYING.split(block)
         names = [name.lower() for name in pieces[1::3]]
         if all(block.lower().count(b"\n%b:" % name) == 1 for name in names):  # for a repeated header, the first one counts
             del pieces[2::3]
-            _keep(self._headers, tuple(pieces), _Headers(headers, length, tuple(map(bytes.decode, names))))
+            _store(self._headers, tuple(pieces), _Headers(headers, body_length, tuple(map(bytes.decode, names))))
         else:
-            _keep(self._headers, block, _Headers(headers, length))
+            _store(self._headers, block, _Headers(headers, body_length))
 
 
-def _ends(data: bytes) -> tuple[int, int]:
+def _find_ends(data: bytes) -> tuple[int, int]:
     """Returns where the request line and the head end. Both are 0 if the head is incomplete or too long."""
     blank = data.find(b"\r\n\r\n", 0, MAX_HEAD_BYTES)
     return (0, 0) if blank < 0 else (data.find(b"\r\n"), blank + 4)
 
 
-def _keep(table: dict[K, T], key: K, value: T) -> None:
+def _store(table: dict[K, T], key: K, value: T) -> None:
     if len(table) >= MAX_HEADS:
         table.clear()
     table[key] = value

@@ -20,13 +20,13 @@ from rostra.common.tracing.traces import STATE_KEY
 from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.http.body_limits import BodyLimit
-from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head, escape_line
-from rostra.gateway.http.response import CLOSES, KEEPS, KEEPS_OLD, HttpResponse, error_response, text_response
+from rostra.gateway.http.heads import CONTINUE, RequestRefused, awaits_continue, bad_request, check_head, escape_line
+from rostra.gateway.http.response import CLOSE, KEEP_ALIVE, KEEP_ALIVE_HTTP10, HttpResponse, error_response, text_response
 from rostra.gateway.server import long_queries
-from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
-from rostra.gateway.server.cycle import Cycle
+from rostra.gateway.server.clients import BLOCKING_PARAMETERS, TOO_MANY, ConnectionUse
+from rostra.gateway.server.cycle import RequestCycle
 from rostra.gateway.server.listener import HttpListener
-from rostra.gateway.server.memo import MISSES, TRY_EVERY
+from rostra.gateway.server.memo import MAX_MISSES, TRY_EVERY
 from rostra.gateway.server.refused_writes import log_refused_write
 from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head, is_blocking
@@ -47,12 +47,12 @@ CLOSE_S: Final = 30.0
 RESPONSE_START: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
-STOPS: Final = text_response(500, "The agent is stopping, so no catalog answers")
+STOPPING: Final = text_response(500, "The agent is stopping, so no catalog answers")
 """The response during shutdown. Consul's Go library and Patroni retry after a 500, but not after a 503, with which Vault would give up its
 lock. ``rostra.client``, including its released versions, recognizes by the last three words that the request had no effect and can be
 retried."""
-STOPS_IN_WRITE: Final = text_response(500, "The agent is stopping; the write may or may not have been applied")
-NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
+STOPPING_DURING_WRITE: Final = text_response(500, "The agent is stopping; the write may or may not have been applied")
+NO_QUEUE: Final[deque[RequestCycle]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""
 
 
@@ -67,16 +67,16 @@ class HttpProtocol(asyncio.Protocol):
     def __init__(self, listener: HttpListener) -> None:
         self.listener = listener
         self.peer = ""
-        self.use = Use.NEW
+        self.use = ConnectionUse.NEW
         self.is_tls = False
         self._client: tuple[str, int] | None = None
-        self._is_deaf = False
+        self._discards_input = False
         """Whether all further bytes of the client are dropped."""
-        self._has_ended = False
+        self._is_finished = False
         """Whether the last response is sent."""
         self._lingers = False
         self._is_active = True
-        self._quiet_since = 0.0
+        self._timeout_start = 0.0
         self._is_read_paused = False
         self._writable: asyncio.Event | None = None
         """Exists while the write buffer is full, and is set when it has drained."""
@@ -86,21 +86,21 @@ class HttpProtocol(asyncio.Protocol):
         self._advanced_at = 0.0
         """When a sweep last saw outgoing bytes move."""
         # The requests
-        self._current: Cycle | None = None
+        self._current: RequestCycle | None = None
         self._queue = NO_QUEUE
         self._excess_bytes = 0
         self._is_starting = False
-        self._sent_ahead = 0
+        self._probed_bytes = 0
         """Bytes of the current response that ``_probe`` has sent before the response was known."""
-        self._due = b""
+        self._deferred_response = b""
         """A response that is written at the end of this event loop iteration."""
         # The request that is being received
-        self._held = b""
+        self._held_query = b""
         """The bytes of a blocking query that is deferred during a burst, not yet parsed."""
         self._parser: httptools.HttpRequestParser | None = None
         self._in_message = False
-        self._in_line = False
-        self._receiving: Cycle | None = None
+        self._in_request_line = False
+        self._receiving: RequestCycle | None = None
         """Exists from the end of the head to the end of the body."""
         self._url = b""
         self._headers: list[tuple[str, str]] = []
@@ -124,14 +124,14 @@ class HttpProtocol(asyncio.Protocol):
         self.is_tls = transport.get_extra_info("sslcontext") is not None
         if isinstance(address := transport.get_extra_info("peername"), tuple):  # a unix socket has a path
             self.peer, self._client = address[0], address[:2]
-        if not self.listener.enter(self):
+        if not self.listener.add_connection(self):
             self._refuse("connections", 429, TOO_MANY)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.listener.leave(self)
+        self.listener.remove_connection(self)
         self._count_excess(-self._excess_bytes)
-        if self._held:
-            self.listener.bursts.forget(self._take_held)
+        if self._held_query:
+            self.listener.burst_limit.forget(self._process_held)
         if self._current is not None:
             self._current.cancel()
         self._queue = NO_QUEUE
@@ -143,15 +143,15 @@ class HttpProtocol(asyncio.Protocol):
 
     def finish(self) -> bool:
         """Closes the connection. Returns True if it stays open until a running handler has responded."""
-        self._take_held()
+        self._process_held()
         current = self._current
-        if current is None or not current.is_started or current.is_stream or current.way != "route":
-            self.give_up()
+        if current is None or not current.is_started or current.is_stream or current.read_path != "route":
+            self.abort()
             return False
-        current.connection = CLOSES
+        current.connection = CLOSE
         return True
 
-    def give_up(self) -> None:
+    def abort(self) -> None:
         """Closes the connection now, because the listener is stopping. The current request gets an error, unless its response has
         started."""
         current = self._current
@@ -160,26 +160,28 @@ class HttpProtocol(asyncio.Protocol):
             if not current.response_started:
                 current.cancel()
                 may_have_written = current.is_started and current.head.method != "GET"
-                self._current = Cycle(self, self.listener, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
+                self._current = RequestCycle(
+                    self, self.listener, current.head, CLOSE, preset_response=STOPPING_DURING_WRITE if may_have_written else STOPPING
+                )
                 self._current.start()
         self.close()
 
     def hand_over(self) -> bool:
         """Like ``finish``, but every request gets its response. A blocking query gets it now, as if it had timed out."""
-        self._take_held()
+        self._process_held()
         current = self._current
         if current is None or current.is_stream:
             return (current is None and self._in_message) or self.finish()
-        current.connection = CLOSES
+        current.connection = CLOSE
         if (head := self.listener.router.without_blocking(current.head)) is not None and not current.response_started:
             current.cancel()
-            self._current = Cycle(self, self.listener, head, CLOSES)
+            self._current = RequestCycle(self, self.listener, head, CLOSE)
             self._current.start()
         return True
 
     def close(self) -> None:
         """Closes the connection after what was written."""
-        self._write_due()
+        self._write_deferred()
         if not self.transport.is_closing():  # a second call would detach asyncio's TLS transport from its connection
             self.transport.close()
 
@@ -188,23 +190,23 @@ class HttpProtocol(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Processes received bytes. Data that resembles a blocking query may be deferred during a burst. A wrong guess changes only the
         order among connections."""
-        if self._held:
-            self._take_held()
+        if self._held_query:
+            self._process_held()
         if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
-            self._held = data
-            self.listener.bursts.run(self._take_held)
+            self._held_query = data
+            self.listener.burst_limit.run(self._process_held)
         else:
-            self._take(data)
+            self._process(data)
 
-    def _take_held(self) -> None:
-        data, self._held = self._held, b""
+    def _process_held(self) -> None:
+        data, self._held_query = self._held_query, b""
         if data and not self.transport.is_closing():
-            self._take(data)
+            self._process(data)
 
-    def _take(self, data: bytes) -> None:
-        if self._due:
-            self._write_due()
-        if self._is_deaf:
+    def _process(self, data: bytes) -> None:
+        if self._deferred_response:
+            self._write_deferred()
+        if self._discards_input:
             return
         self._is_active = True
         tally = self.listener.tally
@@ -213,44 +215,44 @@ class HttpProtocol(asyncio.Protocol):
             if tally.until_timed <= 0:
                 tally.until_timed, self._timed_since = tally.stride, perf_counter()
         try:
-            uses_memo = not self._in_message and (self._misses < MISSES or not self._misses % TRY_EVERY)
-            is_free = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is Use.ORDINARY
-            if not uses_memo or (known := self.listener.memo.find(data, may_response=is_free and not self.listener.is_closing)) is None:
-                self._parse(data, remembers=uses_memo)
+            uses_memo = not self._in_message and (self._misses < MAX_MISSES or not self._misses % TRY_EVERY)
+            is_idle = self._current is None and self._writable is None and self._queue is NO_QUEUE and self.use is ConnectionUse.ORDINARY
+            if not uses_memo or (known := self.listener.memo.find(data, may_respond=is_idle and not self.listener.is_closing)) is None:
+                self._parse(data, may_memoize=uses_memo)
             elif isinstance(known, bytes):
                 self._misses = 0
                 self.listener.served["memo"] += 1
                 if self._timed_since:
                     tally.latencies_s.append(perf_counter() - self._timed_since)
                     self._timed_since = 0.0
-                self._due = known
-                self.listener.at_end_of_turn(self._write_due)
+                self._deferred_response = known
+                self.listener.defer(self._write_deferred)
             else:
                 head, body = known
                 self._misses = 0
-                cycle = self._open(head, CLOSES if self.listener.is_closing else KEEPS)
+                cycle = self._create_cycle(head, CLOSE if self.listener.is_closing else KEEP_ALIVE)
                 cycle.is_from_memo = True
-                cycle.take(body, is_last=True)
+                cycle.receive_body(body, is_last=True)
                 self._enqueue(cycle)
-        except Refused as refusal:
+        except RequestRefused as refusal:
             self._refuse(refusal.why, refusal.status, refusal.text, refusal.headers)
 
-    def _parse(self, data: bytes, *, remembers: bool) -> None:
-        """Feeds ``data`` to the parser. Raises ``Refused``. With ``remembers``, ``data`` starts a request, and the memo may store its
-        headers."""
+    def _parse(self, data: bytes, *, may_memoize: bool) -> None:
+        """Feeds ``data`` to the parser. Raises ``RequestRefused``. With ``may_memoize``, ``data`` starts a request, and the memo may store
+        its headers."""
         starts_message = not self._in_message
         self._misses += starts_message
         self._message_bytes += len(data)
         escaped = data
-        if starts_message or self._in_line:
-            escaped, self._in_line = escape_line(data)
+        if starts_message or self._in_request_line:
+            escaped, self._in_request_line = escape_line(data)
         self._feed(escaped)
         parsed, self._parsed = self._parsed, []
         if self._in_message:
             self._check_size()
             return
         self._message_bytes = 0
-        if remembers and len(parsed) == 1 and parsed[0] is not None:
+        if may_memoize and len(parsed) == 1 and parsed[0] is not None:
             self.listener.memo.remember(data, parsed[0].headers)
 
     def _feed(self, data: bytes) -> None:
@@ -269,40 +271,40 @@ class HttpProtocol(asyncio.Protocol):
                 data = self._head_without_upgrade(self._parser) + data[other.args[0] :]
                 self._parser, self._wants_upgrade = None, False
             except httptools.HttpParserError as error:
-                raise error.__context__ if isinstance(error.__context__, Refused) else bad_request(str(error)) from None
+                raise error.__context__ if isinstance(error.__context__, RequestRefused) else bad_request(str(error)) from None
 
     def eof_received(self) -> bool:
         """Handles a client that sends no more, but may still read. Requests in progress are served, unless the current one is a waiting
         blocking query or a streamed response other than a download: such a client has usually gone away."""
-        self._take_held()
-        self._write_due()
+        self._process_held()
+        self._write_deferred()
         current = self._current
-        if current is None or self._in_message or (current.has_no_end and (self.is_tls or not current.is_download)):
+        if current is None or self._in_message or (current.may_run_indefinitely and (self.is_tls or not current.is_download)):
             return False
         self._close_after_responses()
-        asyncio.get_running_loop().call_later(HALF_OPEN_S, self._end_half_open)
+        asyncio.get_running_loop().call_later(HALF_OPEN_S, self._close_half_open)
         if current.head.method == "GET":
             self._probe(current)
         return True
 
-    def _end_half_open(self) -> None:
+    def _close_half_open(self) -> None:
         if self._is_sending and self._current is not None and self._current.is_download:
-            asyncio.get_running_loop().call_later(HALF_OPEN_S, self._end_half_open)
+            asyncio.get_running_loop().call_later(HALF_OPEN_S, self._close_half_open)
         else:
             self.close()
 
-    def _probe(self, cycle: Cycle) -> None:
+    def _probe(self, cycle: RequestCycle) -> None:
         """Detects whether the client still waits for the response to a read, by sending the bytes that every response starts with, one at a
         time. A client that is gone resets the connection after the first byte, so the next write fails, and the read is cancelled."""
         if (
             cycle is self._current
             and not cycle.response_started
-            and self._sent_ahead < len(RESPONSE_START)
+            and self._probed_bytes < len(RESPONSE_START)
             and not self.transport.is_closing()
         ):
-            self.transport.write(RESPONSE_START[self._sent_ahead : self._sent_ahead + 1])
-            asyncio.get_running_loop().call_later(PROBE_S * 2**self._sent_ahead, self._probe, cycle)
-            self._sent_ahead += 1
+            self.transport.write(RESPONSE_START[self._probed_bytes : self._probed_bytes + 1])
+            asyncio.get_running_loop().call_later(PROBE_S * 2**self._probed_bytes, self._probe, cycle)
+            self._probed_bytes += 1
 
     def _head_without_upgrade(self, parser: httptools.HttpRequestParser) -> bytes:
         """Rebuilds the head without its ``Upgrade`` header. No other protocol is supported, so the header is ignored (RFC 9110
@@ -313,11 +315,11 @@ class HttpProtocol(asyncio.Protocol):
         return b"\r\n".join([start, *headers, b"", b""])
 
     def _check_size(self) -> None:
-        """Raises ``Refused`` if the unfinished request is too long. Of a streamed body, only what follows its last data counts."""
+        """Raises ``RequestRefused`` if the unfinished request is too long. Of a streamed body, only what follows its last data counts."""
         header_bytes = self.listener.limits.header_bytes
         if self._receiving is None or self._body_limit is None:
             if self._message_bytes > header_bytes:
-                raise Refused("header_bytes", 431, f"Request head too large, max size: {header_bytes} bytes")
+                raise RequestRefused("header_bytes", 431, f"Request head too large, max size: {header_bytes} bytes")
         elif self._message_bytes > header_bytes + 2 * self._body_limit.max_bytes + MESSAGE_SLACK_BYTES:
             raise self._body_limit.refusal(self._message_bytes)
 
@@ -325,16 +327,16 @@ class HttpProtocol(asyncio.Protocol):
         """Refuses the request that is being received, and closes the connection. Earlier requests get their responses first. The connection
         closes without sending the refusal if the current request may run indefinitely, or if the response to this one has started.
         ``headers`` are those of a request that has no cycle yet."""
-        if self._is_deaf:
+        if self._discards_input:
             return
-        self._is_deaf = True
+        self._discards_input = True
         metrics.REFUSED.labels(why).inc()
         head = Head(headers=headers or {}) if self._receiving is None else Head(headers=self._receiving.head.headers)
-        if not self._drop_unfinished() or (self._current is not None and self._current.has_no_end):
+        if not self._drop_unfinished() or (self._current is not None and self._current.may_run_indefinitely):
             self.close()
             return
         self._lingers = why in STILL_SENDING
-        self._enqueue(Cycle(self, self.listener, head, CLOSES, ready=text_response(status, text)))
+        self._enqueue(RequestCycle(self, self.listener, head, CLOSE, preset_response=text_response(status, text)))
 
     def _drop_unfinished(self) -> bool:
         """Drops the request that is still being received. Returns False if its response has started."""
@@ -355,7 +357,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def on_message_begin(self) -> None:
         self._in_message, self._body_bytes = True, 0
-        self._quiet_since = 0.0
+        self._timeout_start = 0.0
 
     def on_url(self, part: bytes) -> None:
         self._url += part
@@ -367,7 +369,7 @@ class HttpProtocol(asyncio.Protocol):
     def on_headers_complete(self) -> None:
         parser = self._parser
         assert parser is not None
-        self._quiet_since = 0.0
+        self._timeout_start = 0.0
         version, method = parser.get_http_version(), parser.get_method().decode()
         self._wants_upgrade = parser.should_upgrade() and method != "CONNECT"
         if self._wants_upgrade:
@@ -379,16 +381,18 @@ class HttpProtocol(asyncio.Protocol):
         if (forwarded := self.listener.client_address_header) in headers:
             headers[forwarded] = dict(lines)[forwarded]
         check_head(version, lines, headers)
-        waits, is_old = "expect" in headers and awaits_continue(version, lines, headers), version == "1.0"
-        connection = CLOSES if self.listener.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
+        expects_continue, is_http10 = "expect" in headers and awaits_continue(version, lines, headers), version == "1.0"
+        connection = CLOSE if self.listener.is_closing or not parser.should_keep_alive() else KEEP_ALIVE_HTTP10 if is_http10 else KEEP_ALIVE
         if url == b"*" and method == "OPTIONS":  # concerns the server as a whole (RFC 9110 section 9.3.7)
             self._body_limit = BodyLimit(self.listener.limits.body_bytes)
-            cycle = Cycle(self, self.listener, Head(method, url, headers), connection, ready=HttpResponse(200, ()))
+            cycle = RequestCycle(self, self.listener, Head(method, url, headers), connection, preset_response=HttpResponse(200, ()))
         else:
-            cycle = self._open(self.listener.router.head(method, url, headers), connection, is_old=is_old, waits=waits)
+            cycle = self._create_cycle(
+                self.listener.router.head(method, url, headers), connection, is_http10=is_http10, expects_continue=expects_continue
+            )
         if self._body_limit is None:
             self._message_bytes = 0
-        self._parsed.append(cycle.head if connection is KEEPS else None)
+        self._parsed.append(cycle.head if connection is KEEP_ALIVE else None)
         self._receiving = cycle
         self._enqueue(cycle)
 
@@ -396,10 +400,10 @@ class HttpProtocol(asyncio.Protocol):
         assert self._receiving is not None
         self._body_bytes += len(part)
         if self._body_limit is None:
-            self._quiet_since, self._message_bytes = 0.0, 0
+            self._timeout_start, self._message_bytes = 0.0, 0
         elif self._body_bytes > self._body_limit.max_bytes:
             raise self._too_large(self._receiving.head, self._body_limit, self._body_bytes)
-        self._receiving.take(part)
+        self._receiving.receive_body(part)
         if self._receiving.is_full:
             self.adjust_reading()
 
@@ -407,32 +411,32 @@ class HttpProtocol(asyncio.Protocol):
         if (cycle := self._receiving) is None:  # it requests an upgrade, and is parsed again
             return
         self._in_message, self._receiving, self._message_bytes = False, None, 0
-        cycle.take(b"", is_last=True)
+        cycle.receive_body(b"", is_last=True)
         if cycle is self._current and not cycle.is_started:
             cycle.start()
 
-    def _too_large(self, head: Head, limit: BodyLimit, size: int) -> Refused:
+    def _too_large(self, head: Head, limit: BodyLimit, size: int) -> RequestRefused:
         """Logs the refusal here, because the cycle that sends it does not have the route."""
-        refusal = limit.refusal(size).of(head.headers)
+        refusal = limit.refusal(size).with_headers(head.headers)
         log_refused_write(self.listener.refusal_log, head, b"", self.peer, text_response(refusal.status, refusal.text))
         return refusal
 
     # Requests in order
 
-    def _open(self, head: Head, connection: bytes, *, is_old: bool = False, waits: bool = False) -> Cycle:
-        """Creates the cycle for a head, after the checks that need no body. Raises ``Refused`` if the body will be too long, or if the
-        client has too many connections. With ``waits``, the client sends the body only after ``100 Continue``."""
+    def _create_cycle(self, head: Head, connection: bytes, *, is_http10: bool = False, expects_continue: bool = False) -> RequestCycle:
+        """Creates the cycle for a head, after the checks that need no body. Raises ``RequestRefused`` if the body will be too long, or if
+        the client has too many connections. With ``expects_continue``, the client sends the body only after ``100 Continue``."""
         listener, route = self.listener, head.route
-        may_wait = head.parameters and not head.parameters.isdisjoint(WAITING)
-        if (may_wait or self.use is not Use.ORDINARY) and self.use is not Use.WATCH:
+        may_wait = head.parameters and not head.parameters.isdisjoint(BLOCKING_PARAMETERS)
+        if (may_wait or self.use is not ConnectionUse.ORDINARY) and self.use is not ConnectionUse.WATCH:
             use = listener.clients.use_after(head, self.peer, self.use, listener.limits)
             if isinstance(use, str):
-                raise Refused("connections", 429, use).of(head.headers)
+                raise RequestRefused("connections", 429, use).with_headers(head.headers)
             self.use = use
-        cycle = Cycle(self, listener, head, connection, is_old)
+        cycle = RequestCycle(self, listener, head, connection, is_http10)
         if may_wait and (excess := long_queries.excess_bytes(head)):
             if listener.excess_bytes + excess > long_queries.MAX_BYTES:
-                raise Refused("blocked_bytes", 429, long_queries.TOO_LONG).of(head.headers)
+                raise RequestRefused("blocked_bytes", 429, long_queries.TOO_LONG).with_headers(head.headers)
             cycle.excess_bytes = excess
             self._count_excess(excess)
         limit = (
@@ -444,29 +448,29 @@ class HttpProtocol(asyncio.Protocol):
         try:
             if listener.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
                 listener.rates.admit(operation, is_direct_client=True)
-            cycle.awaits_continue = waits
+            cycle.awaits_continue = expects_continue
         except RostraError as error:  # above a rate limit, or the query is invalid
-            cycle.ready = error_response(error)
-            if waits or limit is None:  # the body will not come, or may have any length
-                self._lingers, cycle.connection = True, CLOSES
+            cycle.preset_response = error_response(error)
+            if expects_continue or limit is None:  # the body will not come, or may have any length
+                self._lingers, cycle.connection = True, CLOSE
         return cycle
 
     def _count_excess(self, size: int) -> None:
         self._excess_bytes += size
         self.listener.excess_bytes += size
 
-    def _enqueue(self, cycle: Cycle) -> None:
+    def _enqueue(self, cycle: RequestCycle) -> None:
         if cycle.head.url and self.listener.request_log.is_enabled():
             cycle.logged = started(cycle.head.method, cycle.head.url)
         if self._queue is NO_QUEUE:
-            if self._current is None and self._writable is None and not (self._has_ended or self.transport.is_closing()):
+            if self._current is None and self._writable is None and not (self._is_finished or self.transport.is_closing()):
                 self._start(cycle)
                 return
             self._queue = deque()
         self._queue.append(cycle)
         self._advance()
 
-    def _start(self, cycle: Cycle) -> None:
+    def _start(self, cycle: RequestCycle) -> None:
         self._current = cycle
         if cycle.awaits_continue:
             self.transport.write(CONTINUE)
@@ -479,7 +483,11 @@ class HttpProtocol(asyncio.Protocol):
         self._is_starting = True
         try:
             while (
-                self._queue and self._current is None and self._writable is None and not self._has_ended and not self.transport.is_closing()
+                self._queue
+                and self._current is None
+                and self._writable is None
+                and not self._is_finished
+                and not self.transport.is_closing()
             ):
                 self._start(self._queue.popleft())
         finally:
@@ -500,19 +508,19 @@ class HttpProtocol(asyncio.Protocol):
 
     def write(self, data: bytes | memoryview) -> None:
         """Sends the next bytes of the current response."""
-        if self._sent_ahead:
-            data, self._sent_ahead = data[self._sent_ahead :], 0
+        if self._probed_bytes:
+            data, self._probed_bytes = data[self._probed_bytes :], 0
         if not self.transport.is_closing():
             self._is_sending = True
             self.transport.write(data)
 
-    def _write_due(self) -> None:
+    def _write_deferred(self) -> None:
         """Writes the deferred response. The responses of one event loop iteration are sent back to back; sent one by one, each would have
         to wake its client."""
-        due, self._due = self._due, b""
-        if due and not self.transport.is_closing():
+        deferred, self._deferred_response = self._deferred_response, b""
+        if deferred and not self.transport.is_closing():
             self._is_sending = True
-            self.transport.write(due)
+            self.transport.write(deferred)
 
     async def drain(self) -> None:
         """Waits while the write buffer is full."""
@@ -530,25 +538,25 @@ class HttpProtocol(asyncio.Protocol):
         done.release()
         if done.excess_bytes:
             self._count_excess(-done.excess_bytes)
-        self.listener.served["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
+        self.listener.served["memo" if done.is_from_memo and done.read_path != "route" else done.read_path] += 1
         if start[9:10] == b"5":
             self.listener.tally.errors += 1
         if self._timed_since:
-            if not done.is_stream and (done.head.parameters is None or done.head.parameters.isdisjoint(WAITING)):
+            if not done.is_stream and (done.head.parameters is None or done.head.parameters.isdisjoint(BLOCKING_PARAMETERS)):
                 self.listener.tally.latencies_s.append(perf_counter() - self._timed_since)
             self._timed_since = 0.0
         if done.logged is not None:
             self.listener.request_log.add(done.logged, start, self._client, done.trace)
         if done.step is not None:
-            done.end_step(start)
-        if done.connection is CLOSES:
-            self._end()
+            done.finish_trace(start)
+        if done.connection is CLOSE:
+            self._close_or_linger()
         elif self._queue or self._is_read_paused:
             self._advance()
 
-    def _end(self) -> None:
+    def _close_or_linger(self) -> None:
         """Closes the connection. A client that was refused while it was sending first gets ``LINGER_S`` to read the refusal."""
-        self._is_deaf = self._has_ended = True
+        self._discards_input = self._is_finished = True
         if self._lingers and self.transport.can_write_eof() and not self.transport.is_closing():
             self._queue = NO_QUEUE
             self.adjust_reading()
@@ -558,23 +566,23 @@ class HttpProtocol(asyncio.Protocol):
             self.close()
 
     def _close_after_responses(self) -> None:
-        self._is_deaf = True
+        self._discards_input = True
         last = self._queue[-1] if self._queue else self._current
         if last is not None:
-            last.connection = CLOSES
+            last.connection = CLOSE
 
     # Slow clients
 
     def pause_writing(self) -> None:
         self._writable = asyncio.Event()
         self.adjust_reading()
-        self._quiet_since = 0.0
+        self._timeout_start = 0.0
 
     def resume_writing(self) -> None:
         if self._writable is not None:
             self._writable.set()
         self._writable = None
-        self._quiet_since = 0.0
+        self._timeout_start = 0.0
         self._advance()
 
     def sweep(self, now: float) -> None:
@@ -584,26 +592,26 @@ class HttpProtocol(asyncio.Protocol):
         is_blocked = self._writable is not None or self.transport.is_closing()
         if is_blocked or self._is_sending:
             self._check_progress(now)
-        if is_blocked or self._held or self._is_read_paused:
-            self._quiet_since = 0.0
+        if is_blocked or self._held_query or self._is_read_paused:
+            self._timeout_start = 0.0
             return
         if self._in_message and self._receiving is None:
-            limit_s, ended = limits.header_timeout_s, ("header_timeout", 408, "The head of the request took too long")
+            limit_s, timeout_error = limits.header_timeout_s, ("header_timeout", 408, "The head of the request took too long")
         elif self._in_message:
-            limit_s, ended = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
+            limit_s, timeout_error = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
         elif self._current is None:
-            limit_s, ended = limits.idle_timeout_s, ("idle_timeout", 0, "")
+            limit_s, timeout_error = limits.idle_timeout_s, ("idle_timeout", 0, "")
             if self.listener.clients.is_surplus(self.peer, self.use, limits):
                 # Without a 429, which would be mistaken for the response to the next request.
-                limit_s, ended = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
+                limit_s, timeout_error = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
             if self._is_active:
-                self._quiet_since, self._is_active = now, False
+                self._timeout_start, self._is_active = now, False
         else:
             return
-        if not self._quiet_since:
-            self._quiet_since = now
-        elif now - self._quiet_since >= limit_s:
-            self._time_out(*ended)
+        if not self._timeout_start:
+            self._timeout_start = now
+        elif now - self._timeout_start >= limit_s:
+            self._time_out(*timeout_error)
 
     def _check_progress(self, now: float) -> None:
         """Disconnects a client that has stopped reading. A connection is not idle while a response is being sent."""
@@ -623,7 +631,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def _time_out(self, why: str, status: int, text: str) -> None:
         if self.transport.is_closing() or has_unread_bytes(self.transport):  # this process was too busy to read them
-            self._quiet_since = 0.0
+            self._timeout_start = 0.0
         elif status:
             self._refuse(why, status, text)
         else:

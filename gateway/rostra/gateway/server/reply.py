@@ -11,10 +11,10 @@ from msgspec import Struct
 
 from rostra.common.tracing.traces import log_fields
 from rostra.errors import RostraError
-from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
+from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, should_compress
 from rostra.gateway.http.response import (
     CHUNKED,
-    CLOSES,
+    CLOSE,
     LENGTH,
     UNTIL_CLOSED,
     HttpResponse,
@@ -29,7 +29,7 @@ from rostra.gateway.server.router import Head
 
 log = logging.getLogger("rostra.gateway.http")
 
-LINE_BYTES: Final = 128
+MAX_STATUS_LINE_BYTES: Final = 128
 
 
 class Connection(Protocol):
@@ -53,14 +53,14 @@ class ClientGone(Exception):
     """The connection was closed while a handler read the body."""
 
 
-class Reply(Struct, eq=False):
+class ResponseWriter(Struct, eq=False):
     """Writes the response to the request with ``head``. ``connection`` is the response's ``Connection`` header."""
 
     _protocol: Connection
     listener: HttpListener
     head: Head
     connection: bytes
-    is_old: bool = False
+    is_http10: bool = False
     response_started: bool = False
     is_stream: bool = False
     """Whether the response is being sent in parts, so that it may run indefinitely."""
@@ -86,9 +86,9 @@ class Reply(Struct, eq=False):
 
     def send_later(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
         """Runs ``make`` in a task, and sends the response that it returns."""
-        self._task = self.listener.spawn(self._send_made(make))
+        self._task = self.listener.spawn(self._make_and_send(make))
 
-    async def _send_made(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
+    async def _make_and_send(self, make: Callable[[], Awaitable[HttpResponse | StreamedResponse]]) -> None:
         try:
             response = await make()
             if isinstance(response, StreamedResponse):
@@ -117,19 +117,19 @@ class Reply(Struct, eq=False):
         if response.status >= 400:
             self._on_error(response)
         encodings = self.head.headers.get("accept-encoding")
-        if encodings and is_worth_it(response.headers, response.body) and accepts_gzip(encodings):
+        if encodings and should_compress(response.headers, response.body) and accepts_gzip(encodings):
             if len(response.body) >= LARGE_BYTES:
                 self.send_later(lambda: compressed(response))
                 return
             response = compressed_now(response)
         headers = (*response.headers, *self.listener.rules.headers)
-        start = encode_head(response.status, headers, self.listener.date.now(), LENGTH % len(response.body), self.connection)
+        response_head = encode_head(response.status, headers, self.listener.date.now(), LENGTH % len(response.body), self.connection)
         if self.head.method == "HEAD":  # its response has the length of the body, but not the body
-            self.write(start)
+            self.write(response_head)
         elif len(response.body) < LARGE_BYTES:
-            self.write(start + response.body)
+            self.write(response_head + response.body)
         else:
-            self.write(start, response.body)
+            self.write(response_head, response.body)
 
     def _on_error(self, response: HttpResponse) -> None:
         """Called before an error response is sent."""
@@ -141,7 +141,7 @@ class Reply(Struct, eq=False):
         self.response_started = True
         if self.trace:
             if len(encoded) >= LARGE_BYTES and not large_body:
-                encoded, large_body = encoded[:LINE_BYTES], memoryview(encoded)[LINE_BYTES:]
+                encoded, large_body = encoded[:MAX_STATUS_LINE_BYTES], memoryview(encoded)[MAX_STATUS_LINE_BYTES:]
             encoded = with_request_id(encoded, self.trace)
         self._protocol.write(encoded)
         if large_body:
@@ -152,32 +152,34 @@ class Reply(Struct, eq=False):
         try:
             if self.is_gone:
                 return
-            if self.is_old:
-                self.connection = CLOSES
-            framing = UNTIL_CLOSED if self.is_old else CHUNKED
-            start = encode_head(200, (*response.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection)
+            if self.is_http10:
+                self.connection = CLOSE
+            framing = UNTIL_CLOSED if self.is_http10 else CHUNKED
+            response_head = encode_head(
+                200, (*response.headers, *self.listener.rules.headers), self.listener.date.now(), framing, self.connection
+            )
             if self.trace:
-                start = with_request_id(start, self.trace)
+                response_head = with_request_id(response_head, self.trace)
             self.response_started = self.is_stream = True
-            self.is_download = response.has_end and self.head.method == "GET"
-            self._protocol.write(start)
+            self.is_download = response.is_finite and self.head.method == "GET"
+            self._protocol.write(response_head)
             if self.head.method != "HEAD":
                 await self._send_chunks(response)
         finally:
             if isinstance(response.chunks, AsyncGenerator):
                 await response.chunks.aclose()  # otherwise its resources are freed only at the next garbage collection
-        self._protocol.on_response_sent(start)
+        self._protocol.on_response_sent(response_head)
 
     async def _send_chunks(self, response: StreamedResponse) -> None:
         protocol = self._protocol
         try:
             async for chunk in response.chunks:
                 if chunk:  # an empty chunk would end the body
-                    protocol.write(chunk if self.is_old else b"%x\r\n%b\r\n" % (len(chunk), chunk))
+                    protocol.write(chunk if self.is_http10 else b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     await protocol.drain()
         except RostraError as error:
             log.info("stream ended", extra={"error": str(error)})
-            if response.has_end:
+            if response.is_finite:
                 raise
-        if not self.is_old:
+        if not self.is_http10:
             protocol.write(b"0\r\n\r\n")

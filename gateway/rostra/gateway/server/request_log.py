@@ -57,9 +57,9 @@ class RequestLog:
                 without_secrets(url.decode("latin-1")),
                 host_port(*client) if client else "unix",
                 int(head[9:12]),
-                round((ended - started_at) * 1000, 3),
+                round((finished_at - started_at) * 1000, 3),
             )
-            for (method, url, started_at), head, client, ended, _ in pending
+            for (method, url, started_at), head, client, finished_at, _ in pending
         )
         FINISHED.write(lines, [log_fields(trace) if trace else {} for *_, trace in pending])
 

@@ -19,23 +19,23 @@ from rostra.common.first_use import lazy_proxy
 from rostra.common.listener.write_queue import WriteQueue
 from rostra.common.loop.time_slices import start_request, take_turn
 from rostra.errors import Unavailable
-from rostra.gateway.api.base.route import Route, Table, allow
-from rostra.gateway.http.heads import Refused, split_target
+from rostra.gateway.api.base.route import Route, Table, allow_header
+from rostra.gateway.http.heads import RequestRefused, split_target
 from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
 from rostra.gateway.http.response import VARY, Header, HttpError, HttpResponse, StreamedResponse, text_response
-from rostra.gateway.reads.plain import Form, KeyForm, form_of
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.resultsets import MAX_RESULT_SETS
+from rostra.gateway.reads.templates import KeyReadTemplate, ReadTemplate, template_of
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.rules import READING_METHODS, Rules
 from rostra.gateway.server.unserved import unserved_response
 from rostra.gateway.settings import GatewaySettings
 from rostra.views.access.callers import TokenPermissions
 
-KEYS: Final = b"/v1/kv/"
-_BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
-QUEUED: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
+KV_PATH: Final = b"/v1/kv/"
+_KEY_PATH_PREFIXES: Final = (KV_PATH, b"/v1/kv-history/", b"/v1/operator/kv-history/")
+QUEUED_PATHS: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
 """Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rate_limited_methods``)."""
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """Maximum number of prepared reads. A full table is cleared."""
@@ -71,7 +71,7 @@ class Router:
 
     def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings, writes: WriteQueue) -> None:
         self.prepared: dict[tuple[object, ...], Read] = {}
-        self.forms: dict[tuple[object, ...], Form] = {}
+        self.templates: dict[tuple[object, ...], ReadTemplate] = {}
         self._key_reads: dict[tuple[object, ...], Read | None] = {}
         self._targets: dict[bytes, Head] = {}
         """Cached heads for request targets that have no name and no query. There is at most one for each route."""
@@ -89,7 +89,8 @@ class Router:
         )
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
-        """Parses the request target, and finds its route. Raises ``Refused`` for an invalid target, or if the route cannot be loaded."""
+        """Parses the request target, and finds its route. Raises ``RequestRefused`` for an invalid target, or if the route cannot be
+        loaded."""
         if (known := self._targets.get(url)) is not None and known.method == method:
             return replace(known, headers=headers)
         raw_path, query = split_target(url)
@@ -97,7 +98,7 @@ class Router:
         try:
             prefix, methods = self._table.find(path) or ("", {})
         except Unavailable as error:
-            raise Refused("not_loaded", 503, str(error)).of(headers) from None
+            raise RequestRefused("not_loaded", 503, str(error)).with_headers(headers) from None
         route = None if is_redirected(raw_path) else methods.get(method)
         try:
             parameters = Parameters(query.decode("latin-1")) if query else NO_PARAMETERS
@@ -112,14 +113,14 @@ class Router:
         """Returns the head of the same request without its blocking parameters, or None if it is not a blocking query."""
         if not is_blocking(head):
             return None
-        kept = [part for part in head.query.split(b"&") if not _makes_wait(part)]
-        return self.head("GET", head.raw_path + b"?" + b"&".join(kept), head.headers)
+        remaining = [part for part in head.query.split(b"&") if not _is_blocking_parameter(part)]
+        return self.head("GET", head.raw_path + b"?" + b"&".join(remaining), head.headers)
 
-    def form(self, head: Head) -> Form | None:
+    def template(self, head: Head) -> ReadTemplate | None:
         """Returns the template of an earlier request with this route and query, or None."""
         if head.route is None:
             return None
-        return self.forms.get((head.route.path, head.query, _varying(head.headers)))
+        return self.templates.get((head.route.path, head.query, _read_header_values(head.headers)))
 
     def known_read(self, head: Head, permissions: TokenPermissions) -> Read | None:
         """Returns the read that an earlier request for this URL has prepared, or None."""
@@ -131,10 +132,10 @@ class Router:
         if cache_key not in self._key_reads and head.route is not None and head.route.read_view is not None:
             if len(self._key_reads) >= MAX_PREPARED:
                 self._key_reads.clear()
-            self._key_reads[cache_key] = head.route.read_view(head.request(b"", "").acting(secret, permissions))
+            self._key_reads[cache_key] = head.route.read_view(head.request(b"", "").with_token(secret, permissions))
         return self._key_reads.get(cache_key)
 
-    def prepare(self, head: Head, request: Request) -> Read | KeyForm | None:
+    def prepare(self, head: Head, request: Request) -> Read | KeyReadTemplate | None:
         """Returns the prepared read for an authorized request, or None if it needs its route's handler.
 
         Equal requests share the read if they have the same permissions, or if their tokens see the same records and the route permits
@@ -144,22 +145,22 @@ class Router:
             return None
         cache_key = _cache_key(head, request.permissions)
         varying = cache_key[2]
-        read: Read | KeyForm | None = self.prepared.get(cache_key)
+        read: Read | KeyReadTemplate | None = self.prepared.get(cache_key)
         if read is None and (read := head.route.read(request)) is not None:
             if len(head.url) + sum(map(len, filter(None, varying))) > MAX_PREPARED_BYTES:
                 return read
-            if max(len(self.prepared), len(self.forms)) >= MAX_PREPARED:
-                self.forget()
+            if max(len(self.prepared), len(self.templates)) >= MAX_PREPARED:
+                self.clear_caches()
             if isinstance(read, Read):
                 self.prepared[cache_key] = read
-            if (form := read if isinstance(read, KeyForm) else form_of(read)) is not None:
-                self.forms[head.route.path, head.query, varying] = form
+            if (template := read if isinstance(read, KeyReadTemplate) else template_of(read)) is not None:
+                self.templates[head.route.path, head.query, varying] = template
         return read
 
-    def forget(self) -> None:
+    def clear_caches(self) -> None:
         """Drops what earlier requests have prepared."""
         self.prepared.clear()
-        self.forms.clear()
+        self.templates.clear()
         self._key_reads.clear()
 
     def serve(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
@@ -167,7 +168,7 @@ class Router:
         assert head.route is not None
         if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
             return head.route.handle(request)
-        is_queued = head.method not in READING_METHODS and (head.path.startswith(QUEUED) or head.route.is_queued)
+        is_queued = head.method not in READING_METHODS and (head.path.startswith(QUEUED_PATHS) or head.route.is_queued)
         run = self._run_queued if is_queued and self._writes.covers(request.parameters.get("dc")) else self._run
         return run(head, request, may_block=may_block)
 
@@ -202,8 +203,8 @@ class Router:
         if found is None:
             lacks_slash = head.path + "/" in self._table.by_path
             unserved = unserved_response(head.path, has_access_control=self._guard.is_configured)
-            return unserved or (_moved(head, quote(head.path) + "/") if lacks_slash else HttpResponse(404))
-        allowed = (b"Allow", allow(found[1]))
+            return unserved or (_redirect(head, quote(head.path) + "/") if lacks_slash else HttpResponse(404))
+        allowed = (b"Allow", allow_header(found[1]))
         if head.method == "OPTIONS":
             return HttpResponse(200, (allowed, VARY))
         return text_response(405, f"method {head.method} not allowed", (allowed,))
@@ -216,19 +217,19 @@ class Router:
         return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.serve, head))
 
 
-def _varying(headers: Mapping[str, str]) -> tuple[str | None, ...]:
+def _read_header_values(headers: Mapping[str, str]) -> tuple[str | None, ...]:
     return () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
 
 
 def _cache_key(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tuple[str | None, ...]]:
     kind = head.route and head.route.read_shared_by
-    return head.url, (kind and permissions.visible.get(kind)) or permissions, _varying(head.headers)
+    return head.url, (kind and permissions.visible.get(kind)) or permissions, _read_header_values(head.headers)
 
 
 def response_key(head: Head, secret: str) -> object:
     """Returns the key under which requests share a cached response. Returns None if this request is too long, or may concern another
     datacenter."""
-    varying = _varying(head.headers)
+    varying = _read_header_values(head.headers)
     size = len(head.url) + len(secret) + sum(map(len, filter(None, varying)))
     return None if head.parameters is None or "dc" in head.parameters or size > MAX_PREPARED_BYTES else (head.url, secret, varying)
 
@@ -236,19 +237,19 @@ def response_key(head: Head, secret: str) -> object:
 def is_redirected(raw_path: bytes) -> bool:
     """Whether the path has empty or dot segments. After ``/v1/kv/`` and similar prefixes, everything is part of a key, even ``//`` and
     ``..``."""
-    return not raw_path.startswith(_BEFORE_KEYS) and clean_path(raw_path) != raw_path
+    return not raw_path.startswith(_KEY_PATH_PREFIXES) and clean_path(raw_path) != raw_path
 
 
 def _to_clean_path(head: Head) -> HttpResponse:
     """Redirects a path with empty or dotted segments to the clean one, as Consul's server does. A write of a key is refused instead: some
     clients follow a redirect without the body, and would write an empty value."""
     clean = clean_path(head.raw_path)
-    if clean.startswith(KEYS) and head.method not in READING_METHODS:
-        return text_response(400, f"The path must begin with {KEYS.decode()}")
-    return _moved(head, quote(clean, safe="/:@!$&'()*+,;=~-._%"))
+    if clean.startswith(KV_PATH) and head.method not in READING_METHODS:
+        return text_response(400, f"The path must begin with {KV_PATH.decode()}")
+    return _redirect(head, quote(clean, safe="/:@!$&'()*+,;=~-._%"))
 
 
-def _moved(head: Head, path: str) -> HttpResponse:
+def _redirect(head: Head, path: str) -> HttpResponse:
     """Returns a redirect to the escaped ``path``. Only the response to a GET has a text, as in Consul."""
     location = path + (f"?{head.query.decode('latin-1')}" if head.query else "")
     where: Header = (b"Location", location.encode("latin-1", "replace"))
@@ -261,8 +262,8 @@ def _moved(head: Head, path: str) -> HttpResponse:
 
 def is_blocking(head: Head) -> bool:
     """Returns whether the request is a blocking query."""
-    return head.method == "GET" and any(map(_makes_wait, head.query.split(b"&")))
+    return head.method == "GET" and any(map(_is_blocking_parameter, head.query.split(b"&")))
 
 
-def _makes_wait(parameter: bytes) -> bool:
+def _is_blocking_parameter(parameter: bytes) -> bool:
     return parameter.partition(b"=")[0] in (b"index", b"hash")

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from rostra.gateway.api.agent import dns_over_https
-from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.browsers import BrowserPolicy
 from rostra.gateway.http.request import clean_path
 from rostra.gateway.http.response import ACL_POLICY, TEXT, VARY, Header, HttpResponse, text_response
 from rostra.gateway.settings import GatewaySettings
@@ -25,7 +25,7 @@ class Rules:
         self._blocked = tuple(settings.block_endpoints)
         self.blocks_paths = bool(self._blocked)
         self._writers = tuple(ipaddress.ip_network(network) for network in settings.allow_write_http_from)
-        self.pages = WebPages(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
+        self.pages = BrowserPolicy(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
 
     def refusal(
         self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_read_only: bool = False

@@ -32,14 +32,14 @@ UNSERVED: Final = {
 }
 """The missing feature for each path. An entry also covers the paths below it, unless they have a route."""
 
-OF_ACCESS_CONTROL: Final = ("/v1/acl", "/v1/internal/acl", "/v1/agent/token")
+ACL_PATHS: Final = ("/v1/acl", "/v1/internal/acl", "/v1/agent/token")
 LEGACY: Final = frozenset({"create", "update", "destroy", "info", "clone", "list", "rules"})
 """The endpoints below ``/v1/acl`` for the tokens of Consul before 1.4. Consul has removed them."""
 
 
 def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | None:
     """Returns the response for a path without a route, or None if Consul does not have the path either."""
-    if not has_access_control and any(path == each or path.startswith(f"{each}/") for each in OF_ACCESS_CONTROL):
+    if not has_access_control and any(path == each or path.startswith(f"{each}/") for each in ACL_PATHS):
         return text_response(401, "ACL support disabled")
     parts = path.split("/")
     if path.startswith("/v1/acl/") and parts[3] in LEGACY:

@@ -14,12 +14,12 @@ from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied, RostraError
-from rostra.gateway.http.response import KEEPS
-from rostra.gateway.reads.large_lists import is_for_size
-from rostra.gateway.reads.parking import Parked
+from rostra.gateway.http.response import KEEP_ALIVE
+from rostra.gateway.reads.large_lists import may_be_size_error
+from rostra.gateway.reads.parking import ParkedQuery
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
-from rostra.gateway.server.reply import Reply
+from rostra.gateway.server.reply import ResponseWriter
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.barriers import Barrier
 from rostra.views.reader import Reading
@@ -27,15 +27,15 @@ from rostra.views.reader import Reading
 
 class ViewRead(Struct, eq=False):
     """One request that is served from views. ``_read`` was prepared for ``_permissions``. If these change, or the read is slow,
-    ``_response_in_task`` takes over the request."""
+    ``_fall_back`` takes over the request."""
 
-    _reply: Reply
+    _reply: ResponseWriter
     _read: Read
     _permissions: TokenPermissions
-    _response_in_task: Callable[..., None]
+    _fall_back: Callable[..., None]
     _may_block: bool
-    _forget: Callable[[], None] | None = None
-    _parked: Parked | None = None
+    _stop_listening: Callable[[], None] | None = None
+    _parked: ParkedQuery | None = None
     _loading: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -43,9 +43,9 @@ class ViewRead(Struct, eq=False):
         if read.is_cached:
             listener.reads.reader.subscribe(read.topics)
         if read.options.max_stale_s:
-            read = self._read = read.at(listener.reads.reader.contact)
-        if read.near or (not read.results.index and read in listener.reads.first_reads):
-            self._response_in_task(may_block=self._may_block)
+            read = self._read = read.with_staleness_limit(listener.reads.reader.contact)
+        if read.near or (not read.results.index and read in listener.reads.read_history):
+            self._fall_back(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
             listener.batches[read.consistency].join(self)
         elif self.shared_read is not None and (encoded := listener.cached_response(read)):
@@ -53,20 +53,20 @@ class ViewRead(Struct, eq=False):
         else:
             self.serve_from_views(None)
 
-    def leave(self) -> None:
+    def cancel(self) -> None:
         """Stops waiting, without sending a response."""
         parked, self._parked = self._parked, None  # breaks a reference cycle, so that neither waits for the garbage collector
         if parked is not None:
-            parked.leave()
+            parked.cancel()
         loading, self._loading = self._loading, None
         if loading is not None:
             loading.cancel()
-        self._forget_permissions()
+        self._unwatch_permissions()
 
-    def _forget_permissions(self) -> None:
-        if self._forget is not None:
-            self._forget()
-            self._forget = None
+    def _unwatch_permissions(self) -> None:
+        if self._stop_listening is not None:
+            self._stop_listening()
+            self._stop_listening = None
 
     @property
     def is_parked(self) -> bool:
@@ -76,7 +76,7 @@ class ViewRead(Struct, eq=False):
     @property
     def shared_read(self) -> Read | None:
         """The read, if all requests for it get the same bytes; else None."""
-        return self._read if self._reply.connection is KEEPS and not self._may_block and self._permissions.is_current else None
+        return self._read if self._reply.connection is KEEP_ALIVE and not self._may_block and self._permissions.is_current else None
 
     def write(self, encoded: bytes) -> None:
         self._reply.write(encoded)
@@ -85,23 +85,23 @@ class ViewRead(Struct, eq=False):
         read, reads = self._read, self._reply.listener.reads
         if not isinstance(error, RostraError):
             self._reply.fail(error)
-        elif read.lookup.listing and is_for_size(error, read.consistency, reads.reader.contact):
-            self._response_in_task(may_block=self._may_block)
+        elif read.lookup.listing and may_be_size_error(error, read.consistency, reads.reader.contact):
+            self._fall_back(may_block=self._may_block)
         else:
             self._reply.send(reads.failed_response(error))
 
-    def reached(self, future: asyncio.Future[Barrier]) -> None:
+    def on_barrier(self, future: asyncio.Future[Barrier]) -> None:
         """Continues after a barrier that has failed, or if the request shares its response with no other."""
         if self._may_block:  # thousands may be waiting for one barrier
-            self._reply.listener.bursts.run(partial(self._go_on, future))
+            self._reply.listener.burst_limit.run(partial(self._continue_after_barrier, future))
         else:
-            self._go_on(future)
+            self._continue_after_barrier(future)
 
-    def _go_on(self, future: asyncio.Future[Barrier]) -> None:
+    def _continue_after_barrier(self, future: asyncio.Future[Barrier]) -> None:
         if self._reply.is_gone:
             return
         if future.cancelled():
-            self._response_in_task(may_block=self._may_block)
+            self._fall_back(may_block=self._may_block)
         elif isinstance(error := future.exception(), Exception):
             self.fail(error)
         else:
@@ -140,9 +140,9 @@ class ViewRead(Struct, eq=False):
     def _serve(self, reading: Reading | None) -> None:
         read = self._read
         # a blocking query must not wait for a time slice, because it would then stay in a task
-        can_go_on = can_park if self._may_block else has_turn
-        if reading is None or not is_quick(read, reading.views) or not can_go_on(read, reading.views):
-            self._response_in_task(may_block=self._may_block)
+        can_continue = can_park if self._may_block else has_turn
+        if reading is None or not is_quick(read, reading.views) or not can_continue(read, reading.views):
+            self._fall_back(may_block=self._may_block)
         elif self._may_block and not read.results.refresh(reading.views).is_due(read.options.index):
             self._park()
         else:
@@ -150,26 +150,26 @@ class ViewRead(Struct, eq=False):
 
     def _park(self) -> None:
         try:
-            self._parked = self._reply.listener.parking.park(self._read, self._due)
+            self._parked = self._reply.listener.parking.park(self._read, self._on_wake)
         except RostraError as error:
             self._reply.fail(error)
             return
         if self._permissions is not EVERYBODY:
-            self._forget = self._permissions.listen(self._permissions_changed)
+            self._stop_listening = self._permissions.listen(self._permissions_changed)
 
     def _permissions_changed(self) -> None:
         """Responds to a parked request with what the token may see now, or with an error."""
-        self.leave()
-        self._response_in_task(may_block=False)
+        self.cancel()
+        self._fall_back(may_block=False)
 
-    def _due(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
+    def _on_wake(self, reading: Reading | None, responses: dict[Read, bytes]) -> None:
         """Called when a parked request wakes. With a ``reading``, its response has changed. Without one, it has timed out, and the read
         starts again without blocking."""
         self._parked, self._may_block = None, False
-        self._forget_permissions()
+        self._unwatch_permissions()
         if reading is None:
             self.start()
-        elif self._reply.connection is KEEPS and (known := responses.get(self._read)):
+        elif self._reply.connection is KEEP_ALIVE and (known := responses.get(self._read)):
             self.write(known)
         else:
             self._send(reading, responses)
@@ -178,7 +178,7 @@ class ViewRead(Struct, eq=False):
         read, reply, listener = self._read, self._reply, self._reply.listener
         if not listener.reads.can_render_now(read, reading):
             reply.send_later(partial(listener.reads.render_in_slices, read, reading))
-        elif reply.connection is KEEPS:
+        elif reply.connection is KEEP_ALIVE:
             encoded = responses[read] = listener.reads.encoded_response(read, reading, listener.date.now(), listener.rules.headers)
             reply.write(encoded)
         else:
@@ -186,16 +186,16 @@ class ViewRead(Struct, eq=False):
 
 
 class KeyViewRead(ViewRead, eq=False):
-    """A repeated read of one key. Unless its view is up to date and has the key, ``_response_in_task`` queries the catalog as usual."""
+    """A repeated read of one key. Unless its view is up to date and has the key, ``_fall_back`` queries the catalog as usual."""
 
     def write(self, encoded: bytes) -> None:
         if encoded.startswith(b"HTTP/1.1 200"):
             self._reply.write(encoded)
         else:
-            self._response_in_task()
+            self._fall_back()
 
     def serve_from_views(self, barrier: Barrier | None) -> None:
-        self._response_in_task()
+        self._fall_back()
 
     def fail(self, error: Exception) -> None:
         self._reply.fail(error)

@@ -143,7 +143,7 @@ def build_http(
         callers=hub.callers,
         tokens=process.tokens,
         replica=replica,
-        unreached=lambda: "" if hub.upstream else str(hub.no_leader_error()),
+        unreachable_reason=lambda: "" if hub.upstream else str(hub.no_leader_error()),
         authorize=views.authorizer.authorize,
         default_token=lambda: process.tokens.for_requests if process.tokens is not None else "",
     )

@@ -28,7 +28,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.config import load
 from rostra.errors import RostraError
 from rostra.gateway.console.certificates import certificates
-from rostra.gateway.console.verdicts import of_certificates
+from rostra.gateway.console.verdicts import certificates_verdict
 
 NAMES = CertificateNames.of("dc1", "consul")
 KEY = make_key()
@@ -117,7 +117,7 @@ async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself()
         ended = Lifetime("tls.internal_rpc.cert_file", "node.pem", "CN=client", utc_now() - timedelta(hours=1), renewed_after)
         await ExpiryWatch(lambda: [ended], Gossip(), "gossip").check()
         member = Member("web", "10.0.0.1", 8301, found, MemberStatus.ALIVE, incarnation=1)
-        return of_certificates(certificates([member], utc_now().timestamp()), sees_all=True).advice
+        return certificates_verdict(certificates([member], utc_now().timestamp()), sees_all=True).advice
 
     assert [(await advice(each)).startswith("Replace the files") for each in (None, timedelta(hours=1))] == [True, False]
 

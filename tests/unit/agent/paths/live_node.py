@@ -16,7 +16,7 @@ from rostra.agent.compose.composition import compose
 from rostra.agent.directory import DataDirectory
 from rostra.common.model.identity import Identity
 from rostra.config import load
-from rostra.gateway.server.cycle import Cycle
+from rostra.gateway.server.cycle import RequestCycle
 from rostra.gateway.server.fast_path import FastPath
 from rostra.gateway.server.last_responses import LastResponses
 from rostra.gateway.server.view_reads import KeyViewRead
@@ -32,10 +32,10 @@ LAYOUTS = {"one process": ["gossip,consensus,catalog,local,gateway"], "separate"
 PATHS = {
     "request bytes": (FastPath, "response"),
     "last response": (LastResponses, "find"),
-    "small read": (Cycle, "_read_plainly"),
+    "small read": (RequestCycle, "_read_plainly"),
     "key view": (KeyViewRead, "write"),
-    "view": (Cycle, "_read_views"),
-    "task": (Cycle, "_answer"),
+    "view": (RequestCycle, "_read_views"),
+    "task": (RequestCycle, "_answer"),
 }
 """The entry of each path. A path may hand a request over, so the last one that was entered has answered."""
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from rostra.common.listener.rates import RateSettings
 from rostra.common.model.access import AccessKind, RemoveAccess
 from rostra.gateway.api.base.permissions import On
-from rostra.gateway.server.guard import DECIDED_LATER
+from rostra.gateway.server.guard import CHECKED_ELSEWHERE
 from tests.support.virtual_time import in_virtual_time
 
 from .model import Ask
@@ -64,7 +64,7 @@ async def test_both_ways_give_the_same_bytes(tmp_path, seed):
     rng = random.Random(seed)
     async with site_with(tmp_path, seed, 12) as site, site.agent("server") as quick, site.agent("server") as slow:
         slow._gateway.listener.memo._fast_path.decide = lambda *_: None
-        slow._gateway.listener.plain_reads.start = lambda *_: False
+        slow._gateway.listener.small_reads.start = lambda *_: False
         store = site.catalog.driver.state.store
         services, nodes = ["WEB", "none", *store.name_uses], ["none", *(node.name for node in store.nodes)]
         routes = [("kv", KEYS, OF_KEYS)] * 3 + [(each, nodes, OF_NAMES) for each in ("catalog/node", "health/node")]
@@ -113,7 +113,9 @@ async def test_no_read_needs_a_right_that_only_the_guard_checks(tmp_path):
             right for route in reads for right in (*route.permissions, *(route.permissions_if[1] if route.permissions_if else ()))
         ]
         assert len(reads) > 10
-        assert [each for each in permissions if not (each.hides or each.on is On.ELSEWHERE or each.resource in DECIDED_LATER)] == []
+        assert [
+            each for each in permissions if not (each.hides or each.on is On.BODY_OR_RECORD or each.resource in CHECKED_ELSEWHERE)
+        ] == []
 
 
 @pytest.mark.ci

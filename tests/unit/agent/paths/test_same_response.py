@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from rostra.common.model.consistency import Consistency
-from rostra.gateway.http.response import Date
+from rostra.gateway.http.response import DateHeader
 from tests.support.waiting import until
 
 from .live_node import LAYOUTS, PATHS, ROOT, live_node
@@ -48,8 +48,8 @@ UNREACHED = {"one process": "key view", "separate": "request bytes"}
 
 @pytest.fixture(autouse=True)
 def one_second(monkeypatch):
-    """Cached responses end with their ``Date``, which would hide an outdated one."""
-    monkeypatch.setattr(Date, "now", lambda _: b"one second")
+    """Cached responses end with their ``DateHeader``, which would hide an outdated one."""
+    monkeypatch.setattr(DateHeader, "now", lambda _: b"one second")
 
 
 def instance(node, service, status="passing", **more):
@@ -181,7 +181,7 @@ class Comparison:
 )
 async def test_each_path_responds_as_a_consistent_read_does(layout, is_whole, monkeypatch):
     rng = random.Random(int(os.environ.get("ROSTRA_FUZZ_SEED", "1")))
-    monkeypatch.setattr("rostra.gateway.api.operator.node_coordinates.KEPT_S", 0)  # on every path, "near" may lag by this time
+    monkeypatch.setattr("rostra.gateway.api.operator.node_coordinates.CACHE_S", 0)  # on every path, "near" may lag by this time
     async with live_node(layout, monkeypatch) as node, node.new_gateway() as client:
         session, policy, token = await fill(client)
         backup = (await client.ask("/v1/snapshot")).body
@@ -231,6 +231,6 @@ async def test_a_last_response_ends_with_its_source_its_permissions_and_its_seco
         assert (await reused(members), await reused(services)) == ([], {})
 
         assert await reused("/v1/status/leader")
-        monkeypatch.setattr(Date, "now", lambda _: b"the next")
+        monkeypatch.setattr(DateHeader, "now", lambda _: b"the next")
         await client.ask("/v1/status/leader", NARROW)
         assert node.path == "task"

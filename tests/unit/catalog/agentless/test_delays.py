@@ -16,7 +16,7 @@ from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Busy, NoLeader, NotFound, PermissionDenied
-from rostra.gateway.console.runners import of_agentless
+from rostra.gateway.console.runners import agentless_verdict
 from rostra.gateway.console.verdicts import State
 from rostra.v1.agentless_pb2 import ReportReplicaRequest, ReportReplicaResponse, SendHeartbeatRequest
 from tests.support.virtual_time import in_virtual_time
@@ -41,7 +41,7 @@ async def abandon(heartbeat):
 
 
 async def verdict(world):
-    return of_agentless((await world.console.count_unrun_checks(ReadOptions())).agentless)
+    return agentless_verdict((await world.console.count_unrun_checks(ReadOptions())).agentless)
 
 
 @in_virtual_time

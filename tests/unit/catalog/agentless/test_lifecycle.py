@@ -10,7 +10,7 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.virtual_nodes import virtual_node
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import Conflict, NotFound
-from rostra.gateway.console.runners import of_agentless
+from rostra.gateway.console.runners import agentless_verdict
 from rostra.gateway.console.verdicts import State
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING
 from rostra.v1.console_pb2 import ListInstancesRequest
@@ -38,7 +38,7 @@ def passing(leader):
 
 
 async def verdict(leader):
-    return of_agentless((await leader.console.count_unrun_checks(ReadOptions())).agentless)
+    return agentless_verdict((await leader.console.count_unrun_checks(ReadOptions())).agentless)
 
 
 @pytest.mark.parametrize("ttl_s", [30, 100])

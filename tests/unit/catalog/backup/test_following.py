@@ -17,7 +17,7 @@ from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation
 from rostra.common.model.admission import node_accessor
 from rostra.common.role_clients.secrets import SecretKind, SecretsClient
 from rostra.errors import BadRequest, Conflict
-from rostra.gateway.console.backups import of_backups
+from rostra.gateway.console.backups import backups_verdict
 
 from ..admission.rotating import admitted, reports, world  # noqa: F401 (a fixture)
 from ..conftest import IDENTITY
@@ -32,7 +32,7 @@ class SecureServer(Server):
 
     async def verdict(self):
         shown = member(IDENTITY.name, server=True, backup=self.schedule.report.tag_value)
-        return of_backups([shown], self.now, await self.secrets.recovery_mark())
+        return backups_verdict([shown], self.now, await self.secrets.recovery_mark())
 
     def newest(self):
         """The secrets and the accessor IDs in the file with the latest time."""

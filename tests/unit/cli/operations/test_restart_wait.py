@@ -19,11 +19,11 @@ def cluster(count=3, *, expected=3, tolerance=1, in_gossip=(), **of_last):
     servers = [AutopilotServer(f"id-{n}", f"s{n}", "", "alive", "", n == 1, True, 0, 2, 9, True, 0) for n in range(1, count + 1)]
     servers[-1] = replace(servers[-1], **of_last)
     state = AutopilotState(AutopilotConfiguration(min_quorum=expected), servers, tolerance)
-    return {**by_autopilot(state, in_gossip=in_gossip), "members_known": True, "hidden": []}
+    return {**by_autopilot(state, gossip_servers=in_gossip), "members_known": True, "hidden": []}
 
 
 WELL = cluster()
-NO_LEADER = {**by_gossip([], is_led=False, shows_servers=True), "members_known": True, "hidden": []}
+NO_LEADER = {**by_gossip([], has_leader=False, shows_servers=True), "members_known": True, "hidden": []}
 FAULTS = {
     "s3: its catalog does not run.": cluster(healthy=False, reason="its catalog does not run"),
     "s5: gossip has lost it.": cluster(5, healthy=False, serf_status="failed"),

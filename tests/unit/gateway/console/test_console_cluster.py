@@ -49,7 +49,7 @@ def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():
 
 def test_without_a_leader_gossip_says_which_servers_are_alive():
     servers = [member("s1"), member("s2", MemberStatus.FAILED), member("s3", MemberStatus.FAILED), member("s4", MemberStatus.LEFT)]
-    found = by_gossip(servers, is_led=False, shows_servers=True)
+    found = by_gossip(servers, has_leader=False, shows_servers=True)
     assert (found["state"], found["can_lose"], found["voters"]) == ("critical", 0, 3)
     assert found["text"] == "No leader is known here, so nothing can be written. Alive: 1 of 3 servers. Needed: 2."
     assert found["reasons"] == ["s2: gossip has lost it", "s3: gossip has lost it"]
@@ -78,14 +78,14 @@ async def test_the_cluster_is_unknown_while_autopilot_does_not_answer(world):
 
 def test_living_servers_are_no_proof_that_one_may_fail():
     servers = [member("s1"), member("s2"), member("s3")]
-    assert by_gossip(servers, is_led=True, shows_servers=True)["can_lose"] == 0
-    assert by_gossip([*servers, member("s4", MemberStatus.FAILED)], is_led=True, shows_servers=True)["state"] == "warning"
+    assert by_gossip(servers, has_leader=True, shows_servers=True)["can_lose"] == 0
+    assert by_gossip([*servers, member("s4", MemberStatus.FAILED)], has_leader=True, shows_servers=True)["state"] == "warning"
 
 
 @pytest.mark.parametrize("is_led", [True, False])
 def test_a_token_that_may_not_see_the_servers_does_not_learn_which_are_alive(is_led):
     well, failed = ([member("s1"), member("s2", status)] for status in (MemberStatus.ALIVE, MemberStatus.FAILED))
-    assert by_gossip(well, is_led=is_led, shows_servers=False) == by_gossip(failed, is_led=is_led, shows_servers=False)
+    assert by_gossip(well, has_leader=is_led, shows_servers=False) == by_gossip(failed, has_leader=is_led, shows_servers=False)
 
 
 async def test_now_and_cluster_are_shown_while_gossip_does_not_answer(world):

@@ -10,9 +10,9 @@ import pytest
 
 from rostra.errors import NoLeader
 from rostra.gateway.console import pages
-from rostra.gateway.console.first import initial_request
+from rostra.gateway.console.initial_data import initial_request
 from rostra.gateway.console.pages import Console
-from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.browsers import BrowserPolicy
 from rostra.gateway.http.response import HttpResponse, StreamedResponse, json_response, text_response
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 
@@ -46,7 +46,7 @@ def test_each_page_begins_with_one_list(address: str, asked: str | None) -> None
 
 async def page_with(ask: Callable[[str, str], Awaitable[HttpResponse | None]]) -> str:
     settings = GatewaySettings(console=ConsoleSettings(enabled=True))
-    console = Console(settings, WebPages((), (), ()), ask, has_acl=False)
+    console = Console(settings, BrowserPolicy((), (), ()), ask, has_acl=False)
     response = await console.handle("GET", b"/ui/dc1/services", b"q=a", {})
     assert isinstance(response, StreamedResponse)
     return b"".join([part async for part in response.chunks]).decode()
@@ -86,5 +86,5 @@ async def endless(path: str, query: str) -> HttpResponse:
 async def test_without_an_answer_the_page_comes_all_the_same(
     ask: Callable[[str, str], Awaitable[HttpResponse | None]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pages, "FIRST_RESPONSE_S", 0.01)
+    monkeypatch.setattr(pages, "INITIAL_DATA_TIMEOUT_S", 0.01)
     assert 'id="first"' not in await page_with(ask)

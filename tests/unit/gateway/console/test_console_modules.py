@@ -7,7 +7,7 @@ import re
 import pytest
 
 from rostra.gateway.console.assets import STATIC
-from rostra.gateway.console.modules import joined
+from rostra.gateway.console.modules import bundle
 
 MODULES = {
     "main.js": 'import { go } from "./app.js";\n\ngo();\n',
@@ -20,7 +20,7 @@ MODULES = {
 
 
 def test_what_the_main_script_and_several_pages_import_is_there_once() -> None:
-    scripts = joined(MODULES)
+    scripts = bundle(MODULES)
     assert scripts["common.js"].splitlines() == [
         "globalThis.$pages = {};",
         "const $app = (() => {", "const SIZE = 1;", "async function go() {", "f(`${SIZE}`); // do", "}", "return { go };", "})();",
@@ -33,7 +33,7 @@ def test_what_the_main_script_and_several_pages_import_is_there_once() -> None:
 
 
 def test_a_page_has_the_rest() -> None:
-    assert joined(MODULES)["pages/a.js"].splitlines() == [
+    assert bundle(MODULES)["pages/a.js"].splitlines() == [
         "const { $both } = $modules;",
         "const $one = (() => {", "const one = 1;", "return { one };", "})();",
         "const $pages_a = (() => {", "const { Both: Two } = $both;", "const { one } = $one;", "", "const $default = [Two, one];",
@@ -43,18 +43,18 @@ def test_a_page_has_the_rest() -> None:
 
 
 def test_a_page_that_another_one_imports_is_there_once() -> None:
-    scripts = joined({**MODULES, "pages/c.js": 'import { two } from "./b.js";\n\nexport default two;\n'})
+    scripts = bundle({**MODULES, "pages/c.js": 'import { two } from "./b.js";\n\nexport default two;\n'})
     assert scripts["pages/b.js"] == "const { $pages_b } = $modules;\n$pages.b = $pages_b.$default;\n"
 
 
 def test_modules_that_import_each_other_cannot_be_joined() -> None:
     with pytest.raises(ValueError, match=r"import each other: .*one.js, app.js"):
-        joined({**MODULES, "app.js": 'import { one } from "./one.js";\n', "one.js": 'import { go } from "./app.js";\n'})
+        bundle({**MODULES, "app.js": 'import { one } from "./one.js";\n', "one.js": 'import { go } from "./app.js";\n'})
 
 
 def test_the_scripts_of_the_console_can_be_in_a_page() -> None:
     """An ``import`` or ``export`` inside a function would be an error of the whole script, and some texts would end its element."""
-    scripts = joined({path.relative_to(STATIC).as_posix(): path.read_text() for path in STATIC.rglob("*.js")})
+    scripts = bundle({path.relative_to(STATIC).as_posix(): path.read_text() for path in STATIC.rglob("*.js")})
     assert len(scripts) > 10
     for name, script in scripts.items():
         assert not re.search(r"^(?:import|export)\b|</script|<!--", script, re.MULTILINE | re.IGNORECASE), name

@@ -18,12 +18,12 @@ from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
 from rostra.gateway.console import status, verdicts
-from rostra.gateway.console.backups import needs_mark, of_backups
+from rostra.gateway.console.backups import backups_verdict, needs_mark
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip
 from rostra.gateway.console.dns import dns_service
-from rostra.gateway.console.runners import of_agentless
-from rostra.gateway.console.troubles import of_refusal
+from rostra.gateway.console.runners import agentless_verdict
+from rostra.gateway.console.troubles import rejection_verdict
 from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
 from rostra.v1.console_pb2 import AgentlessCounts
 from tests.support.virtual_time import in_virtual_time
@@ -40,23 +40,23 @@ def seen(cluster, hidden=()):
     [
         (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "of 3 servers tolerates 1 failure."),
         (seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))), "", "warning", "s3: gossip has lost"),
-        (seen(by_gossip([member("s1", MemberStatus.FAILED)], is_led=False, shows_servers=True)), "", "critical", "Start the servers"),
-        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "may not know all voters"),
-        (seen(by_gossip([], is_led=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
-        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "refused", "critical", "reaches no server: refused"),
-        (seen(by_gossip([member("s1")], is_led=True, shows_servers=True)), "", "unknown", "leader does not answer"),
-        (seen(by_gossip([member("s1")], is_led=True, shows_servers=False), ["operator"]), "", "unknown", "operator:read"),
+        (seen(by_gossip([member("s1", MemberStatus.FAILED)], has_leader=False, shows_servers=True)), "", "critical", "Start the servers"),
+        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "", "critical", "may not know all voters"),
+        (seen(by_gossip([], has_leader=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
+        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "refused", "critical", "reaches no server: refused"),
+        (seen(by_gossip([member("s1")], has_leader=True, shows_servers=True)), "", "unknown", "leader does not answer"),
+        (seen(by_gossip([member("s1")], has_leader=True, shows_servers=False), ["operator"]), "", "unknown", "operator:read"),
     ],
 )
 def test_servers(cluster, unreached, expected, said):
-    verdict = verdicts.of_servers(cluster, unreached)
+    verdict = verdicts.servers_verdict(cluster, unreached)
     assert (verdict.state, bool(verdict.advice)) == (expected, expected != "passing")
     assert said in verdict.text + verdict.advice
 
 
 def test_fewer_well_servers_than_a_write_needs_are_critical():
     full = [server(name, healthy=False, reason="its disk is full") for name in ("s2", "s3")]
-    verdict = verdicts.of_servers(seen(by_autopilot(state(*full))), "")
+    verdict = verdicts.servers_verdict(seen(by_autopilot(state(*full))), "")
     assert verdict.state == "critical"
     assert verdict.text.startswith("Too few servers are well: at most 1 of 3, and 2 are needed. Writes fail")
     assert ("s3: its disk is full" in verdict.text, "free space" in verdict.advice) == (True, True)
@@ -75,20 +75,20 @@ def test_fewer_well_servers_than_a_write_needs_are_critical():
 )
 def test_two_healthy_voters_are_too_few_if_more_are_expected(in_gossip, min_quorum, expected):
     found = replace(state(server("s2")), configuration=AutopilotConfiguration(min_quorum=min_quorum))
-    verdict = verdicts.of_servers(seen(by_autopilot(found, (), in_gossip)), "")
+    verdict = verdicts.servers_verdict(seen(by_autopilot(found, (), in_gossip)), "")
     assert (verdict.state, "-min-quorum=2" in verdict.advice, "force-leave" in verdict.advice) == (expected, expected == "warning", False)
 
 
 @pytest.mark.parametrize(("is_secure", "command"), [(False, "force-leave"), (True, "node remove")])
 def test_the_advice_for_a_lost_server_is_the_command_that_removes_it(is_secure, command):
     cluster = seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed"))))
-    assert verdicts.of_servers(cluster, "", is_secure=is_secure).advice.endswith(f"Remove a lost one: rostra {command} NAME.")
+    assert verdicts.servers_verdict(cluster, "", is_secure=is_secure).advice.endswith(f"Remove a lost one: rostra {command} NAME.")
 
 
 @pytest.mark.parametrize(("status", "expected"), [(MemberStatus.ALIVE, "warning"), (MemberStatus.LEFT, "passing")])
 def test_on_etcd_a_live_server_without_a_lease_is_unhealthy(status, expected):
     servers = [with_tags("s1", engine="etcd", port="8300"), with_tags("s2", status, engine="etcd", port="8300")]
-    verdict = verdicts.of_servers(seen(by_autopilot(state(), (), servers)), "")
+    verdict = verdicts.servers_verdict(seen(by_autopilot(state(), (), servers)), "")
     assert verdict.state == expected
     assert ("s2: its consensus is down" if expected == "warning" else "There is one server") in verdict.text
 
@@ -102,7 +102,7 @@ def test_a_server_that_does_not_vote_yet_does_not_count():
 def test_on_etcd_one_server_is_enough_and_the_advice_names_etcd(is_led, unreached):
     servers = [with_tags("s1", engine="etcd", port="8300"), member("s2")]
     assert by_autopilot(state(server("s2"), spare=1), (), servers)["text"] == "The cluster of 2 servers tolerates 1 failure."
-    advice = verdicts.of_servers(seen(by_gossip(servers, is_led=is_led, shows_servers=True)), unreached).advice
+    advice = verdicts.servers_verdict(seen(by_gossip(servers, has_leader=is_led, shows_servers=True)), unreached).advice
     assert ("etcd" in advice, "each other" in advice) == (True, False)
 
 
@@ -123,7 +123,7 @@ def test_a_trouble_outweighs_good_news_about_its_subject_and_joins_bad_news():
     ],
 )
 def test_certificates(members, sees_all, expected, said):
-    verdict = verdicts.of_certificates(certificates(members, 100), sees_all=sees_all)
+    verdict = verdicts.certificates_verdict(certificates(members, 100), sees_all=sees_all)
     assert verdict.state == expected
     assert said in verdict.text + verdict.advice
 
@@ -150,7 +150,7 @@ def backing_up(*tags, last=MemberStatus.ALIVE):
     ],
 )
 def test_backups(servers, expected, said):
-    verdict = of_backups(servers, 10_000, RecoveryMark())
+    verdict = backups_verdict(servers, 10_000, RecoveryMark())
     assert verdict.state == expected
     assert said in verdict.text
 
@@ -179,7 +179,7 @@ OPEN = {"backup": f"3600:9000:ok:has=,{KEY}", "seal": KEY[-8:]}
 )
 def test_backups_pass_only_with_the_present_secrets_and_one_key(tags, mark, expected, said):
     servers = [with_tags(f"s{number}", **{"build": "0.5.0", **each}) for number, each in enumerate(tags)]
-    verdict = of_backups(servers, 10_000, (mark and RecoveryMark(mark, KEY)) if needs_mark(servers) else RecoveryMark())
+    verdict = backups_verdict(servers, 10_000, (mark and RecoveryMark(mark, KEY)) if needs_mark(servers) else RecoveryMark())
     assert verdict.state == expected
     assert said in verdict.text
 
@@ -208,7 +208,7 @@ DNS = token(Rule(Resource.NODE, "", True, Level.READ), Rule(Resource.SERVICE, "w
     ],
 )
 def test_access_control(agent, dns, report_only, expected, said):
-    verdict = verdicts.of_access("n1", "dc1", agent, dns, report_only=report_only, denies=True)
+    verdict = verdicts.access_verdict("n1", "dc1", agent, dns, report_only=report_only, denies=True)
     assert verdict.state == expected
     assert said in verdict.text + verdict.advice
 
@@ -227,7 +227,7 @@ def test_access_control(agent, dns, report_only, expected, said):
 )
 def test_disk(free_mb, total_mb, inodes, expected):
     disk = {"path": "data", "free": free_mb * MB, "total": total_mb * MB, "inodesTotal": 1000, "inodesFree": inodes}
-    assert verdicts.of_disk(disk).state == expected
+    assert verdicts.disk_verdict(disk).state == expected
 
 
 async def test_what_cannot_be_asked_is_unknown_and_the_rest_is_shown(world):
@@ -249,7 +249,7 @@ async def test_checks_that_no_server_has_counted_are_unknown(world):
 
 @in_virtual_time
 async def test_what_hangs_is_unknown():
-    assert (await status._in_time(asyncio.Event().wait())).state == "unknown"
+    assert (await status._with_timeout(asyncio.Event().wait())).state == "unknown"
 
 
 async def test_the_status_is_not_that_of_another_datacenter(world):
@@ -273,7 +273,7 @@ def process(name, state="running"):
     ],
 )
 def test_services(processes, expected, dns):
-    assert (verdicts.of_services(processes).state, dns_service(processes)) == (expected, dns)
+    assert (verdicts.services_verdict(processes).state, dns_service(processes)) == (expected, dns)
 
 
 LATE_AND_FULL = {"heartbeats": {"delay_ms": 2000}, "reached_limit": "agentless.max_instances", "unconfirmed_instances": 1}
@@ -284,17 +284,22 @@ BAD_BACKUPS = [{"backup": "3600:9000:failing"}, {"backup": "3600:9000:ok:kept"},
     ("verdict", "problems"),
     [
         (
-            of_agentless(AgentlessCounts(gateways="GATEWAY_PRESENCE_MISSING", **LATE_AND_FULL)),
+            agentless_verdict(AgentlessCounts(gateways="GATEWAY_PRESENCE_MISSING", **LATE_AND_FULL)),
             ["No gateway replica", "2.0 s late", "max_instances", "held back"],
         ),
         (
-            of_backups([with_tags(f"s{n}", build="0.5.0", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)),
+            backups_verdict(
+                [with_tags(f"s{n}", build="0.5.0", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)
+            ),
             ["overdue on s0", "deleted by s1", "yet on s2", "different keys"],
         ),
-        (verdicts.of_services([process("dns", "down"), process("catalog", "waiting")]), ["dns is down", "catalog is waiting"]),
-        (verdicts.of_disk({"path": "d", "free": MB, "total": 900 * MB, "inodesTotal": 9, "inodesFree": 1}), ["more files", "Only 1 MB"]),
+        (verdicts.services_verdict([process("dns", "down"), process("catalog", "waiting")]), ["dns is down", "catalog is waiting"]),
         (
-            of_refusal([replace(process("gossip"), troubles=(Trouble("log_lost"), Trouble("wrong_service")))]),
+            verdicts.disk_verdict({"path": "d", "free": MB, "total": 900 * MB, "inodesTotal": 9, "inodesFree": 1}),
+            ["more files", "Only 1 MB"],
+        ),
+        (
+            rejection_verdict([replace(process("gossip"), troubles=(Trouble("log_lost"), Trouble("wrong_service")))]),
             [KINDS["log_lost"].text, KINDS["wrong_service"].text],
         ),
     ],
@@ -329,7 +334,7 @@ def voter(name, problem="", *, is_missing=False):
     ],
 )
 def test_without_a_leader_consensus_counts_and_not_gossip(election, text, advice):
-    verdict = verdicts.of_servers(seen(by_consensus(election, (), [member("s1")])), "No cluster leader")
+    verdict = verdicts.servers_verdict(seen(by_consensus(election, (), [member("s1")])), "No cluster leader")
     assert (verdict.state, text in verdict.text, advice in verdict.advice) == ("critical", True, True), verdict
 
 
@@ -351,4 +356,4 @@ def test_without_operator_read_only_the_missing_voters_are_named(election, text)
 )
 def test_sync_is_unknown_before_the_first_one(is_caught_up, waits_for, is_unknown):
     processes = [replace(process("local", "waiting"), reason=f"not ready: {waits_for}")]
-    assert (verdicts.of_first_sync(processes, is_caught_up=is_caught_up) is not None) == is_unknown
+    assert (verdicts.first_sync_verdict(processes, is_caught_up=is_caught_up) is not None) == is_unknown

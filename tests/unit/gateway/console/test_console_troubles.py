@@ -9,7 +9,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, trouble_tag, troubles_in
 from rostra.gateway.console import verdicts
-from rostra.gateway.console.troubles import WELL, Sight, of_refusal, of_troubles
+from rostra.gateway.console.troubles import HEALTHY_TEXTS, Observations, rejection_verdict, trouble_verdicts
 
 from .servers import member, with_tags
 
@@ -18,7 +18,7 @@ ROOT = Path(__file__).parents[4]
 
 def judged(*own, members=(), hidden=(), lack=None):
     processes = [NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)]
-    return of_troubles(Sight("here", processes, members, lambda name: name not in hidden, lack))
+    return trouble_verdicts(Observations("here", processes, members, lambda name: name not in hidden, lack))
 
 
 def not_passing(found):
@@ -39,7 +39,7 @@ def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name)
 
 def test_only_a_refusal_of_the_node_is_told_without_permissions_and_only_in_fixed_words():
     def told(*own):
-        return of_refusal([NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)])
+        return rejection_verdict([NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)])
 
     assert told(Trouble("name_taken")) is None
     assert told(Trouble("no_member", details="The folder is /secret.")).text == KINDS["no_member"].text
@@ -50,7 +50,7 @@ def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console()
     rows = re.findall(r"(?m)^\| `(\w+)` \| `(\w+)`, (\w+) \|", guide)
     assert rows == [(name, kind.subject, "critical" if kind.is_critical else "warning") for name, kind in KINDS.items()]
     words = (ROOT / "gateway/rostra/gateway/console/static/words.js").read_text()
-    assert all(f'"status.{subject}"' in words for subject in WELL)
+    assert all(f'"status.{subject}"' in words for subject in HEALTHY_TEXTS)
 
 
 def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
@@ -84,8 +84,8 @@ def test_a_kind_that_this_version_does_not_know_is_not_well(value):
 
 
 def test_what_could_not_be_seen_is_unknown_but_hides_no_trouble():
-    found = judged(Trouble("clock_off"), lack=verdicts.unanswered("gossip does not answer"))
-    assert not_passing(found) == dict.fromkeys(WELL, "unknown") | {"clock": "warning"}
+    found = judged(Trouble("clock_off"), lack=verdicts.query_failed("gossip does not answer"))
+    assert not_passing(found) == dict.fromkeys(HEALTHY_TEXTS, "unknown") | {"clock": "warning"}
 
 
 def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():

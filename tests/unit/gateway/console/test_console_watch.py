@@ -333,7 +333,7 @@ async def test_a_client_that_stops_reading_does_not_hold_the_others(world):
 
 @pytest.mark.ci
 async def test_a_client_that_never_reads_is_given_up(monkeypatch):
-    monkeypatch.setattr("rostra.gateway.server.listener.SWEEP_S", 3600.0)  # only the test sweeps
+    monkeypatch.setattr("rostra.gateway.server.listener.SWEEP_INTERVAL_S", 3600.0)  # only the test sweeps
     world = World()
     await world.start(GatewaySettings(limits=Limits(write_timeout_s=0.0, write_buffer_bytes=1024)))
     connection = await world.connect()

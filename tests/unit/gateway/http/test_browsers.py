@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.browsers import BrowserPolicy
 from rostra.gateway.settings import GatewaySettings, Limits
 
 from ..conftest import World
 
-PAGES = WebPages(["https://ops.example", "http://wiki.example:8080"], ["n1.corp.example"], ["consul.", ""])
+PAGES = BrowserPolicy(["https://ops.example", "http://wiki.example:8080"], ["n1.corp.example"], ["consul.", ""])
 BROWSER = {"accept-language": "en"}
 AGENT = "127.0.0.1:8500"
 

@@ -7,7 +7,7 @@ import pytest
 from rostra.common.access.caller import ReportingCaller
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, Topic, TopicKind
-from rostra.gateway.reads.anonymous import need_headers, token_need
+from rostra.gateway.reads.anonymous import token_need, token_need_headers
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
 from rostra.views.view import View
 from tests.unit.views.access.known_tokens import callers_of
@@ -24,7 +24,7 @@ async def permissions_of(secret, rules):
 def is_marked(permissions, topic, *, hides=False, has_filter=False):
     view = View(topic)
     view.hides = hides
-    return bool(need_headers(token_need(permissions, (topic,), has_filter=has_filter), (view,)))
+    return bool(token_need_headers(token_need(permissions, (topic,), has_filter=has_filter), (view,)))
 
 
 @pytest.mark.parametrize("topic", [WEB, SERVICES, NODES, ANY_CHECKS, SHOP], ids=lambda topic: topic.kind.name)

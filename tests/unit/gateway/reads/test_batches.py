@@ -8,7 +8,7 @@ from typing import Any, cast
 import pytest
 
 from rostra.common.model.consistency import Consistency
-from rostra.gateway.reads.batches import Batch
+from rostra.gateway.reads.batches import ReadBatch
 from rostra.views.barriers import Barrier
 from tests.support.waiting import until
 
@@ -44,7 +44,7 @@ class Cycle:
     def serve_from_views(self, barrier: Barrier) -> None:
         self.got.append(barrier)
 
-    def reached(self, future) -> None:
+    def on_barrier(self, future) -> None:
         self.got.append("continues")
 
     def fail(self, error: Exception) -> None:
@@ -57,7 +57,7 @@ class Bench:
     def __init__(self, *, knows: bool = True) -> None:
         self.reader = Reader(knows=knows)
         self.encoded: list[str] = []
-        self.batch = Batch(cast("Any", self.reader), cast("Any", self.cached_response), Consistency.DEFAULT)
+        self.batch = ReadBatch(cast("Any", self.reader), cast("Any", self.cached_response), Consistency.DEFAULT)
 
     def cached_response(self, read: str, barrier: Barrier) -> bytes:
         self.encoded.append(read)

@@ -87,7 +87,7 @@ class Gateway:
         if name == "services":
             response = await prepared
         else:
-            response = await (self.reads.without_views if without_views else self.reads.serve)(prepared)
+            response = await (self.reads.serve_without_views if without_views else self.reads.serve)(prepared)
         is_streamed = isinstance(response, StreamedResponse)
         body = b"".join([chunk async for chunk in response.chunks]) if is_streamed else response.body
         return SimpleNamespace(
@@ -104,7 +104,7 @@ def small_parts(monkeypatch):
     monkeypatch.setattr(topic_walks, "COPIES_PER_JOIN", 1000)
     monkeypatch.setattr(pages, "PAGE_RECORDS", 3)
     monkeypatch.setattr(topic_lists, "MAX_PART_ENTRIES", 3)
-    monkeypatch.setattr(large_lists, "PIECE_BYTES", 100)
+    monkeypatch.setattr(large_lists, "CHUNK_BYTES", 100)
 
 
 @pytest.fixture
@@ -322,7 +322,7 @@ async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tig
         raise Unsupported("Method not found!")
 
     monkeypatch.setattr(topic_lists, "_selection", unknown)
-    monkeypatch.setattr(endpoints, "MANY_SERVICES", 5)
+    monkeypatch.setattr(endpoints, "MAX_WATCHED_SERVICES", 5)
     assert b"db4" in (await roomy.get("services/", "node-meta=zone:0")).body
     assert [(await gateway.get("nodes/")).status for gateway in (roomy, tight)] == [200, 429]
 
@@ -349,7 +349,7 @@ async def test_no_turn_grows_with_the_list(catalog, tight, monkeypatch, path):
 async def test_a_long_list_of_a_view_is_indented_in_parts(world, monkeypatch, query):
     world.hub.apply_all([instance(number) for number in range(6)])
     whole = await world.get(f"/v1/health/service/web?{query}")
-    monkeypatch.setattr(large_lists, "INDENT_BYTES", 100)
+    monkeypatch.setattr(large_lists, "MAX_INDENT_BYTES", 100)
     monkeypatch.setattr(large_lists, "PART_ROWS", 1)
     parts = await world.get(f"/v1/health/service/web?{query}&consistent")
     assert (parts.body, parts.index, parts.headers["transfer-encoding"]) == (whole.body, whole.index, "chunked")
@@ -400,10 +400,10 @@ async def test_a_stale_filter_on_many_instances_is_served_without_a_catalog_if_i
     async def no_server(*_, **__):
         raise Unavailable("no server")
 
-    monkeypatch.setattr(endpoints, "MANY_INSTANCES", 5)
+    monkeypatch.setattr(endpoints, "MAX_WATCHED_INSTANCES", 5)
     query, expected = "stale&filter=Node==n4", b'{"db4":["all","t0"],"web":["all","t0"]}'
     assert [(await each.get("services/", query)).body for each in (roomy, tight)] == [expected, expected]
     monkeypatch.setattr(TopicListClient, "list", no_server)
     assert (await roomy.get("services/", query)).body == expected
-    monkeypatch.setattr(endpoints, "MANY_STALE_INSTANCES", 5)
+    monkeypatch.setattr(endpoints, "MAX_WATCHED_INSTANCES_STALE", 5)
     assert (await roomy.get("services/", query)).status == 500

@@ -22,7 +22,7 @@ def register(world, name, zone="dmz", port=0):
     [("near=_agent", False, True), ("near=_agent", True, False), ("near=_agent", True, True), ("pretty", True, False)],
 )
 async def test_the_index_of_a_list_that_is_rendered_in_slices_names_its_body(world, monkeypatch, query, is_large, has_rival):
-    index_of_port, rows = [register(world, "web")], slices.Slices.rows
+    index_of_port, rows = [register(world, "web")], slices.SlicedRenderer.rows
 
     async def rows_during_a_change(self, read, views):
         index_of_port.append(register(world, "web", port=len(index_of_port)))
@@ -30,10 +30,10 @@ async def test_the_index_of_a_list_that_is_rendered_in_slices_names_its_body(wor
             read.results.refresh(world.hub.peek(read.topics).views)
         return await rows(self, read, views)
 
-    monkeypatch.setattr(slices.Slices, "rows", rows_during_a_change)
+    monkeypatch.setattr(slices.SlicedRenderer, "rows", rows_during_a_change)
     if is_large:
-        monkeypatch.setattr(slices, "LARGE", 0)
-        monkeypatch.setattr(large_lists, "INDENT_BYTES", 0)
+        monkeypatch.setattr(slices, "MAX_UNSLICED_ENTRIES", 0)
+        monkeypatch.setattr(large_lists, "MAX_INDENT_BYTES", 0)
     response = await world.get(f"/v1/health/service/web?index=1000&wait=1ms&{query}")
     assert len(index_of_port) > 1
     assert response.index == index_of_port[response.json[0]["Service"]["Port"]]

@@ -40,7 +40,7 @@ def test_the_first_answer_takes_the_index_of_its_views() -> None:
 
 def test_an_answer_that_is_older_than_its_views_has_both_indexes() -> None:
     view = view_at(1000)
-    results = ResultSet(rendered, since=lambda views: sum(entry.index for entry in views[0].entries())).refresh((view,))
+    results = ResultSet(rendered, earlier_index=lambda views: sum(entry.index for entry in views[0].entries())).refresh((view,))
     view.load("cluster", 1005, [node("a", 21)])
     assert (results.refresh((view,)).index, results.is_due(21)) == (21, False)
     assert (results.is_due(1000), results.index) == (True, 1005), "a client of this log sees no index fall"
@@ -176,13 +176,13 @@ def test_no_more_bytes_are_kept_than_that_however_many_answers_there_are() -> No
     body = as_json((view,))
     sets = ResultSets(max_bytes=5 * len(body))
     responses = [sets.get(key, as_json).refresh((view,)) for key in range(50)]
-    assert sum(each.kept_bytes for each in responses) <= sets.max_bytes
+    assert sum(each.cached_bytes for each in responses) <= sets.max_bytes
     assert [each.refresh((view,)).body for each in responses] == [body] * 50
     for each in responses:
         each.refresh((view,)).formatted_body(True)
-        each.keep_compressed(False, body)
-        each.keep((False, False, False, 0), EncodedResponse(body, b"", Contact()))
-    assert sum(each.kept_bytes for each in responses) <= sets.max_bytes
+        each.cache_compressed(False, body)
+        each.cache_response((False, False, False, 0), EncodedResponse(body, b"", Contact()))
+    assert sum(each.cached_bytes for each in responses) <= sets.max_bytes
 
 
 def test_who_waits_for_an_answer_whose_bytes_were_dropped_sleeps_until_it_changes() -> None:
@@ -240,7 +240,7 @@ def test_equal_answers_of_different_reads_are_kept_once() -> None:
     one, other, different = (sets.get(key, lambda _, key=key: key[:1] * 10_000) for key in (b"a1", b"a2", b"b"))
     for results in (one, other, different):
         results.refresh((view,))
-        results.keep((False, False, False, 1), EncodedResponse(b"head" + results.body, b"date", Contact()))
+        results.cache_response((False, False, False, 1), EncodedResponse(b"head" + results.body, b"date", Contact()))
     assert one.body is other.body
     assert len({id(response.encoded) for results in (one, other) for response in results.encoded_responses.values()}) == 1
     assert different.body == b"b" * 10_000

@@ -19,7 +19,7 @@ from ..server.dialects import by_steps
 
 pytestmark = pytest.mark.ci
 
-NODES = slices.LARGE * 2
+NODES = slices.MAX_UNSLICED_ENTRIES * 2
 
 
 @pytest.fixture
@@ -67,7 +67,7 @@ async def test_answers_in_slices_are_those_of_one_go(large: World, knows: bool, 
     for query in queries:
         connection.send("GET", query)
         fast.append((await connection.receive()).body)
-    monkeypatch.setattr(slices, "LARGE", 10**9)
+    monkeypatch.setattr(slices, "MAX_UNSLICED_ENTRIES", 10**9)
     in_one_go = [await by_steps(large.role.listener, query) for query in queries]
     assert in_slices == in_one_go
     assert fast == [response.partition(b"\r\n\r\n")[2] for response in in_one_go]

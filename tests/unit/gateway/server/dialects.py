@@ -14,7 +14,7 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.errors import RostraError
 from rostra.gateway.http.compression import compressed
 from rostra.gateway.http.heads import CONTINUE
-from rostra.gateway.http.response import KEEPS, KEEPS_OLD, HttpResponse, encode, error_response
+from rostra.gateway.http.response import KEEP_ALIVE, KEEP_ALIVE_HTTP10, HttpResponse, encode, error_response
 from rostra.gateway.server.listener import HttpListener
 
 from ..conftest import World
@@ -70,7 +70,7 @@ class Dialect:
     headers: tuple[tuple[str, str], ...] = ()
     body: bytes = b""
     before: bytes = b""
-    connection: bytes = KEEPS
+    connection: bytes = KEEP_ALIVE
 
     def says(self, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
         lines = [self.line.format(method=method, target=target), *(f"{name}: {value}" for name, value in (*headers, *self.headers))]
@@ -82,7 +82,7 @@ DIALECTS = [
     Dialect(),
     Dialect("{method} http://elsewhere:99{target} HTTP/1.1"),
     Dialect("\r\n{method} {target} HTTP/1.1"),
-    Dialect("{method} {target} HTTP/1.0", (("Connection", "Keep-Alive"),), connection=KEEPS_OLD),
+    Dialect("{method} {target} HTTP/1.0", (("Connection", "Keep-Alive"),), connection=KEEP_ALIVE_HTTP10),
     Dialect(headers=(("Connection", "keep-alive"),)),
     Dialect(headers=(("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors"))),
     Dialect(headers=(("X-Consul-Namespace", "x"),)),
@@ -92,7 +92,7 @@ DIALECTS = [
     Dialect(headers=(("Transfer-Encoding", "Chunked"),), body=CHUNKS),
     Dialect(headers=(("Transfer-Encoding", "chunked"), ("Expect", "100-continue")), body=CHUNKS, before=CONTINUE),
     Dialect("{method} {target} HTTP/1.0", (("Connection", "keep-alive"), ("Content-Length", "2"), ("Expect", "100-continue")), b"{}",
-            connection=KEEPS_OLD),
+            connection=KEEP_ALIVE_HTTP10),
 ]  # fmt: skip
 
 
@@ -124,7 +124,7 @@ async def by_steps(
     method: str = "GET",
     headers: Sequence[tuple[str, str]] = (("host", "test"),),
     body: bytes = b"",
-    connection: bytes = KEEPS,
+    connection: bytes = KEEP_ALIVE,
 ) -> bytes:
     """What the steps answer without a connection and without any shortcut, encoded."""
     head = listener.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from rostra.gateway.server.listener import QUERIES_IN_A_TURN
+from rostra.gateway.server.listener import QUERIES_PER_ITERATION
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import Limits
 from tests.support.waiting import until
@@ -30,7 +30,7 @@ def statuses(protocol: HttpProtocol) -> list[int]:
 
 
 async def test_other_requests_pass_a_burst_and_each_connection_keeps_its_order(world: World) -> None:
-    *burst, pipelining, gone = (sending(world, WATCH) for _ in range(10 * QUERIES_IN_A_TURN))
+    *burst, pipelining, gone = (sending(world, WATCH) for _ in range(10 * QUERIES_PER_ITERATION))
     other = sending(world, b"GET /v1/nothing HTTP/1.1\r\nHost: localhost\r\n\r\n")
     pipelining.data_received(OTHER)
     gone.connection_lost(None)
@@ -50,7 +50,7 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
     protocol, slots = sending(world, watch), world.role.listener.reads.query_slots
     await until(lambda: slots.taken == 1)
     assert protocol._current is not None
-    assert protocol._current.has_no_end, "it is parked, and not a task"
+    assert protocol._current.may_run_indefinitely, "it is parked, and not a task"
     protocol.connection_lost(None)
     assert slots.taken == 0
 
@@ -58,8 +58,8 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
 @pytest.mark.ci
 async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: World) -> None:
     world.role.listener.limits = Limits(idle_timeout_s=10.0)
-    burst = [sending(world, WATCH) for _ in range(3 * QUERIES_IN_A_TURN)]
-    for each in burst[QUERIES_IN_A_TURN:]:
+    burst = [sending(world, WATCH) for _ in range(3 * QUERIES_PER_ITERATION)]
+    for each in burst[QUERIES_PER_ITERATION:]:
         for now in (1.0, 100.0, 200.0):
             each.sweep(now)
         each.transport.close.assert_not_called()
@@ -98,7 +98,9 @@ async def test_a_request_that_is_not_read_because_of_earlier_ones_is_not_late(wo
 
 
 async def test_queries_get_an_answer_when_the_listener_closes_before_their_turn(world: World) -> None:
-    burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * QUERIES_IN_A_TURN)]
+    burst = [
+        sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * QUERIES_PER_ITERATION)
+    ]
     for each in burst:
         assert not each.finish()
         assert statuses(each) == [500]

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.common.model.catalog import Node, Registration, Service
 from rostra.common.model.consistency import Consistency
-from rostra.gateway.server.cycle import Cycle
+from rostra.gateway.server.cycle import RequestCycle
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from rostra.views.hub import Hub
 from tests.support.virtual_time import stopped_clock
@@ -33,7 +33,7 @@ async def client(world: World, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 @pytest.mark.parametrize("query", ["", "?stale", "?consistent&passing"])
 async def test_a_first_read_has_no_task_and_the_answer_of_a_view(client: World, query: str, monkeypatch: pytest.MonkeyPatch) -> None:
     index = await client.hub.catalog.role.writes.write(Registration(Node("n1", "10.0.0.1"), service=Service("web", "web")))
-    monkeypatch.setattr(Cycle, "serve_in_task", None)
+    monkeypatch.setattr(RequestCycle, "serve_in_task", None)
     with stopped_clock():  # the server is never too late
         first, *later = [await client.get(f"/v1/health/service/web{query}") for _ in range(4)]
     assert (first.status, first.index, [each["Node"]["Node"] for each in first.json]) == (200, index, ["n1"])

@@ -92,7 +92,7 @@ async def test_no_target_makes_it_fail(world: World, seed: int) -> None:
         query = "&".join(f"{name}={quote(rng.choice(values))}" for name in rng.sample(names, rng.randrange(4)))
         if "index=1" in query or "index=9" in query or "hash=" in query:
             query += "&wait=1ms"
-        connection.send("GET", f"{route.prefix}{tail}{route.ending}?{query}")
+        connection.send("GET", f"{route.prefix}{tail}{route.suffix}?{query}")
         response = await connection.receive()
         shows_health, refuses_ids = "health" in route.path, route.path.startswith(("/v1/session/info/", "/v1/query/{query}"))
         assert response.status < 500 or shows_health or refuses_ids, (route.path, tail, query, response.text)

@@ -38,7 +38,7 @@ TOO_LONG = {
 @pytest.mark.ci
 @pytest.mark.parametrize("refusal", TOO_LONG)
 async def test_a_long_list_is_refused_by_name_before_it_is_converted(world: World, refusal: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(bodies, "_decode_usual")
+    monkeypatch.delattr(bodies, "_decode_fast")
     path, body = TOO_LONG[refusal]
     response = await world.put(path, json.dumps(body))
     assert (response.status, response.text[: len(refusal)]) == (413, refusal)
@@ -53,7 +53,7 @@ async def test_the_longest_list_and_any_number_of_commas_in_a_text_are_taken(wor
 async def test_long_bodies_and_renderings_wait_for_their_turn_and_short_requests_do_not(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world.hub.apply_all([Registration(Node(f"n{number}", "10.0.0.1")) for number in range(2 * slices.SMALL)])
+    world.hub.apply_all([Registration(Node(f"n{number}", "10.0.0.1")) for number in range(2 * slices.SMALL_VIEW_ENTRIES)])
     rests = []
     with monkeypatch.context() as patch:  # the lane rests until the test ends that
         patch.setattr("rostra.common.loop.time_slices.OVERRUN_S", -1.0)
@@ -88,7 +88,7 @@ async def test_a_long_body_is_converted_within_its_slice(world: World, method: s
 
     monkeypatch.setattr("rostra.common.loop.time_slices.perf_counter", lambda: now)
     monkeypatch.setattr("rostra.common.loop.time_slices.MAX_REST_S", 0.0)
-    monkeypatch.setattr(bodies, "_decode_usual", convert)
+    monkeypatch.setattr(bodies, "_decode_fast", convert)
     connections = [await world.connect() for _ in range(20)]
     for connection in connections:
         connection.send(method, f"/v1/{path}", b"{}".ljust(2000))
@@ -141,7 +141,7 @@ async def test_a_long_transaction_is_sent_in_parts_with_the_same_bytes(world: Wo
     assert (parts.status, parts.headers["transfer-encoding"], len(parts.json["Results"])) == (200, "chunked", 31)
     connection.writer.write(f"PUT /v1/txn{query} HTTP/1.0\r\nContent-Length: {len(TREE)}\r\n\r\n{TREE}".encode())
     until_closed = (await connection.reader.read()).partition(b"\r\n\r\n")[2]
-    monkeypatch.setattr(transactions, "PIECE_BYTES", 10**9)
+    monkeypatch.setattr(transactions, "CHUNK_BYTES", 10**9)
     whole = await world.put(f"/v1/txn{query}", TREE)
     assert "content-length" in whole.headers
     assert parts.body == again.body == until_closed == whole.body

@@ -47,7 +47,7 @@ async def test_a_read_needs_no_task_whatever_language_it_accepts(world: World, h
     assert [world.answered_from(way) for way in ("view", "memo", "catalog")] == [1, 1, 1]
     connection.send("GET", f"/v1/catalog/nodes?index={index}", headers=headers)
     await until(lambda: world.blocked == 1)
-    assert world.role.listener.parking._lots
+    assert world.role.listener.parking._groups
 
 
 @pytest.mark.parametrize("target", [b"/v1/catalog/nodes", b"/v1/catalog/nodes?stale", b"/v1/kv/a"])
@@ -141,7 +141,7 @@ async def test_tokens_that_see_the_same_share_a_prepared_read_unless_it_checks_a
     def prepared(url: bytes, visible: str) -> object:
         head = router.head("GET", url, {})
         sets = dict.fromkeys(TopicKind, visible) | {TopicKind.KEYS: str(next(numbers))}
-        return router.prepare(head, head.request(b"", "").acting("secret", TokenPermissions(unrestricted(), sets)))
+        return router.prepare(head, head.request(b"", "").with_token("secret", TokenPermissions(unrestricted(), sets)))
 
     assert prepared(b"/v1/health/service/web", "a") is prepared(b"/v1/health/service/web", "a")
     assert [topic.visible_set for topic in prepared(b"/v1/health/service/web", "b").topics] == ["b"]

@@ -24,7 +24,7 @@ async def test_a_stop_waits_for_idle_connections_but_not_for_blocking_queries(mo
     if is_draining:
         world.role.drain()
     stopping = asyncio.create_task(world.role.stop())
-    await until(lambda: world.role.listener._awaited)
+    await until(lambda: world.role.listener._draining)
     idle.send("GET", "/v1/catalog/services")
     assert (await idle.receive()).status == 200
 

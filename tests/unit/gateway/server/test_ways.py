@@ -9,7 +9,7 @@ import random
 import pytest
 
 from rostra.common.model.keys import KeyOperation, KeyVerb
-from rostra.gateway.server.memo import MISSES, TRY_EVERY
+from rostra.gateway.server.memo import MAX_MISSES, TRY_EVERY
 
 from ..conftest import World
 from .dialects import DIALECTS, by_steps, expected, fill, random_target, read_responses
@@ -175,7 +175,7 @@ async def test_a_client_that_never_repeats_itself_hardly_uses_the_memo_until_it_
 
     for number in range(2 * TRY_EVERY):
         await ask(number)
-    assert len(world.role.listener.memo._headers) == MISSES + 1
+    assert len(world.role.listener.memo._headers) == MAX_MISSES + 1
     for _ in range(TRY_EVERY + 5):
         await ask(-1)
     assert world.answered_from("memo") == 5

@@ -16,16 +16,16 @@ from rostra.gateway.api.acl.invitations import InvitationEndpoints
 from rostra.gateway.api.acl.logins import LoginEndpoints
 from rostra.gateway.api.acl.nodes import NodeEndpoints
 from rostra.gateway.api.acl.templates import TemplateEndpoints
+from rostra.gateway.api.base.endpoint_group import EndpointContext
 from rostra.gateway.api.base.route import Route, Table
-from rostra.gateway.api.base.subject import Context
 
 
-def routes(context: Context, api: AccessClient, table: Table) -> list[Route]:
-    subjects = (
+def routes(context: EndpointContext, api: AccessClient, table: Table) -> list[Route]:
+    groups = (
         AclEndpoints(context, api),
         LoginEndpoints(context, api),
         InvitationEndpoints(context, api),
         NodeEndpoints(context, api),
         TemplateEndpoints(context, api),
     )
-    return [*(route for subject in subjects for route in subject.routes()), *AuthorizationEndpoints(context, api).routes(table)]
+    return [*(route for group in groups for route in group.routes()), *AuthorizationEndpoints(context, api).routes(table)]

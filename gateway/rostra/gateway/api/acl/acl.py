@@ -23,10 +23,10 @@ from rostra.errors import NotFound, PermissionDenied
 from rostra.gateway.api.acl import requests
 from rostra.gateway.api.acl.records import acl_record, expanded_record, replication_record, token_record
 from rostra.gateway.api.acl.requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, NO_PERMISSIONS
-from rostra.gateway.api.base.refusals import refused_as_in_consul
+from rostra.gateway.api.base.rejected_writes import refused_as_in_consul
 from rostra.gateway.api.base.route import TENANCY_CHECKS, Handler, Route
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
@@ -38,7 +38,7 @@ T = TypeVar("T")
 MAX_WARNINGS: Final = 10
 """Maximum number of warnings in a response."""
 ACL_NOT_FOUND: Final = "ACL not found"
-NAMES: Final = {
+ID_LABELS: Final = {
     AccessKind.POLICY: "policy ID",
     AccessKind.ROLE: "role ID",
     AccessKind.TOKEN: "token ID",
@@ -47,19 +47,19 @@ NAMES: Final = {
 }
 
 
-class AclSubject(Subject):
+class AclEndpointGroup(EndpointGroup):
     """Base class of the endpoints that exist only with access control."""
 
-    def __init__(self, context: Context, acl: AccessClient) -> None:
+    def __init__(self, context: EndpointContext, acl: AccessClient) -> None:
         super().__init__(context)
         self._acl = acl
 
     def _acl_client(self, request: Request) -> AccessClient:
         """Returns the ACL client for the datacenter that the request names."""
-        return self._acl.of(self._other(request))
+        return self._acl.of(self._remote_datacenter(request))
 
 
-class AclEndpoints(AclSubject):
+class AclEndpoints(AclEndpointGroup):
     """The endpoints for ACL records. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
@@ -67,8 +67,8 @@ class AclEndpoints(AclSubject):
         return [
             route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", self.bootstrap, NO_PERMISSIONS, body=BootstrapBody),
             route("GET", "/v1/acl/replication", "Shows the ACL replication status.", self.replication, NO_PERMISSIONS),
-            route("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.named, AccessKind.POLICY), ACL_READ),
-            route("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.named, AccessKind.ROLE), ACL_READ),
+            route("GET", "/v1/acl/policy/name/{name}", "Shows a policy by name.", partial(self.get_by_name, AccessKind.POLICY), ACL_READ),
+            route("GET", "/v1/acl/role/name/{name}", "Shows a role by name.", partial(self.get_by_name, AccessKind.ROLE), ACL_READ),
             *self._routes_of(AccessKind.TOKEN, "accessor", self.set_token, TokenBody, ("policy", "role", "authmethod", "servicename")),
             *self._routes_of(AccessKind.POLICY, "policy", self.set_policy, PolicyBody),
             *self._routes_of(AccessKind.ROLE, "role", self.set_role, RoleBody, ("policy",)),
@@ -139,12 +139,12 @@ class AclEndpoints(AclSubject):
     async def get(self, kind: AccessKind, request: Request) -> HttpResponse:
         if _is_own_token(kind, request):
             return await self.own_token(request)
-        record_id = _required(request.tail, NAMES[kind])
+        record_id = _required(request.tail, ID_LABELS[kind])
         if kind is AccessKind.TOKEN and is_set(request.parameters, "expanded"):
             return await self._expanded(request, record_id)
         return await self._show(request, kind, record_id)
 
-    async def named(self, kind: AccessKind, request: Request) -> HttpResponse:
+    async def get_by_name(self, kind: AccessKind, request: Request) -> HttpResponse:
         return await self._show(request, kind, "", _required(request.tail, f"{kind.name.lower()} Name"))
 
     async def list(self, kind: AccessKind, request: Request) -> HttpResponse:
@@ -165,7 +165,7 @@ class AclEndpoints(AclSubject):
 
     async def delete(self, kind: AccessKind, request: Request) -> HttpResponse:
         """Deletes a record. Returns ``true`` also for an unknown one."""
-        await refused_as_in_consul(self._acl_client(request).delete(kind, _required(request.tail, NAMES[kind])))
+        await refused_as_in_consul(self._acl_client(request).delete(kind, _required(request.tail, ID_LABELS[kind])))
         return self._json(request, True)
 
     async def _set(self, request: Request, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> HttpResponse:
@@ -175,8 +175,8 @@ class AclEndpoints(AclSubject):
             stored, warnings = await refused_as_in_consul(setting)
         except NotFound as error:
             raise HttpError(500, str(error)) from None
-        shown = [(b"X-Rostra-Warning", header_text(warning)) for warning in warnings[:MAX_WARNINGS]]
-        return self._json(request, acl_record(stored), shown)
+        warning_headers = [(b"X-Rostra-Warning", header_text(warning)) for warning in warnings[:MAX_WARNINGS]]
+        return self._json(request, acl_record(stored), warning_headers)
 
     async def _show(self, request: Request, kind: AccessKind, record_id: str, name: str = "") -> HttpResponse:
         options = self._read_options(request)

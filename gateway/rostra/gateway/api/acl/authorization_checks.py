@@ -19,8 +19,8 @@ from rostra.common.access.authorization_checks import (
 )
 from rostra.common.access.levels import UNNAMED
 from rostra.errors import BadRequest
-from rostra.gateway.api.acl.acl import AclSubject
-from rostra.gateway.api.acl.logins import DECODING
+from rostra.gateway.api.acl.acl import AclEndpointGroup
+from rostra.gateway.api.acl.logins import DECODE_ERROR_PREFIX
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS, On, Requirement
 from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.http.bodies import Body, decode_body
@@ -85,7 +85,7 @@ class PermissionCheck(Struct, frozen=True):
     permission: Requirement
 
 
-class AuthorizationEndpoints(AclSubject):
+class AuthorizationEndpoints(AclEndpointGroup):
     """The endpoints for authorization checks. The catalog makes the decisions."""
 
     def routes(self, table: Table) -> Sequence[Route]:
@@ -97,7 +97,7 @@ class AuthorizationEndpoints(AclSubject):
 
     async def authorize(self, request: Request) -> HttpResponse:
         """Runs the authorization checks in the body against the request's token."""
-        bodies = decode_body(request.body, list[QuestionBody], DECODING)
+        bodies = decode_body(request.body, list[QuestionBody], DECODE_ERROR_PREFIX)
         try:
             validate_check_count(len(bodies))
             checks = [parse_authorization_check(each.resource, each.access, each.segment) for each in bodies]
@@ -112,9 +112,9 @@ class AuthorizationEndpoints(AclSubject):
 
     async def explain(self, table: Table, request: Request) -> HttpResponse:
         """Explains what a token may do with a request. Naming another token by its accessor ID needs acl:read."""
-        wish = decode_body(request.body, ExplainBody, DECODING)
-        permissions = permissions_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, results = await self._acl_client(request).explain([permission.check for permission in permissions], wish.token)
+        body = decode_body(request.body, ExplainBody, DECODE_ERROR_PREFIX)
+        permissions = permissions_of(table, body.method.upper(), body.path, self._settings.node_name, body.names)
+        accessor_id, results = await self._acl_client(request).explain([permission.check for permission in permissions], body.token)
         decisions = [_decision(permission, result) for permission, result in zip(permissions, results, strict=True)]
         allowed = is_permitted(permissions, [result.allowed for result in results])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
@@ -137,8 +137,8 @@ def permissions_of(table: Table, method: str, target: str, node: str, names: Map
 
 def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str, names: Mapping[str, str]) -> Iterator[PermissionCheck]:
     for permission in permissions:
-        name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(permission.on, ("", True))
-        if permission.on is On.ELSEWHERE and names:
+        name, is_prefix = {On.PATH: (tail, False), On.PATH_PREFIX: (tail, True), On.AGENT: (node, False)}.get(permission.on, ("", True))
+        if permission.on is On.BODY_OR_RECORD and names:
             if permission.resource.value not in names:
                 continue
             name, is_prefix = names[permission.resource.value], False
@@ -149,11 +149,13 @@ def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str,
 
 def is_permitted(permissions: Sequence[PermissionCheck], allowed: Sequence[bool]) -> bool:
     """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it."""
-    either = [is_there for needed, is_there in zip(permissions, allowed, strict=True) if needed.permission.either]
+    alternatives = [is_granted for needed, is_granted in zip(permissions, allowed, strict=True) if needed.permission.is_alternative]
     others = [
-        is_there or needed.permission.hides for needed, is_there in zip(permissions, allowed, strict=True) if not needed.permission.either
+        is_granted or needed.permission.hides
+        for needed, is_granted in zip(permissions, allowed, strict=True)
+        if not needed.permission.is_alternative
     ]
-    return all(others) and (any(either) or not either)
+    return all(others) and (any(alternatives) or not alternatives)
 
 
 def _decision(needed: PermissionCheck, result: AuthorizationDecision) -> DecisionRecord:

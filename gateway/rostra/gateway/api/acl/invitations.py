@@ -11,7 +11,7 @@ from rostra.common.model.access import AccessKind, Invitation, Link, Token
 from rostra.common.model.access_rules import is_uuid
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, NotFound
-from rostra.gateway.api.acl.acl import AclSubject
+from rostra.gateway.api.acl.acl import AclEndpointGroup
 from rostra.gateway.api.acl.records import LinkRecord, format_time
 from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
@@ -49,7 +49,7 @@ class InvitationRecord(Struct, rename="pascal"):
     invitation: str | UnsetType = UNSET
 
 
-class InvitationEndpoints(AclSubject):
+class InvitationEndpoints(AclEndpointGroup):
     """The endpoints for invitations. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
@@ -58,18 +58,18 @@ class InvitationEndpoints(AclSubject):
                   body=InvitationBody),
             Route("GET", "/v1/acl/invitations", "Lists the invitations.", self.list, ACL_READ, ("dc",)),
             Route("DELETE", "/v1/acl/invitation/{invitation}", "Revokes an invitation.", self.revoke, ACL_WRITE, ("dc",),
-                  refusals=UNKNOWN_NAME),
+                  errors=UNKNOWN_NAME),
         ]  # fmt: skip
 
     async def create(self, request: Request) -> HttpResponse:
-        wish = decode_body(request.body or b"{}", InvitationBody)
-        is_lasting = wish.ttl == "never"
+        body = decode_body(request.body or b"{}", InvitationBody)
+        never_expires = body.ttl == "never"
         try:
-            ttl_ns = min(max(round(parse_duration(wish.ttl) * 1e9), 1), 2**62) if wish.ttl and not is_lasting else 0
+            ttl_ns = min(max(round(parse_duration(body.ttl) * 1e9), 1), 2**62) if body.ttl and not never_expires else 0
         except ValueError:
             raise BadRequest("TTL: expected a duration such as 30m", field="TTL") from None
-        terms = Invitation(wish.server, wish.uses, policies=tuple(Link(each.id, each.name) for each in wish.policies), for_edges=wish.edge)
-        token, text = await self._acl_client(request).invite(terms, ttl_ns, never_expires=is_lasting)
+        terms = Invitation(body.server, body.uses, policies=tuple(Link(each.id, each.name) for each in body.policies), for_edges=body.edge)
+        token, text = await self._acl_client(request).invite(terms, ttl_ns, never_expires=never_expires)
         return self._json(request, _record(token, text))
 
     async def list(self, request: Request) -> HttpResponse:

@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from rostra.common.model.access import AdmittedNode, Link
 from rostra.errors import BadRequest
-from rostra.gateway.api.acl.acl import AclSubject
+from rostra.gateway.api.acl.acl import AclEndpointGroup
 from rostra.gateway.api.acl.records import LinkRecord, format_time
 from rostra.gateway.api.acl.requests import LinkBody
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
@@ -52,16 +52,16 @@ class NodeRemovalRecord(Struct, rename="pascal"):
     link: bool
 
 
-class NodeEndpoints(AclSubject):
+class NodeEndpoints(AclEndpointGroup):
     """The endpoints for admitted nodes. The catalog authorizes each request by its token."""
 
     def routes(self) -> Sequence[Route]:
         return [
             Route("GET", "/v1/acl/nodes", "Lists the admitted nodes and replicas.", self.list, ACL_READ, ("dc", "edge")),
             Route("PUT", "/v1/acl/node/{node}", "Replaces the policies of an admitted node.", self.set_policies, ACL_WRITE, ("dc",),
-                  body=NodePoliciesBody, refusals=UNKNOWN_NAME),
+                  body=NodePoliciesBody, errors=UNKNOWN_NAME),
             Route("DELETE", "/v1/acl/node/{node}", "Removes an admitted node permanently. It does not change the gossip key.", self.remove,
-                  ACL_WRITE, ("dc", "revoke-invitation"), refusals=UNKNOWN_NAME),
+                  ACL_WRITE, ("dc", "revoke-invitation"), errors=UNKNOWN_NAME),
         ]  # fmt: skip
 
     async def list(self, request: Request) -> HttpResponse:
@@ -76,9 +76,17 @@ class NodeEndpoints(AclSubject):
         return self._json(request, _record(node))
 
     async def remove(self, request: Request) -> HttpResponse:
-        done = await self._acl_client(request).remove_node(request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation"))
+        removal = await self._acl_client(request).remove_node(
+            request.tail, revoke_invitation=is_set(request.parameters, "revoke-invitation")
+        )
         record = NodeRemovalRecord(
-            done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, done.services, done.is_edge, done.is_link
+            removal.was_admitted,
+            removal.is_server,
+            removal.invitation_id,
+            removal.is_revoked,
+            removal.services,
+            removal.is_edge,
+            removal.is_link,
         )
         return self._json(request, record)
 

@@ -14,7 +14,7 @@ from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.response import HttpError
 
-SHOWN: Final = frozenset({"hash", "createtime", "createindex", "modifyindex"})
+READ_ONLY_FIELDS: Final = frozenset({"hash", "createtime", "createindex", "modifyindex"})
 """Fields of responses that a client may send back. They are ignored."""
 MAX_NS: Final = 2**63 - 1
 _NO_TIME_NS: Final = -62_135_596_800 * SECOND_NS
@@ -69,7 +69,7 @@ class BootstrapBody(Body):
 class PolicyBody(Body):
     """``PUT /v1/acl/policy``."""
 
-    ignored: ClassVar = SHOWN
+    ignored: ClassVar = READ_ONLY_FIELDS
 
     id: str = field(name="ID", default="")
     name: str = ""
@@ -81,7 +81,7 @@ class PolicyBody(Body):
 class RoleBody(Body):
     """``PUT /v1/acl/role``."""
 
-    ignored: ClassVar = SHOWN
+    ignored: ClassVar = READ_ONLY_FIELDS
 
     id: str = field(name="ID", default="")
     name: str = ""
@@ -95,7 +95,7 @@ class RoleBody(Body):
 class TokenBody(Body):
     """``PUT /v1/acl/token``. ``ExpirationTTL`` is text with a unit, or nanoseconds."""
 
-    ignored: ClassVar = SHOWN | {"account"}
+    ignored: ClassVar = READ_ONLY_FIELDS | {"account"}
 
     name: str = ""
     accessor_id: str = field(name="AccessorID", default="")
@@ -116,7 +116,7 @@ class TokenBody(Body):
 class AuthMethodBody(Body):
     """``PUT /v1/acl/auth-method``."""
 
-    ignored: ClassVar = SHOWN
+    ignored: ClassVar = READ_ONLY_FIELDS
 
     name: str = ""
     type: str = ""
@@ -131,7 +131,7 @@ class AuthMethodBody(Body):
 class BindingRuleBody(Body):
     """``PUT /v1/acl/binding-rule``."""
 
-    ignored: ClassVar = SHOWN
+    ignored: ClassVar = READ_ONLY_FIELDS
 
     id: str = field(name="ID", default="")
     description: str = ""
@@ -144,96 +144,96 @@ class BindingRuleBody(Body):
 
 def policy_from_body(body: bytes, policy_id: str) -> Policy:
     """Parses a policy. ``policy_id`` is the ID in the path, which is empty for a new policy."""
-    wish = decode_body(body, PolicyBody, _hint("Policy"))
-    if not policy_id and wish.id:
+    parsed = decode_body(body, PolicyBody, _error_prefix("Policy"))
+    if not policy_id and parsed.id:
         raise HttpError(400, "Bad request: Cannot specify the ID when creating a new policy")
-    _check_id(wish.id, policy_id, "Policy ID")
-    return Policy(policy_id, wish.name, wish.description, wish.rules, tuple(wish.datacenters))
+    _check_id(parsed.id, policy_id, "Policy ID")
+    return Policy(policy_id, parsed.name, parsed.description, parsed.rules, tuple(parsed.datacenters))
 
 
 def role_from_body(body: bytes, role_id: str) -> Role:
     """Parses a role. ``role_id`` is the ID in the path."""
-    wish = decode_body(body, RoleBody, _hint("Role"))
-    _check_id(wish.id, role_id, "Role ID")
+    parsed = decode_body(body, RoleBody, _error_prefix("Role"))
+    _check_id(parsed.id, role_id, "Role ID")
     return Role(
         id=role_id,
-        name=wish.name,
-        description=wish.description,
-        policies=_links(wish.policies),
-        service_identities=_services(wish.service_identities),
-        node_identities=_nodes(wish.node_identities),
-        templated_policies=_templated(wish.templated_policies),
+        name=parsed.name,
+        description=parsed.description,
+        policies=_links(parsed.policies),
+        service_identities=_services(parsed.service_identities),
+        node_identities=_nodes(parsed.node_identities),
+        templated_policies=_templated(parsed.templated_policies),
     )
 
 
 def token_from_body(body: bytes, accessor_id: str) -> tuple[Token, int]:
     """Parses a token, and returns it with its TTL in nanoseconds. ``accessor_id`` is the ID in the path."""
-    wish = decode_body(body, TokenBody, _hint("Token"))
+    parsed = decode_body(body, TokenBody, _error_prefix("Token"))
     if accessor_id:
-        _check_id(wish.accessor_id, accessor_id, "Token Accessor ID")
-    if wish.rules:
+        _check_id(parsed.accessor_id, accessor_id, "Token Accessor ID")
+    if parsed.rules:
         raise HttpError(500, "Rules cannot be specified for this token")
     token = Token(
-        accessor_id=accessor_id or wish.accessor_id,
-        secret_id=wish.secret_id,
-        description=wish.description,
-        policies=_links(wish.policies),
-        roles=_links(wish.roles),
-        service_identities=_services(wish.service_identities),
-        node_identities=_nodes(wish.node_identities),
-        templated_policies=_templated(wish.templated_policies),
-        is_local=wish.local,
-        expiration_time_ns=_time(wish.expiration_time),
-        auth_method=wish.auth_method,
-        name=wish.name,
+        accessor_id=accessor_id or parsed.accessor_id,
+        secret_id=parsed.secret_id,
+        description=parsed.description,
+        policies=_links(parsed.policies),
+        roles=_links(parsed.roles),
+        service_identities=_services(parsed.service_identities),
+        node_identities=_nodes(parsed.node_identities),
+        templated_policies=_templated(parsed.templated_policies),
+        is_local=parsed.local,
+        expiration_time_ns=_time(parsed.expiration_time),
+        auth_method=parsed.auth_method,
+        name=parsed.name,
     )
-    return token, _duration_ns(wish.expiration_ttl, "Token")
+    return token, _duration_ns(parsed.expiration_ttl, "Token")
 
 
 def auth_method_from_body(body: bytes, name: str) -> AuthMethod:
     """Parses an auth method. ``name`` is the name in the path."""
-    wish = decode_body(body, AuthMethodBody, _hint("AuthMethod"))
+    parsed = decode_body(body, AuthMethodBody, _error_prefix("AuthMethod"))
     if name:
-        _check_id(wish.name, name, "AuthMethod Name")
+        _check_id(parsed.name, name, "AuthMethod Name")
     return AuthMethod(
-        name=name or wish.name,
-        type=wish.type,
-        display_name=wish.display_name,
-        description=wish.description,
-        max_token_ttl_ns=_duration_ns(wish.max_token_ttl, "AuthMethod"),
-        token_locality=wish.token_locality,
-        token_name_format=wish.token_name_format,
-        config=encode_json(wish.config).decode(),
+        name=name or parsed.name,
+        type=parsed.type,
+        display_name=parsed.display_name,
+        description=parsed.description,
+        max_token_ttl_ns=_duration_ns(parsed.max_token_ttl, "AuthMethod"),
+        token_locality=parsed.token_locality,
+        token_name_format=parsed.token_name_format,
+        config=encode_json(parsed.config).decode(),
     )
 
 
 def binding_rule_from_body(body: bytes, rule_id: str) -> BindingRule:
     """Parses a binding rule. ``rule_id`` is the ID in the path."""
-    wish = decode_body(body, BindingRuleBody, _hint("BindingRule"))
-    _check_id(wish.id, rule_id, "BindingRule ID")
+    parsed = decode_body(body, BindingRuleBody, _error_prefix("BindingRule"))
+    _check_id(parsed.id, rule_id, "BindingRule ID")
     return BindingRule(
         id=rule_id,
-        auth_method=wish.auth_method,
-        bind_type=wish.bind_type,
-        bind_name=wish.bind_name,
-        selector=wish.selector,
-        description=wish.description,
-        template_variable=wish.bind_vars.name,
+        auth_method=parsed.auth_method,
+        bind_type=parsed.bind_type,
+        bind_name=parsed.bind_name,
+        selector=parsed.selector,
+        description=parsed.description,
+        template_variable=parsed.bind_vars.name,
     )
 
 
 def bootstrap_secret(body: bytes) -> str:
     """Returns the requested secret of the first token, or an empty string for a random one."""
-    return decode_body(body, BootstrapBody, _hint("Bootstrap")).bootstrap_secret if body.strip() else ""
+    return decode_body(body, BootstrapBody, _error_prefix("Bootstrap")).bootstrap_secret if body.strip() else ""
 
 
 def clone_description(body: bytes) -> str:
     """Returns the description for a cloned token, or an empty string to keep the original's. The rest of the body is ignored, but must be
     valid."""
-    return decode_body(body, TokenBody, _hint("Token")).description
+    return decode_body(body, TokenBody, _error_prefix("Token")).description
 
 
-def _hint(kind: str) -> str:
+def _error_prefix(kind: str) -> str:
     return f"Bad request: {kind} decoding failed: "
 
 
@@ -249,7 +249,7 @@ def _time(text: str) -> int:
     try:
         time_ns = parse_time(text)
     except (ValueError, OverflowError):
-        raise HttpError(400, f'{_hint("Token")}parsing time "{text}": it is not in the format of RFC 3339') from None
+        raise HttpError(400, f'{_error_prefix("Token")}parsing time "{text}": it is not in the format of RFC 3339') from None
     return 0 if time_ns == _NO_TIME_NS else max(1, min(time_ns, MAX_NS))
 
 
@@ -260,7 +260,7 @@ def _duration_ns(given: str | int, kind: str) -> int:
     try:
         duration_s = parse_duration(given) if given else 0
     except ValueError:
-        raise HttpError(400, f"{_hint(kind)}time: {duration_problem(given)}") from None
+        raise HttpError(400, f"{_error_prefix(kind)}time: {duration_problem(given)}") from None
     return _duration_ns(round(duration_s * SECOND_NS), kind)
 
 

@@ -12,8 +12,8 @@ from rostra.common.access.identities import TEMPLATES, VARIABLE, render
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import Policy
 from rostra.errors import BadRequest, PermissionDenied
-from rostra.gateway.api.acl.acl import AclSubject
-from rostra.gateway.api.acl.logins import DECODING
+from rostra.gateway.api.acl.acl import AclEndpointGroup
+from rostra.gateway.api.acl.logins import DECODE_ERROR_PREFIX
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.permissions import ACL_READ
 from rostra.gateway.api.base.route import Route
@@ -21,7 +21,7 @@ from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError, HttpResponse
 
-NAMED: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
+NAME_VARIABLE_SCHEMA: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
 """The JSON schema of a template's variables, as a string."""
 
 
@@ -39,7 +39,7 @@ class TemplateRecord(Struct, rename="pascal"):
     template: str
 
 
-class TemplateEndpoints(AclSubject):
+class TemplateEndpoints(AclEndpointGroup):
     """The endpoints for templated policies. All need acl:read, although every agent has the same templates."""
 
     def routes(self) -> Sequence[Route]:
@@ -51,18 +51,18 @@ class TemplateEndpoints(AclSubject):
         ]  # fmt: skip
 
     async def list(self, request: Request) -> HttpResponse:
-        await self._check(request)
+        await self._require_acl_read(request)
         return self._json(request, {name: _record(name) for name in TEMPLATES})
 
     async def get(self, request: Request) -> HttpResponse:
-        await self._check(request)
-        return self._json(request, _record(_known(request.tail)))
+        await self._require_acl_read(request)
+        return self._json(request, _record(_existing_template(request.tail)))
 
     async def preview(self, request: Request) -> HttpResponse:
         """Shows the policy that the template makes for the variables in the body."""
-        await self._check(request)
-        template = _known(request.tail)
-        name = decode_body(request.body, VariablesBody, DECODING).name if request.body.strip() else ""
+        await self._require_acl_read(request)
+        template = _existing_template(request.tail)
+        name = decode_body(request.body, VariablesBody, DECODE_ERROR_PREFIX).name if request.body.strip() else ""
         try:
             rules = render(template, name)
         except BadRequest as error:
@@ -70,17 +70,17 @@ class TemplateEndpoints(AclSubject):
         policy = Policy("", f"{template} {name}".rstrip(), f"made from the templated policy {template}", rules)
         return self._json(request, acl_record(policy))
 
-    async def _check(self, request: Request) -> None:
+    async def _require_acl_read(self, request: Request) -> None:
         _, (decision,) = await self._acl.explain([AuthorizationCheck(Resource.ACL, Level.READ)])
         if not decision.allowed:
             raise PermissionDenied("Permission denied")
 
 
-def _known(name: str) -> str:
+def _existing_template(name: str) -> str:
     if name not in TEMPLATES:
         raise HttpError(400, f"Bad request: Invalid templated policy Name: {name}")
     return name
 
 
 def _record(name: str) -> TemplateRecord:
-    return TemplateRecord(name, NAMED if VARIABLE in TEMPLATES[name] else "", TEMPLATES[name])
+    return TemplateRecord(name, NAME_VARIABLE_SCHEMA if VARIABLE in TEMPLATES[name] else "", TEMPLATES[name])

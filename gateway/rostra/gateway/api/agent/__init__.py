@@ -2,20 +2,20 @@
 
 ``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
 ``local``           services and checks of this agent
-``authorities``     the CA certificates: ``/v1/connect/ca/roots``
+``ca_roots``     the CA certificates: ``/v1/connect/ca/roots``
 ``events``          ``/v1/event``
 ``dns_over_https``  ``/dns-query``
 """
 
 from rostra.gateway.api.agent.agent import AgentEndpoints
-from rostra.gateway.api.agent.authorities import AuthorityEndpoints
+from rostra.gateway.api.agent.ca_roots import CaRootEndpoints
 from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
 from rostra.gateway.api.agent.events import EventEndpoints
 from rostra.gateway.api.agent.local import LocalEndpoints
+from rostra.gateway.api.base.endpoint_group import EndpointContext
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.api.base.subject import Context
 
 
-def routes(context: Context) -> list[Route]:
-    subjects = (AgentEndpoints, LocalEndpoints, EventEndpoints, DnsOverHttps, AuthorityEndpoints)
-    return [route for subject in subjects for route in subject(context).routes()]
+def routes(context: EndpointContext) -> list[Route]:
+    groups = (AgentEndpoints, LocalEndpoints, EventEndpoints, DnsOverHttps, CaRootEndpoints)
+    return [route for group in groups for route in group(context).routes()]

@@ -24,9 +24,9 @@ from rostra.common.telemetry.metrics import TEXT_FORMAT
 from rostra.errors import NotFound
 from rostra.gateway.api.agent.members import MemberRecord, member_record, own_record
 from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Requirement
-from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, RateLimiting, Route
 from rostra.gateway.api.operator.coordinates import CoordinateRecord, coordinate_record
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.render import required
@@ -46,11 +46,11 @@ LOG_LEVELS: Final = {
 }
 
 
-class AgentEndpoints(Subject):
+class AgentEndpoints(EndpointGroup):
     """The agent, its members and its tokens."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, rated=Rated.NEVER)
+        route = partial(Route, rated=RateLimiting.NEVER)
         routes = [
             route("GET", "/v1/agent/self", "Describes the agent.", self.self, AGENT_READ),
             route("GET", "/v1/agent/host", "Describes the agent's machine.", self.host, OPERATOR_READ),
@@ -79,7 +79,7 @@ class AgentEndpoints(Subject):
         stable."""
         description = await self._backends.agent.get_self()
         identity = description.identity
-        member, coordinate = await self._in_gossip(identity.name)
+        member, coordinate = await self._own_member(identity.name)
         configuration = msgspec.json.decode(description.config_json)
         if member is not None:  # gossip chooses the address, possibly in another process
             configuration["AdvertiseAddrLAN"] = member.address
@@ -139,7 +139,7 @@ class AgentEndpoints(Subject):
 
     async def reload(self, _request: Request) -> HttpResponse:
         await self._backends.agent.reload()
-        self._require_reached()
+        self._require_known_to_gossip()
         return DONE
 
     async def maintenance(self, request: Request) -> HttpResponse:
@@ -176,10 +176,10 @@ class AgentEndpoints(Subject):
             await self._backends.agent.set_token(request.tail, body.token)
         except NotFound as error:
             raise HttpError(404, str(error)) from None
-        self._require_reached()
+        self._require_known_to_gossip()
         return DONE
 
-    async def _in_gossip(self, node: str) -> tuple[Member | None, Coordinate]:
+    async def _own_member(self, node: str) -> tuple[Member | None, Coordinate]:
         """Returns the gossip member and the coordinate of this node. A replica (a gateway without a node) needs no server for them."""
         if self._backends.replica is not None:
             return self._backends.replica.member, Coordinate()
@@ -187,7 +187,7 @@ class AgentEndpoints(Subject):
         coordinates = await self._backends.gossip.list_coordinates(name=node)
         return next((each for each in members if each.name == node), None), coordinates.get(node, Coordinate())
 
-    def _require_reached(self) -> None:
+    def _require_known_to_gossip(self) -> None:
         """Raises 500 if this process has never been accepted by the gossip process. A command for all processes of the node has then missed
         this one, and the others cannot report that."""
         for each in self._backends.processes():

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
-from rostra.gateway.api.base.route import LARGE_BODY, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import LARGE_BODY, RateLimiting, Route
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError, HttpResponse
 
@@ -19,16 +19,17 @@ MEDIA_TYPE: Final = "application/dns-message"
 MAX_MESSAGE_BYTES: Final = 65_535
 
 
-class DnsOverHttps(Subject):
+class DnsOverHttps(EndpointGroup):
     """The endpoint, by GET and POST. ``Cache-Control`` says how long the answer may be cached."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, permissions=NO_PERMISSIONS, rated=Rated.NEVER, responses=(MEDIA_TYPE,))  # the agent's DNS token applies
+        # the agent's DNS token applies
+        route = partial(Route, permissions=NO_PERMISSIONS, rated=RateLimiting.NEVER, responses=(MEDIA_TYPE,))
         return [
             route("GET", PATH, "Resolves a DNS query (RFC 8484).", self.get, parameters=("dns",), needs_one_of=("dns",),
-                  refusals=LARGE_BODY),
+                  errors=LARGE_BODY),
             route("POST", PATH, "Resolves the DNS query in the body.", self.post, body_type=MEDIA_TYPE,
-                  refusals={415: f"The media type is not {MEDIA_TYPE}."}),
+                  errors={415: f"The media type is not {MEDIA_TYPE}."}),
         ]  # fmt: skip
 
     async def get(self, request: Request) -> HttpResponse:

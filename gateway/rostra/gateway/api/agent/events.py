@@ -17,20 +17,20 @@ from rostra.common.loop.time_slices import in_slices, start_request
 from rostra.common.model.events import Event, encode_event
 from rostra.common.text.patterns import Pattern, PatternError, compile_pattern
 from rostra.errors import BadRequest, Unavailable
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import READ, WRITE, On, Requirement
-from rostra.gateway.api.base.route import JSON_ONLY, PAYLOAD_TYPE, TENANCY_CHECKS, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_ONLY, PAYLOAD_TYPE, TENANCY_CHECKS, RateLimiting, Route
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.anonymous import NEEDS_TOKEN, is_anonymous
 
-LISTED: Final = 256
+MAX_EVENTS: Final = 256
 """Maximum number of events in a response. An agent keeps this many."""
-NO_EVENTS: Final = 1
+EMPTY_LIST_INDEX: Final = 1
 """The index of an empty list."""
 FILTERS: Final = ("node", "service", "tag")
-_LISTS_ONLY: Final = "Regular expression. Omits events that were sent with a {} filter that it does not match."
+_LIST_FILTER_DESCRIPTION: Final = "Regular expression. Omits events that were sent with a {} filter that it does not match."
 
 
 class EventRecord(Struct, rename="pascal"):
@@ -46,7 +46,7 @@ class EventRecord(Struct, rename="pascal"):
     l_time: int = field(name="LTime")
 
 
-class EventEndpoints(Subject):
+class EventEndpoints(EndpointGroup):
     """The endpoints for user events. Their blocking queries count towards the gateway's limit on blocking queries."""
 
     def routes(self) -> Sequence[Route]:
@@ -57,7 +57,7 @@ class EventEndpoints(Subject):
                   descriptions={name: f"Regular expression: only agents with a matching {name} keep the event." for name in FILTERS}),
             Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
                   (Requirement(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=TENANCY_CHECKS,
-                  rated=Rated.NEVER, descriptions={name: _LISTS_ONLY.format(name) for name in FILTERS}),
+                  rated=RateLimiting.NEVER, descriptions={name: _LIST_FILTER_DESCRIPTION.format(name) for name in FILTERS}),
         ]  # fmt: skip
 
     async def fire(self, request: Request) -> HttpResponse:
@@ -66,7 +66,7 @@ class EventEndpoints(Subject):
         event = Event(str(uuid.uuid4()), required(request.tail, "name"), request.body, node, service, tag)
         try:
             encode_event(event)  # refuses a large payload here, because a message to the servers is limited too
-            await self._servers(request).fire_event(event)
+            await self._catalog_client(request).fire_event(event)
         except BadRequest as error:
             if error.field == "payload":
                 raise HttpError(500, f'1 error occurred:\n\t* error broadcasting event to segment "": {error}\n\n') from None
@@ -78,13 +78,13 @@ class EventEndpoints(Subject):
         name, options = request.parameters.get("name"), self._options(request)
         patterns = [_pattern(request, each) for each in FILTERS]
         async with contextlib.aclosing(self._backends.events.watch_events(name)) as arriving:
-            events = await _selected(await anext(arriving), patterns)
+            events = await _matching(await anext(arriving), patterns)
             if options.index == index_of(events):
                 with self._query_slots, contextlib.suppress(TimeoutError, Unavailable):  # the next query waits for the local role
                     async with asyncio.timeout(options.wait_s):
-                        while not (later := await _selected(await anext(arriving), patterns)):
+                        while not (later := await _matching(await anext(arriving), patterns)):
                             pass
-                        events = [*events, *later][-LISTED:]
+                        events = [*events, *later][-MAX_EVENTS:]
         headers = [
             (b"X-Consul-Index", b"%d" % index_of(events)),
             *([NEEDS_TOKEN] if _needs_token(request.permissions.caller, name) else []),
@@ -104,7 +104,7 @@ def _pattern(request: Request, name: str) -> Pattern | None:
         raise HttpError(400, f"Invalid {name} filter: {error}") from None
 
 
-async def _selected(events: Sequence[Event], patterns: Sequence[Pattern | None]) -> Sequence[Event]:
+async def _matching(events: Sequence[Event], patterns: Sequence[Pattern | None]) -> Sequence[Event]:
     """Returns the events whose filters match ``patterns``. An event without a filter is for all nodes, services or tags, so it always
     matches."""
     if not any(patterns):
@@ -123,9 +123,9 @@ def index_of(events: Sequence[Event]) -> int:
     """Returns Consul's index for a list of events: the XOR of the two halves of the newest event's ID. It does not grow with time. It is
     never 0, which would make the client's next query non-blocking."""
     if not events:
-        return NO_EVENTS
+        return EMPTY_LIST_INDEX
     number = int(events[-1].id.replace("-", ""), 16)
-    return (number >> 64) ^ (number & (1 << 64) - 1) or NO_EVENTS
+    return (number >> 64) ^ (number & (1 << 64) - 1) or EMPTY_LIST_INDEX
 
 
 def _record(event: Event) -> EventRecord:

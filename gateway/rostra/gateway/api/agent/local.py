@@ -19,9 +19,9 @@ from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.loop.time_slices import CHECK_EVERY, start_request
 from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Service
 from rostra.errors import NO_TTL, Conflict, NotFound, NoTtl
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Requirement
-from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, RateLimiting, Route
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
 from rostra.gateway.api.discovery.records import (
     AgentHealthCheckRecord,
@@ -45,7 +45,7 @@ HEALTH_STATUSES: Final = {
     503: "The service is critical or in maintenance.",
 }
 """The statuses of ``/v1/agent/health/service/…`` that report a result rather than an error."""
-AT_REPLICA: Final = {409: "The ID belongs to another instance, or a node has the name of the virtual node.", **OLD_SERVERS}
+REPLICA_ERRORS: Final = {409: "The ID belongs to another instance, or a node has the name of the virtual node.", **OLD_SERVERS}
 
 
 class HealthRecord(msgspec.Struct, rename="pascal"):
@@ -67,7 +67,7 @@ class RefusedRecord(msgspec.Struct, rename="pascal", kw_only=True):
     advice: str
 
 
-class LocalEndpoints(Subject):
+class LocalEndpoints(EndpointGroup):
     """The endpoints for this node's services and checks. Their blocking queries count towards the gateway's limit on blocking queries."""
 
     def routes(self) -> Sequence[Route]:
@@ -88,19 +88,19 @@ class LocalEndpoints(Subject):
                 raise HttpError(409, str(error)) from None
 
         is_queued = route.method == "PUT" and route.handle not in (self.check_pass, self.check_warn, self.check_fail, self.check_update)
-        return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, refusals={**route.refusals, **AT_REPLICA})
+        return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, errors={**route.errors, **REPLICA_ERRORS})
 
     def _routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=TENANCY_CHECKS, rated=Rated.NEVER)
+        route = partial(Route, checks=TENANCY_CHECKS, rated=RateLimiting.NEVER)
         health = partial(route, parameters=("format",), result_statuses=HEALTH_STATUSES)
         check = partial(route, permissions=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
-        heartbeat = partial(check, refusals=UNKNOWN_NAME)
-        read_service = (Requirement(Resource.SERVICE, READ, On.ELSEWHERE),)
+        heartbeat = partial(check, errors=UNKNOWN_NAME)
+        read_service = (Requirement(Resource.SERVICE, READ, On.BODY_OR_RECORD),)
         return [
             route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",),
                   version=self._backends.services_version),
             route("GET", "/v1/agent/service/{service}", "Shows a service of this node.", self.service, read_service, ("hash", "wait"),
-                  refusals=UNKNOWN_NAME),
+                  errors=UNKNOWN_NAME),
             health("GET", "/v1/agent/health/service/id/{service}", "Shows the health of a service.", self.health_by_id, read_service),
             health("GET", "/v1/agent/health/service/name/{service}", "Shows the health of all services with a name.", self.health_by_name,
                    (Requirement(Resource.SERVICE, READ, On.PATH),)),
@@ -109,7 +109,7 @@ class LocalEndpoints(Subject):
             route("PUT", "/v1/agent/service/deregister/{service}", "Removes a service of this node.", self.deregister_service,
                   (WRITE_SERVICE,)),
             route("PUT", "/v1/agent/service/maintenance/{service}", "Puts a service into maintenance.", self.service_maintenance,
-                  (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), refusals=UNKNOWN_NAME),
+                  (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), errors=UNKNOWN_NAME),
             route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
                   (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
             route("GET", "/v1/agent/refused", "Lists what this node could not register, and why.", self.refused,
@@ -128,7 +128,7 @@ class LocalEndpoints(Subject):
         services = await self._backends.agent.list_services()
         shown = (agent_service_record(service, self._settings.datacenter) for service in services if wanted is None or wanted(service))
         hides = may_hide(request.permissions.caller, Resource.SERVICE)
-        return await self._by_id(request, ((record.id, record) for record in shown), hides=hides)
+        return await self._object_by_id(request, ((record.id, record) for record in shown), hides=hides)
 
     async def checks(self, request: Request) -> HttpResponse:
         text = request.parameters.get("filter")
@@ -136,7 +136,7 @@ class LocalEndpoints(Subject):
         checks = await self._backends.agent.list_checks()
         shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
         hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name)
-        return await self._by_id(request, ((record.check_id, record) for record in shown), hides=hides)
+        return await self._object_by_id(request, ((record.check_id, record) for record in shown), hides=hides)
 
     async def refused(self, request: Request) -> HttpResponse:
         service = request.parameters.get("service")
@@ -144,7 +144,7 @@ class LocalEndpoints(Subject):
         hides = may_hide_instances(request.permissions.caller, node=self._settings.node_name, service=service)
         return self._json(request, [RefusedRecord(**msgspec.structs.asdict(entry)) for entry in entries], filtered_if(hides))
 
-    async def _by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
+    async def _object_by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
         """Returns a JSON object of records keyed by ID; ``records`` must be sorted by ID. Encoding yields to the event loop regularly,
         because an agent may have thousands."""
         time_slice, parts = await start_request(), []
@@ -161,7 +161,7 @@ class LocalEndpoints(Subject):
         service = next(iter(await self._backends.agent.list_services(service_id=request.tail) if request.tail else ()), None)
         if service is None:
             raise _unknown(request.tail)
-        record = self._shown(service)
+        record = self._record_with_hash(service)
         if record.content_hash == known:
             with self._query_slots:
                 record = await self._wait_for_change(service, known, options.wait_s * (1 + random.random() * JITTER_FRACTION))
@@ -171,14 +171,14 @@ class LocalEndpoints(Subject):
         """Returns the service as soon as its hash differs from ``known``, or when ``wait_s`` has passed."""
         loop = asyncio.get_running_loop()
         end = loop.time() + wait_s
-        while (record := self._shown(service)).content_hash == known and (left_s := end - loop.time()) > 0:
+        while (record := self._record_with_hash(service)).content_hash == known and (left_s := end - loop.time()) > 0:
             try:
                 service = await self._backends.agent.wait_for_service(service, left_s)
             except NotFound:
                 raise _unknown(service.id) from None
         return record
 
-    def _shown(self, service: Service) -> AgentServiceRecord:
+    def _record_with_hash(self, service: Service) -> AgentServiceRecord:
         record = agent_service_record(service, self._settings.datacenter)
         record.content_hash = content_hash(record)
         return record
@@ -216,9 +216,9 @@ class LocalEndpoints(Subject):
             services = [service for service in services if service.id in remaining]
         found = []
         for service in services:
-            concerned = sorted(by_service.get(service.id, []) + by_service.get("", []), key=lambda check: check.check_id)
-            checks_shown = [agent_health_check_record(check) for check in concerned]
-            found.append(HealthRecord(aggregated(concerned), agent_service_record(service, self._settings.datacenter), checks_shown))
+            relevant = sorted(by_service.get(service.id, []) + by_service.get("", []), key=lambda check: check.check_id)
+            checks_shown = [agent_health_check_record(check) for check in relevant]
+            found.append(HealthRecord(aggregated(relevant), agent_service_record(service, self._settings.datacenter), checks_shown))
         return found
 
     def _health_response(self, request: Request, value: object, code: int, reason: str) -> HttpResponse:

@@ -63,9 +63,9 @@ def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
         if reading.kind is MetricKind.GAUGE:
             record.gauges.append(GaugeRecord(name, reading.value, dict(reading.labels)))
         elif reading.kind is MetricKind.COUNTER:
-            record.counters.append(_sum(name, int(reading.value), reading.value, dict(reading.labels)))
+            record.counters.append(_counter_record(name, int(reading.value), reading.value, dict(reading.labels)))
         else:
-            record.samples.append(_sum(name, reading.count, reading.value, dict(reading.labels), reading.latest))
+            record.samples.append(_counter_record(name, reading.count, reading.value, dict(reading.labels), reading.latest))
     for metric in (*own_families(), *others.families):
         totals: dict[tuple[tuple[str, str], ...], dict[str, float]] = {}
         for sample in metric.samples:
@@ -74,21 +74,21 @@ def metrics_record(others: OtherMetrics = NO_OTHERS) -> MetricsRecord:
                 continue
             labels = tuple(sorted(sample.labels.items()))
             if metric.type == "counter" and suffix == "_total":
-                record.counters.append(_sum(_dotted(metric.name), 1, sample.value, dict(labels)))
+                record.counters.append(_counter_record(_dotted(metric.name), 1, sample.value, dict(labels)))
             elif metric.type in ("histogram", "summary") and suffix in ("_sum", "_count"):
                 totals.setdefault(labels, {})[suffix] = sample.value
             elif metric.type in ("gauge", "unknown"):
                 record.gauges.append(GaugeRecord(_dotted(sample.name), sample.value, dict(labels)))
         for labels, found in totals.items():
-            record.samples.append(_sum(_dotted(metric.name), int(found.get("_count", 0)), found.get("_sum", 0.0), dict(labels)))
+            record.samples.append(_counter_record(_dotted(metric.name), int(found.get("_count", 0)), found.get("_sum", 0.0), dict(labels)))
     record.gauges = [gauge for gauge in record.gauges if not math.isnan(gauge.value)]
     return record
 
 
-def _sum(name: str, count: int, total: float, labels: dict[str, str], latest: Sequence[float] = ()) -> CounterRecord:
+def _counter_record(name: str, count: int, total: float, labels: dict[str, str], latest: Sequence[float] = ()) -> CounterRecord:
     """Builds a counter or sample record. The minimum, maximum and standard deviation are computed from the ``latest`` samples."""
-    middle = sum(latest) / max(1, len(latest))
-    deviation = math.sqrt(sum((each - middle) ** 2 for each in latest) / max(1, len(latest) - 1))
+    mean = sum(latest) / max(1, len(latest))
+    deviation = math.sqrt(sum((each - mean) ** 2 for each in latest) / max(1, len(latest) - 1))
     least, most = min(latest, default=0.0), max(latest, default=0.0)
     return CounterRecord(name, count, 0.0, total, least, most, total / count if count else 0.0, deviation, labels)
 

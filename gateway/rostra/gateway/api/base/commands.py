@@ -16,31 +16,31 @@ CommandT = TypeVar("CommandT", bound=Command)
 
 
 class CommandEndpoint(Generic[CommandT]):
-    """An endpoint that writes one command. ``read`` parses a request into the command and the name of its datacenter. ``response`` builds
+    """An endpoint that writes one command. ``parse`` parses a request into the command and the name of its datacenter. ``respond`` builds
     the response from the outcome, which is a log index or an error, or raises that error."""
 
     def __init__(
         self,
-        read: Callable[[Request], tuple[CommandT, str]],
-        response: Callable[[Request, CommandT, Outcome], HttpResponse],
+        parse: Callable[[Request], tuple[CommandT, str]],
+        respond: Callable[[Request, CommandT, Outcome], HttpResponse],
         writer: Writer,
         datacenters: Datacenters,
         datacenter: str,
     ) -> None:
-        self.response = response
-        self.read = read
-        self._own = writer
+        self.respond = respond
+        self.parse = parse
+        self._local_writer = writer
         self._datacenters = datacenters
         self._datacenter = datacenter
 
     async def handle(self, request: Request) -> HttpResponse:
         """Parses the request, writes the command to its datacenter, and returns the response."""
-        command, datacenter = self.read(request)
+        command, datacenter = self.parse(request)
         other = other_datacenter(datacenter, self._datacenter)
-        writer = self._datacenters.reach(other) if other else self._own
+        writer = self._datacenters.reach(other) if other else self._local_writer
         outcome: Outcome
         try:
             outcome = await writer.write(command)
         except RostraError as error:
             outcome = error
-        return self.response(request, command, outcome)
+        return self.respond(request, command, outcome)

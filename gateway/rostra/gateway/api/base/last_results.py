@@ -32,7 +32,7 @@ RECONNECT_S: Final = 0.5
 _MAX_AGE: Final = re.compile(r"\b(max-age|stale-if-error)=(\d{1,12})")
 
 
-class Rendered(Struct, frozen=True):
+class RenderedResult(Struct, frozen=True):
     """The JSON of a read. ``contact`` says how fresh the server was, and ``may_hide`` whether the token's rules could have omitted an
     entry."""
 
@@ -45,8 +45,8 @@ class Rendered(Struct, frozen=True):
         return (b"X-Cache", b"HIT"), (b"Age", b"%d" % (self.contact.last_contact_ms // 1000))
 
 
-class _Kept(Struct, frozen=True):
-    result: Rendered
+class _CacheEntry(Struct, frozen=True):
+    result: RenderedResult
     received_at: float
     permissions: TokenPermissions
     """The token's permissions when the result was received. Compared by identity: a change of permissions creates a new object."""
@@ -58,17 +58,17 @@ class LastResults:
 
     def __init__(self, backends: Backends) -> None:
         self._backends = backends
-        self._kept: OrderedDict[tuple[str, ...], _Kept] = OrderedDict()
+        self._entries: OrderedDict[tuple[str, ...], _CacheEntry] = OrderedDict()
         self._size = 0
         self._is_outage = False
         """Whether a request has already waited ``RECONNECT_S`` for a server without success, and no server has been reached since."""
 
-    async def read(self, request: Request, name: tuple[str, ...], fetch: Callable[[], Awaitable[Rendered]]) -> Rendered:
+    async def read(self, request: Request, name: tuple[str, ...], fetch: Callable[[], Awaitable[RenderedResult]]) -> RenderedResult:
         """Returns the result of ``fetch``, or the last result for ``name`` if no server responds. Raises the error of ``fetch`` if there is
         no last result that the request accepts. If a server rejects the request, the last result is dropped too."""
         key = (request.secret, *name)
         try:
-            async with timeout_in_steps(self._patience_s(key, request)):
+            async with timeout_in_steps(self._timeout_steps_s(key, request)):
                 result = await fetch()
         except (Unavailable, Timeout, TimeoutError) as error:
             if (last := self._last(key, request)) is not None:
@@ -80,48 +80,48 @@ class LastResults:
             if not isinstance(error, Busy):
                 self._drop(key)
             raise
-        self._keep(key, result, request.permissions)
+        self._store(key, result, request.permissions)
         return result
 
-    def _patience_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
+    def _timeout_steps_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
         """Yields the intervals of the request's timeout. They continue while this process has a server, or has no last result to fall back
         to."""
         while True:
-            if not self._backends.unreached():
+            if not self._backends.unreachable_reason():
                 self._is_outage = False
             elif self._last(key, request) is not None:
                 if not self._is_outage:
                     yield RECONNECT_S
-                    if not self._backends.unreached():
+                    if not self._backends.unreachable_reason():
                         continue
                 self._is_outage = True
                 yield 0.0
                 return
             yield RECONNECT_S
 
-    def _last(self, key: tuple[str, ...], request: Request) -> Rendered | None:
-        kept = self._kept.get(key)
-        if kept is None or kept.permissions is not request.permissions:
+    def _last(self, key: tuple[str, ...], request: Request) -> RenderedResult | None:
+        entry = self._entries.get(key)
+        if entry is None or entry.permissions is not request.permissions:
             return None
-        age_ms = kept.result.contact.last_contact_ms + round((asyncio.get_running_loop().time() - kept.received_at) * 1000)
+        age_ms = entry.result.contact.last_contact_ms + round((asyncio.get_running_loop().time() - entry.received_at) * 1000)
         if age_ms >= _accepted_age_s(request) * 1000:
             return None
-        self._kept.move_to_end(key)
-        return replace(kept.result, contact=Contact(known_leader=False, last_contact_ms=age_ms))
+        self._entries.move_to_end(key)
+        return replace(entry.result, contact=Contact(known_leader=False, last_contact_ms=age_ms))
 
-    def _keep(self, key: tuple[str, ...], result: Rendered, permissions: TokenPermissions) -> None:
+    def _store(self, key: tuple[str, ...], result: RenderedResult, permissions: TokenPermissions) -> None:
         self._drop(key)
         size = ENTRY_BYTES + len(result.body) + sum(len(each.encode()) for each in key)
         if size > MAX_BYTES:
             return
-        self._kept[key] = _Kept(result, asyncio.get_running_loop().time(), permissions, size)
+        self._entries[key] = _CacheEntry(result, asyncio.get_running_loop().time(), permissions, size)
         self._size += size
         while self._size > MAX_BYTES:
-            self._drop(next(iter(self._kept)))
+            self._drop(next(iter(self._entries)))
 
     def _drop(self, key: tuple[str, ...]) -> None:
-        if (kept := self._kept.pop(key, None)) is not None:
-            self._size -= kept.size
+        if (entry := self._entries.pop(key, None)) is not None:
+            self._size -= entry.size
 
 
 def _accepted_age_s(request: Request) -> float:

@@ -23,11 +23,11 @@ class On(enum.Enum):
 
     PATH = enum.auto()
     """The name in the path."""
-    BELOW = enum.auto()
+    PATH_PREFIX = enum.auto()
     """Every name that starts with the one in the path."""
     AGENT = enum.auto()
     """The node of the agent."""
-    ELSEWHERE = enum.auto()
+    BODY_OR_RECORD = enum.auto()
     """A name in the body, or in the record whose ID is in the path."""
     ALL = enum.auto()
     """Every name. Also for resources without names."""
@@ -41,7 +41,7 @@ class Requirement(Struct, frozen=True):
     on: On = On.ALL
     hides: bool = False
     """If true, a request without the permission succeeds, but its response omits the entries."""
-    either: bool = False
+    is_alternative: bool = False
     """If true, this is one of several alternatives, any one of which suffices."""
 
 
@@ -52,8 +52,8 @@ SEE_NODES: Final = Requirement(Resource.NODE, READ, hides=True)
 SEE_SERVICES: Final = Requirement(Resource.SERVICE, READ, hides=True)
 SEE_KEYS: Final = Requirement(Resource.KEY, READ, hides=True)
 SEE_SESSIONS: Final = Requirement(Resource.SESSION, READ, hides=True)
-WRITE_NODE: Final = Requirement(Resource.NODE, WRITE, On.ELSEWHERE)
-WRITE_SERVICE: Final = Requirement(Resource.SERVICE, WRITE, On.ELSEWHERE)
+WRITE_NODE: Final = Requirement(Resource.NODE, WRITE, On.BODY_OR_RECORD)
+WRITE_SERVICE: Final = Requirement(Resource.SERVICE, WRITE, On.BODY_OR_RECORD)
 
 NO_PERMISSIONS: Final = ()
 ACL_READ: Final = (Requirement(Resource.ACL, READ),)

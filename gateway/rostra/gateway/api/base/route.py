@@ -21,17 +21,17 @@ from rostra.gateway.api.base.permissions import Requirement
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
 from rostra.gateway.http.response import HttpResponse, StreamedResponse
-from rostra.gateway.reads.plain import KeyForm
 from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.templates import KeyReadTemplate
 from rostra.gateway.settings import Limits
 
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[Request], Awaitable[HttpResponse | StreamedResponse]]
-PrepareRead: TypeAlias = Callable[[Request], Read | KeyForm | None]
+PrepareRead: TypeAlias = Callable[[Request], Read | KeyReadTemplate | None]
 """Prepares a read from the request alone, so that it can be served without the route's handler. Returns None if the handler is needed."""
-Check: TypeAlias = Callable[[Request], None]
+RequestCheck: TypeAlias = Callable[[Request], None]
 
-SHORT_BYTES: Final = 1024
+SHORT_BODY_BYTES: Final = 1024
 JSON_TYPE: Final = "application/json"
 TEXT_TYPE: Final = "text/plain"
 PAYLOAD_TYPE: Final = "application/octet-stream"
@@ -43,7 +43,7 @@ OLD_SERVERS: Final = {501: "The servers have an older version."}
 LARGE_BODY: Final = {413: "The body is too large, or has too many items."}
 
 
-class Rated(enum.Enum):
+class RateLimiting(enum.Enum):
     """How requests count for the rate limits (``rostra.common.listener.rates``)."""
 
     ALWAYS = enum.auto()
@@ -69,9 +69,9 @@ class Route(Struct, frozen=True):
     read: PrepareRead | None = None
     permissions_if: tuple[Callable[[Request], bool], Sequence[Requirement]] | None = None
     """A condition, and the permissions that replace ``permissions`` for a request that meets it."""
-    checks: Sequence[Check] = ()
+    checks: Sequence[RequestCheck] = ()
     """Functions that reject invalid parameters before ``handle`` or ``read`` gets the request."""
-    rated: Rated = Rated.ALWAYS
+    rated: RateLimiting = RateLimiting.ALWAYS
     read_shared_by: TopicKind | None = None
     """If set, tokens that may read the same records of this topic kind share what ``read`` returns. ``read`` must then check no permission,
     and must not depend on what a token may read of other kinds."""
@@ -100,7 +100,7 @@ class Route(Struct, frozen=True):
 
     responses: Sequence[str] = ()
     """The media types of the response. By default GET returns JSON, and other methods return no body."""
-    refusals: Mapping[int, str] = {}
+    errors: Mapping[int, str] = {}
     """Error statuses besides those that every route has, with their descriptions."""
     result_statuses: Mapping[int, str] = {}
     """Statuses other than 200 that report a result rather than an error, with their descriptions."""
@@ -116,14 +116,14 @@ class Route(Struct, frozen=True):
 
     def operation(self, query: bytes) -> Operation | None:
         """Returns the operation that a request with this query counts as for the rate limits, or None if it does not count."""
-        if self.rated is Rated.NEVER:
+        if self.rated is RateLimiting.NEVER:
             return None
-        if self.rated is Rated.OPERATOR:
+        if self.rated is RateLimiting.OPERATOR:
             return Operation.OPERATOR
         if self.method != "GET" and not self.is_read_only:
             return Operation.WRITE
         parameters = Parameters(query.decode("latin-1"))
-        if self.rated is Rated.UNLESS_CACHED and "cached" in parameters:
+        if self.rated is RateLimiting.UNLESS_CACHED and "cached" in parameters:
             return None
         return Operation.STALE_READ if "stale" in parameters else Operation.READ
 
@@ -135,7 +135,7 @@ class Route(Struct, frozen=True):
     def is_long(self, body: bytes) -> bool:
         """Whether decoding this body may take so long that the request must first wait for a time slice
         (``rostra.common.loop.time_slices``). The handler must not await anything between getting the slice and decoding."""
-        return self.body is not None and len(body) > SHORT_BYTES
+        return self.body is not None and len(body) > SHORT_BODY_BYTES
 
     @property
     def prefix(self) -> str:
@@ -143,7 +143,7 @@ class Route(Struct, frozen=True):
         return self.path.partition("{")[0]
 
     @property
-    def ending(self) -> str:
+    def suffix(self) -> str:
         """The path after ``{NAME}``; usually empty."""
         return self.path.partition("}")[2]
 
@@ -153,17 +153,17 @@ class Table:
 
     def __init__(self) -> None:
         self._groups: list[list[Route]] = []
-        self._later: dict[str, tuple[list[Route], Callable[[], Iterable[Route]]]] = {}
+        self._lazy_groups: dict[str, tuple[list[Route], Callable[[], Iterable[Route]]]] = {}
         """The route groups that are not loaded yet, each with its loader, by the pattern of their paths."""
         self.by_path: dict[str, dict[str, Route]] = {}
         """The routes without a suffix, by prefix and method."""
-        self._by_ending: dict[str, dict[str, dict[str, Route]]] = {}
+        self._by_suffix: dict[str, dict[str, dict[str, Route]]] = {}
         """The routes with a suffix, by prefix, suffix and method."""
 
     @property
     def routes(self) -> list[Route]:
         """All routes, in the order of their addition. Raises ``Unavailable`` if some cannot be loaded."""
-        for paths in tuple(self._later):
+        for paths in tuple(self._lazy_groups):
             self._load(paths)
         return [route for group in self._groups for route in group]
 
@@ -171,22 +171,22 @@ class Table:
         self._groups.append([])
         self._fill(self._groups[-1], routes)
 
-    def add_later(self, paths: str, load: Callable[[], Iterable[Route]]) -> None:
+    def add_lazily(self, paths: str, load: Callable[[], Iterable[Route]]) -> None:
         """Adds routes lazily: calls ``load`` on the first lookup of a path whose start matches the pattern ``paths``."""
         self._groups.append([])
-        self._later[paths] = self._groups[-1], load
+        self._lazy_groups[paths] = self._groups[-1], load
 
     def _load(self, paths: str) -> None:
-        group, load = self._later[paths]
+        group, load = self._lazy_groups[paths]
         with first_use("this part of the API"):
             self._fill(group, load())
-        del self._later[paths]
+        del self._lazy_groups[paths]
 
     def _fill(self, group: list[Route], routes: Iterable[Route]) -> None:
         for route in map(_completed, routes):
             group.append(route)
-            if route.ending:
-                self._by_ending.setdefault(route.prefix, {}).setdefault(route.ending, {})[route.method] = route
+            if route.suffix:
+                self._by_suffix.setdefault(route.prefix, {}).setdefault(route.suffix, {})[route.method] = route
             else:
                 self.by_path.setdefault(route.prefix, {})[route.method] = route
 
@@ -197,8 +197,8 @@ class Table:
 
     def _methods(self, prefix: str, path: str) -> Mapping[str, Route]:
         """Returns the routes for ``path`` by method, for a prefix that has routes with suffixes."""
-        endings, tail = self._by_ending[prefix], path[len(prefix) :]
-        return next((methods for ending, methods in endings.items() if tail.endswith(ending)), self.by_path[prefix])
+        suffixes, tail = self._by_suffix[prefix], path[len(prefix) :]
+        return next((methods for suffix, methods in suffixes.items() if tail.endswith(suffix)), self.by_path[prefix])
 
     def find(self, path: str) -> tuple[str, Mapping[str, Route]] | None:
         """Returns the prefix that serves ``path``, and its routes by method. An exact match has precedence, then the longest prefix that
@@ -210,9 +210,9 @@ class Table:
         while end > 0:
             prefix = path[: end + 1]
             if prefix in self.by_path:
-                return prefix, self._methods(prefix, path) if prefix in self._by_ending else self.by_path[prefix]
+                return prefix, self._methods(prefix, path) if prefix in self._by_suffix else self.by_path[prefix]
             end = path.rfind("/", 0, end)
-        for paths in self._later:
+        for paths in self._lazy_groups:
             if re.match(paths, path):
                 self._load(paths)
                 return self.find(path)
@@ -237,6 +237,6 @@ def _completed(route: Route) -> Route:
     return replace(route, handle=checked(route.handle), read=route.read and checked(route.read))
 
 
-def allow(methods: Mapping[str, Route]) -> bytes:
+def allow_header(methods: Mapping[str, Route]) -> bytes:
     """Returns the ``Allow`` header, in Consul's order."""
     return ",".join(["OPTIONS", *(method for method in ("GET", "POST", "PUT", "DELETE") if method in methods)]).encode()

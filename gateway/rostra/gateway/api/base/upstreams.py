@@ -125,7 +125,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     """None if this process has no ``acl`` block."""
     replica: Replica | None = None
     """None if this gateway belongs to a node."""
-    unreached: Callable[[], str] = lambda: ""
+    unreachable_reason: Callable[[], str] = lambda: ""
     """Returns why this process cannot reach a catalog, or an empty string if it can."""
     other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None
     """Fetches the metrics of the node's other processes."""

@@ -11,8 +11,8 @@
 ``inventory``    counts over all instances: ``/v1/operator/usage`` and ``/v1/internal/ui/services``
 """
 
+from rostra.gateway.api.base.endpoint_group import EndpointContext
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.discovery.catalog import CatalogRoutes
 from rostra.gateway.api.discovery.datacenters import DatacenterReads
 from rostra.gateway.api.discovery.inventory import InventoryReads
@@ -20,6 +20,6 @@ from rostra.gateway.api.discovery.maintenance import MaintenanceEndpoints
 from rostra.gateway.api.discovery.writes import CatalogWrites
 
 
-def routes(context: Context, catalog: CatalogRoutes) -> list[Route]:
-    subjects = (DatacenterReads, CatalogWrites, MaintenanceEndpoints, InventoryReads)
-    return [*catalog.routes(), *(route for subject in subjects for route in subject(context).routes())]
+def routes(context: EndpointContext, catalog: CatalogRoutes) -> list[Route]:
+    groups = (DatacenterReads, CatalogWrites, MaintenanceEndpoints, InventoryReads)
+    return [*catalog.routes(), *(route for group in groups for route in group(context).routes())]

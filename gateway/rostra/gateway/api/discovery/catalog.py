@@ -18,10 +18,10 @@ from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES, TopicKind
 from rostra.errors import BadRequest, NoPath, RostraError
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import SEE_NODES, SEE_SERVICES, On, Requirement
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.route import TENANCY_CHECKS, Check, Rated, Route
-from rostra.gateway.api.base.subject import Context, Subject
+from rostra.gateway.api.base.route import TENANCY_CHECKS, RateLimiting, RequestCheck, Route
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
 from rostra.gateway.http.compression import accepts_gzip
@@ -37,8 +37,8 @@ from rostra.gateway.http.request import (
     with_max_stale,
 )
 from rostra.gateway.http.response import HttpResponse, StreamedResponse
-from rostra.gateway.reads.hidden import limited_topics
-from rostra.gateway.reads.large_lists import is_for_size
+from rostra.gateway.reads.hidden import restricted_topics
+from rostra.gateway.reads.large_lists import may_be_size_error
 from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
@@ -46,12 +46,12 @@ from rostra.gateway.settings import GatewaySettings
 from rostra.views.access.callers import EVERYBODY
 from rostra.views.reader import Reading
 
-MANY_SERVICES: Final = 2048
+MAX_WATCHED_SERVICES: Final = 2048
 """Maximum number of services that each get a view to evaluate a filter on the service list. With more services, a filter on names and tags
 is applied to the union of each service's tags, and the catalog evaluates all other conditions."""
-MANY_INSTANCES: Final = 5000
+MAX_WATCHED_INSTANCES: Final = 5000
 """Maximum number of instances watched for a filter. Their views take about 30 MB, and 0.6 s of CPU time to load."""
-MANY_STALE_INSTANCES: Final = 35_000
+MAX_WATCHED_INSTANCES_STALE: Final = 35_000
 """The same limit for a stale read, which needs views to be served during an outage. About this many fit into the default memory limit for
 views."""
 VIEW_ATTEMPTS: Final = 2
@@ -59,13 +59,13 @@ VIEW_ATTEMPTS: Final = 2
 the read terminates."""
 
 
-class CatalogRoutes(Subject):
+class CatalogRoutes(EndpointGroup):
     """The routes. Each calls a method of the ``CatalogReads`` for the datacenter that ``?dc=`` names."""
 
-    def __init__(self, context: Context, reads: Reads) -> None:
+    def __init__(self, context: EndpointContext, reads: Reads) -> None:
         super().__init__(context)
-        self._own = CatalogReads(reads, context.settings)
-        self._others: dict[str, tuple[Reads, CatalogReads]] = {}
+        self._local = CatalogReads(reads, context.settings)
+        self._by_datacenter: dict[str, tuple[Reads, CatalogReads]] = {}
 
     def routes(self) -> Sequence[Route]:
         one_node, one_service = replace(SEE_NODES, on=On.PATH), replace(SEE_SERVICES, on=On.PATH)
@@ -74,7 +74,7 @@ class CatalogRoutes(Subject):
             self.route("/v1/catalog/nodes", "Lists the nodes.", CatalogReads.nodes, (SEE_NODES,), meta_near, checks=(check_partition,)),
             Route("GET", "/v1/catalog/services", "Lists the services with their tags.", self.services, (SEE_SERVICES,),
                   (*READ_PARAMETERS, "node-meta", "cached"), partial(self.read, CatalogReads.services_read), checks=TENANCY_CHECKS,
-                  rated=Rated.UNLESS_CACHED),
+                  rated=RateLimiting.UNLESS_CACHED),
             self.route("/v1/catalog/service/{service}", "Lists the instances of a service.", CatalogReads.service,
                        (one_service, SEE_NODES), ("tag", *meta_near, "cached")),
             self.route("/v1/catalog/node/{node}", "Shows a node with its services.", CatalogReads.node, (one_node, SEE_SERVICES)),
@@ -98,50 +98,50 @@ class CatalogRoutes(Subject):
         prepare: Callable[[CatalogReads, Request], Read],
         permissions: Sequence[Requirement],
         parameters: Sequence[str] = (),
-        checks: Sequence[Check] = TENANCY_CHECKS,
+        checks: Sequence[RequestCheck] = TENANCY_CHECKS,
     ) -> Route:
         """Returns the route for a read that is served from views. ``prepare`` turns a request into that read."""
         handle, read = partial(self.handle, prepare), partial(self.read, prepare)
-        rated = Rated.UNLESS_CACHED if "cached" in parameters else Rated.ALWAYS
+        rated = RateLimiting.UNLESS_CACHED if "cached" in parameters else RateLimiting.ALWAYS
         return Route("GET", path, summary, handle, permissions, (*READ_PARAMETERS, *parameters), read, checks=checks, rated=rated)
 
     def read(self, prepare: Callable[[CatalogReads, Request], Read | None], request: Request) -> Read | None:
         """Prepares a read for this datacenter. Returns None if the request names another one."""
-        return None if self._other(request) else prepare(self._own, request)
+        return None if self._remote_datacenter(request) else prepare(self._local, request)
 
     async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> HttpResponse | StreamedResponse:
         """Serves a read in the remote datacenter that the request names."""
-        datacenter = self._other(request)
-        reads, catalog = self._reach(datacenter)
+        datacenter = self._remote_datacenter(request)
+        reads, catalog = self._reads_for(datacenter)
         try:
-            return await reads.serve(prepare(catalog, await self._limited(request, datacenter)))
+            return await reads.serve(prepare(catalog, await self._with_remote_permissions(request, datacenter)))
         except NoPath as error:
             raise no_path(error) from error
 
     async def services(self, request: Request) -> HttpResponse | StreamedResponse:
         """Serves ``/v1/catalog/services``, which may need two reads."""
-        datacenter = self._other(request)
+        datacenter = self._remote_datacenter(request)
         if not datacenter:
-            return await self._own.services(request)
-        return await self._reach(datacenter)[1].services(await self._limited(request, datacenter))
+            return await self._local.services(request)
+        return await self._reads_for(datacenter)[1].services(await self._with_remote_permissions(request, datacenter))
 
-    async def _limited(self, request: Request, datacenter: str) -> Request:
+    async def _with_remote_permissions(self, request: Request, datacenter: str) -> Request:
         """Returns the request with the permissions that its token has in another datacenter."""
         if request.permissions is EVERYBODY:
             return request
-        return request.acting(request.secret, await self._backends.datacenters.reach(datacenter).callers.permissions(request.secret))
+        return request.with_token(request.secret, await self._backends.datacenters.reach(datacenter).callers.permissions(request.secret))
 
-    def _reach(self, datacenter: str) -> tuple[Reads, CatalogReads]:
+    def _reads_for(self, datacenter: str) -> tuple[Reads, CatalogReads]:
         try:
             views = self._backends.datacenters.reach(datacenter)
         except NoPath as error:
             raise no_path(error) from error
-        found = self._others.get(datacenter)
+        found = self._by_datacenter.get(datacenter)
         if found is None or found[0].reader is not views:
             settings = replace(self._settings, datacenter=datacenter, node_name="")
             coordinates = partial(self._backends.datacenters.coordinates, datacenter)
             reads = Reads(views, self._backends.lists.of(datacenter), coordinates, settings)
-            found = self._others[datacenter] = (reads, CatalogReads(reads, settings))
+            found = self._by_datacenter[datacenter] = (reads, CatalogReads(reads, settings))
         return found
 
 
@@ -163,53 +163,57 @@ class CatalogReads:
         """Serves ``/v1/catalog/services``. With ``node-meta``, or a filter on more than names, this takes two reads: the service names,
         then their instances."""
         options, meta, text = self._discovery_options(request), node_meta(request.parameters), request.parameters.get("filter")
-        whole = self.services_read(request)
-        if whole is not None:
-            return await self._reads.serve(whole)
+        single_read = self.services_read(request)
+        if single_read is not None:
+            return await self._reads.serve(single_read)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
-        listed = request.permissions.see((SERVICES_WITH_INSTANCES,))
-        if self._reads.first_reads.may_skip_view(listed[0]) and (meta or not understands(text, SUMMARY)):
+        list_topics = request.permissions.see((SERVICES_WITH_INSTANCES,))
+        if self._reads.read_history.may_skip_view(list_topics[0]) and (meta or not uses_only(text, SUMMARY)):
             names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
-            if response := await self._reads.first_response(self._read_by_catalog(request), names_read):
+            if response := await self._reads.serve_first_read(self._read_by_catalog(request), names_read):
                 return response
         consistency = Consistency.STALE if options.cached else options.consistency
-        most_instances = MANY_STALE_INSTANCES if consistency is Consistency.STALE else MANY_INSTANCES
+        max_instances = MAX_WATCHED_INSTANCES_STALE if consistency is Consistency.STALE else MAX_WATCHED_INSTANCES
         attempts = 0
         while True:
             try:
-                reading = await self._reads.reader.read(listed, consistency)
+                reading = await self._reads.reader.read(list_topics, consistency)
             except RostraError as error:
-                if is_for_size(error, consistency, self._reads.reader.contact) and (response := await self._by_catalog(request)):
+                if may_be_size_error(error, consistency, self._reads.reader.contact) and (
+                    response := await self._services_from_catalog(request)
+                ):
                     return response
                 raise
             await take_turn("services by instances")  # many requests may have waited for the same barrier
             names = service_names(reading)
-            self._reads.first_reads.note(listed[0])  # it has a view now
-            if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
+            self._reads.read_history.record(list_topics[0])  # it has a view now
+            if len(names) > MAX_WATCHED_SERVICES and not meta and uses_only(text, SUMMARY):
                 return await self._reads.serve(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
-            is_large = len(names) > MANY_SERVICES or count_instances(reading) > most_instances
-            if (is_large or attempts >= VIEW_ATTEMPTS) and (response := await self._by_catalog(request)):
+            is_large = len(names) > MAX_WATCHED_SERVICES or count_instances(reading) > max_instances
+            if (is_large or attempts >= VIEW_ATTEMPTS) and (response := await self._services_from_catalog(request)):
                 return response
-            read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
+            read = self.prepare(request, options, lookups.services_by_instances(names, meta, text, match), None, cacheable=True)
             response = await self._reads.serve(read)
-            if isinstance(response, StreamedResponse) or set(names).issuperset(service_names(self._reads.reader.peek(listed) or reading)):
+            if isinstance(response, StreamedResponse) or set(names).issuperset(
+                service_names(self._reads.reader.peek(list_topics) or reading)
+            ):
                 return response
             attempts += 1
 
-    async def _by_catalog(self, request: Request) -> HttpResponse | StreamedResponse | None:
+    async def _services_from_catalog(self, request: Request) -> HttpResponse | StreamedResponse | None:
         """Has the catalog select the services with matching instances, without views. Returns None if the server's version is too old for
         that."""
-        return await self._reads.without_views(self._read_by_catalog(request))
+        return await self._reads.serve_without_views(self._read_by_catalog(request))
 
     def _read_by_catalog(self, request: Request) -> Read:
-        lookup = replace(lookups.services_on((), node_meta(request.parameters)), topics=(SERVICES_WITH_INSTANCES, NODES))
+        lookup = replace(lookups.services_by_instances((), node_meta(request.parameters)), topics=(SERVICES_WITH_INSTANCES, NODES))
         read = self.prepare(request, self._discovery_options(request), lookup, None, cacheable=True)
-        return read.at(self._reads.reader.contact)
+        return read.with_staleness_limit(self._reads.reader.contact)
 
     def services_read(self, request: Request) -> Read | None:
         """Prepares ``/v1/catalog/services`` as a single read. Returns None if the request needs two."""
         text = request.parameters.get("filter")
-        if request.parameters.all("node-meta") or (text and not understands(text, SERVICE_NAME)):
+        if request.parameters.all("node-meta") or (text and not uses_only(text, SERVICE_NAME)):
             return None
         return self.prepare(request, self._discovery_options(request), lookups.services(), SERVICE_NAME, cacheable=True)
 
@@ -264,18 +268,18 @@ class CatalogReads:
         return self._reads.prepare(
             lookup,
             options,
-            text=text,
+            filter_text=text,
             match=match,
             pretty=pretty,
             cacheable=cacheable,
             near=near,
             gzip=gzip,
             permissions=request.permissions,
-            limited=limited_topics(request.permissions.caller, lookup.topics, request.tail) if lookup.present else (),
+            restricted=restricted_topics(request.permissions.caller, lookup.topics, request.tail) if lookup.to_response else (),
         )
 
 
-def understands(text: str, schema: Schema) -> bool:
+def uses_only(text: str, schema: Schema) -> bool:
     """Whether the filter uses only fields of ``schema``."""
     try:
         compile_filter(text, schema)

@@ -14,7 +14,7 @@ from rostra.common.model.check_kinds import CHECK_KINDS
 S = TypeVar("S", bound=Struct)
 
 
-def with_all_kinds(struct: type[S]) -> type[S]:
+def with_check_kind_fields(struct: type[S]) -> type[S]:
     """Decorates a struct of the API: adds a text field for each kind of check that the struct does not list itself."""
     listed = struct.__struct_fields__
     fields = [

@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.common.model.consistency import Contact
-from rostra.gateway.api.base.last_results import LastResults, Rendered
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
+from rostra.gateway.api.base.last_results import LastResults, RenderedResult
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
 from rostra.gateway.api.base.route import Route
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.http.encoding import encode_json
 from rostra.gateway.http.request import Request, check_read_parameters
 from rostra.gateway.http.response import HttpResponse
 from rostra.views.access.callers import EVERYBODY
 
 
-class DatacenterReads(Subject):
+class DatacenterReads(EndpointGroup):
     """The endpoint that lists the datacenters."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: EndpointContext) -> None:
         super().__init__(context)
         self._last_results = LastResults(context.backends)
 
@@ -35,8 +35,8 @@ class DatacenterReads(Subject):
         """Fetches the list from a server, because a client agent is not in the WAN pool."""
         if "cached" not in request.parameters:
             return self._encoded(request, (await self._list()).body)
-        result = await self._last_results.read(request.acting("", EVERYBODY), (), self._list)  # the list is the same for all tokens
+        result = await self._last_results.read(request.with_token("", EVERYBODY), (), self._list)  # the list is the same for all tokens
         return self._encoded(request, result.body, result.cache_headers)
 
-    async def _list(self) -> Rendered:
-        return Rendered(encode_json(list(await self._backends.datacenters.list())), Contact())
+    async def _list(self) -> RenderedResult:
+        return RenderedResult(encode_json(list(await self._backends.datacenters.list())), Contact())

@@ -16,27 +16,27 @@ from msgspec.structs import replace
 from rostra.common.loop.time_slices import in_slices
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import OPERATOR_READ, SEE_NODES, SEE_SERVICES
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
-from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
 from rostra.gateway.http.response import FILTERED, Header, HttpResponse
-from rostra.gateway.reads.reads import LEVEL, contact_headers
+from rostra.gateway.reads.reads import CONSISTENCY_HEADERS, contact_headers
 from rostra.v1 import catalog_pb2
 
 
-class InventoryReads(Subject):
+class InventoryReads(EndpointGroup):
     """The endpoints for usage and the service inventory. The catalog filters the results by the request's token."""
 
     def routes(self) -> Sequence[Route]:
         blocking = ("dc", "stale", "consistent", "index", "wait")
         return [
             Route("GET", "/v1/operator/usage", "Counts the nodes, services and instances.", self.usage, OPERATOR_READ,
-                  (*blocking, "global"), checks=TENANCY_CHECKS, refusals=OLD_SERVERS),
+                  (*blocking, "global"), checks=TENANCY_CHECKS, errors=OLD_SERVERS),
             Route("GET", "/v1/internal/ui/services", "Lists the services with their nodes and the number of checks in each state.",
-                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=TENANCY_CHECKS, refusals=OLD_SERVERS),
+                  self.services, (SEE_SERVICES, SEE_NODES), (*blocking, "filter"), checks=TENANCY_CHECKS, errors=OLD_SERVERS),
         ]  # fmt: skip
 
     async def usage(self, request: Request) -> HttpResponse:
@@ -44,7 +44,7 @@ class InventoryReads(Subject):
         fails if any datacenter does not respond, because a partial sum would look complete."""
         options, datacenter = self._read_options(request), self._datacenter(request)
         with self._slot(options):
-            result = await self._servers(request).get_usage(options)
+            result = await self._catalog_client(request).get_usage(options)
         usage = {datacenter: result.value}
         if is_set(request.parameters, "global"):
             others = [each.name for each in await self._backends.catalog.list_datacenters() if each.name != datacenter and not each.is_link]
@@ -66,12 +66,12 @@ class InventoryReads(Subject):
     async def services(self, request: Request) -> HttpResponse:
         options, datacenter = replace(self._read_options(request), filter=request.parameters.get("filter")), self._datacenter(request)
         with self._slot(options):
-            result = await self._servers(request).list_inventory(options)
+            result = await self._catalog_client(request).list_inventory(options)
         records = [encode_json(_service_record(each, datacenter)) async for each in in_slices(result.value.services)]
         return self._encoded(request, join_list(records), (*([FILTERED] if result.value.hides else []), *_headers(result, options)))
 
     def _datacenter(self, request: Request) -> str:
-        return self._other(request) or self._settings.datacenter
+        return self._remote_datacenter(request) or self._settings.datacenter
 
     def _read_options(self, request: Request) -> ReadOptions:
         options = self._options(request)
@@ -84,7 +84,7 @@ class InventoryReads(Subject):
 
 def _headers(result: Result[Any], options: ReadOptions) -> tuple[Header, ...]:
     contact = Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms)
-    return LEVEL[options.consistency], *contact_headers(result.index, contact)
+    return CONSISTENCY_HEADERS[options.consistency], *contact_headers(result.index, contact)
 
 
 def _usage_record(usage: catalog_pb2.GetUsageResponse) -> dict[str, object]:

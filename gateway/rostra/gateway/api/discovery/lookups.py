@@ -27,7 +27,7 @@ Pairs: TypeAlias = tuple[tuple[str, str], ...]
 _STATES: Final = frozenset(status.value for status in HealthStatus) | {"any"}
 
 
-def _list(_views: Views, encoded: list[bytes]) -> bytes:
+def _json_list(_views: Views, encoded: list[bytes]) -> bytes:
     return join_list(encoded)
 
 
@@ -40,9 +40,9 @@ def nodes(render: Fragments, meta: Pairs = ()) -> Lookup:
             assert isinstance(entry.value, Node)
             yield Row(entry.value, entry.value.name, encoded) if conditions.admits_node(entry.value) else None
 
-    whole = None if meta else lambda views: join_list(views[0].fragments(render.node))
+    render_all = None if meta else lambda views: join_list(views[0].fragments(render.node))
     listing = partial(listings.nodes, render.datacenter, conditions)
-    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, supports_near=True, listing=listing)
+    return Lookup((NODES,), ("nodes", meta), rows, _json_list, render_all, supports_near=True, listing=listing)
 
 
 def _last_change_of_instance(views: Views) -> int:
@@ -51,7 +51,7 @@ def _last_change_of_instance(views: Views) -> int:
     return max((entry.index for entry in views[0].entries()), default=0)
 
 
-def _object(_views: Views, encoded: list[bytes]) -> bytes:
+def _json_object(_views: Views, encoded: list[bytes]) -> bytes:
     return b"{" + b",".join(encoded) + b"}"
 
 
@@ -63,10 +63,12 @@ def services() -> Lookup:
             assert isinstance(entry.value, ServiceSummary)
             yield Row(entry.value, "", encoded)
 
-    return Lookup((SERVICES_WITH_INSTANCES,), "services", rows, _object, signal=_last_change_of_instance, listing=listings.services)
+    return Lookup(
+        (SERVICES_WITH_INSTANCES,), "services", rows, _json_object, wake_index=_last_change_of_instance, listing=listings.services
+    )
 
 
-def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match | None = None) -> Lookup:
+def services_by_instances(names: Sequence[str], meta: Pairs, text: str = "", match: Match | None = None) -> Lookup:
     """``/v1/catalog/services`` with ``node-meta``, or with a filter ``text`` on instances. Lists those of the services ``names`` that have
     matching instances, with the tags of these instances.
 
@@ -86,7 +88,7 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
                 yield Row(summary, "", fragments.summary(Entry("", 0, summary)))
 
     listing = partial(listings.services, conditions, by_instances=True)
-    return Lookup(topics, ("services", meta, text), rows, _object, signal=_last_change_of_instance, listing=listing)
+    return Lookup(topics, ("services", meta, text), rows, _json_object, wake_index=_last_change_of_instance, listing=listing)
 
 
 def service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs) -> Lookup:
@@ -101,13 +103,14 @@ def health_service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pa
 
 def _instances(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs, *, with_checks: bool, passing: bool) -> Lookup:
     topic = Topic(TopicKind.SERVICE, name)
-    make = _of_any_service.__wrapped__ if tags or meta else _of_any_service  # tags and metadata can be long, so such lookups are not cached
+    # tags and metadata can be long, so such lookups are not cached
+    make = _shared_instance_lookup.__wrapped__ if tags or meta else _shared_instance_lookup
     lookup, listing_of = make(render, tags, meta, with_checks, passing)
     return replace(lookup, topics=(topic,), listing=partial(listing_of, topic))
 
 
 @lru_cache(maxsize=64)
-def _of_any_service(
+def _shared_instance_lookup(
     renderers: Fragments, tags: tuple[str, ...], meta: Pairs, with_checks: bool, passing: bool
 ) -> tuple[Lookup, Callable[[Topic], Listing]]:
     """Returns the parts of an instance lookup that are independent of the service name. They are cached, because closures for each name
@@ -121,9 +124,9 @@ def _of_any_service(
             assert isinstance(entry.value, ServiceInstance)
             yield Row(entry.value, entry.value.node.name, encoded) if conditions.admits(entry.value) else None
 
-    whole = None if conditions else lambda views: join_list(views[0].fragments(render))
+    render_all = None if conditions else lambda views: join_list(views[0].fragments(render))
     key = ("health" if with_checks else "catalog", conditions)
-    return Lookup((), key, rows, _list, whole, supports_near=True), partial(listing, renderers.datacenter, conditions)
+    return Lookup((), key, rows, _json_list, render_all, supports_near=True), partial(listing, renderers.datacenter, conditions)
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
@@ -139,7 +142,9 @@ def service_checks(name: str, meta: Pairs) -> Lookup:
             yield None
 
     topic = Topic(TopicKind.SERVICE, name)
-    return Lookup((topic,), ("checks", meta), rows, _list, supports_near=True, listing=partial(listings.service_checks, conditions, topic))
+    return Lookup(
+        (topic,), ("checks", meta), rows, _json_list, supports_near=True, listing=partial(listings.service_checks, conditions, topic)
+    )
 
 
 def state_checks(state: str, meta: Pairs) -> Lookup:
@@ -155,12 +160,14 @@ def state_checks(state: str, meta: Pairs) -> Lookup:
             is_listed = not meta or _is_on_node_with(views[1], entry.value.node, conditions)
             yield Row(entry.value, entry.value.node, encoded) if is_listed else None
 
-    whole = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
+    render_all = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
     listing = partial(listings.state_checks, conditions, topic, is_known=state in _STATES)
-    lookup = Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, supports_near=True, listing=listing)
+    lookup = Lookup(
+        (topic, NODES) if meta else (topic,), ("state", state, meta), rows, _json_list, render_all, supports_near=True, listing=listing
+    )
     if topic != ANY_CHECKS:
         return lookup
-    return replace(lookup, topics=(*lookup.topics, SERVICES_WITH_INSTANCES), signal=lambda views: _last_change_of_instance(views[-1:]))
+    return replace(lookup, topics=(*lookup.topics, SERVICES_WITH_INSTANCES), wake_index=lambda views: _last_change_of_instance(views[-1:]))
 
 
 def _is_on_node_with(nodes_view: View, name: str, conditions: Conditions) -> bool:
@@ -176,7 +183,7 @@ def node_checks(name: str) -> Lookup:
             if isinstance(entry.value, Check):
                 yield Row(entry.value, entry.value.node, encoded)
 
-    return Lookup((Topic(TopicKind.NODE, name),), "checks", rows, _list)
+    return Lookup((Topic(TopicKind.NODE, name),), "checks", rows, _json_list)
 
 
 def node_services(render: Fragments, name: str, *, as_list: bool) -> Lookup:

@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupported
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
-from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
@@ -16,28 +16,28 @@ from rostra.views.servers import MAY_BE_DONE
 from rostra.views.streams.writes import NOT_DONE
 
 
-class MaintenanceEndpoints(Subject):
+class MaintenanceEndpoints(EndpointGroup):
     """The endpoint for maintenance of any node. The leader authorizes the request."""
 
     def routes(self) -> Sequence[Route]:
-        refusals = {
+        errors = {
             404: "The node or the service is unknown.",
             409: "The agent of the node made no change; the response body gives the reason.",
         }
         return [
-            Route("PUT", "/v1/catalog/maintenance/{node}", "Puts any node, or a service on it, into maintenance.", self.order,
+            Route("PUT", "/v1/catalog/maintenance/{node}", "Puts any node, or a service on it, into maintenance.", self.set_maintenance,
                   (WRITE_NODE,), ("dc", "enable", "reason", "service"), checks=TENANCY_CHECKS, needs_one_of=("enable",),
-                  permissions_if=(lambda request: "service" in request.parameters, (WRITE_SERVICE,)), refusals={**refusals, **OLD_SERVERS},
+                  permissions_if=(lambda request: "service" in request.parameters, (WRITE_SERVICE,)), errors={**errors, **OLD_SERVERS},
                   descriptions={"service": "The ID of one service. It needs service:write instead of node:write."}),
         ]  # fmt: skip
 
-    async def order(self, request: Request) -> HttpResponse:
+    async def set_maintenance(self, request: Request) -> HttpResponse:
         node, parameters = required(request.tail, "node name"), request.parameters
         enable = required_flag(parameters, "enable")
         # An empty variable in a script must not put the whole node into maintenance.
         service_id = required(parameters.get("service"), "service ID") if "service" in parameters else ""
         try:
-            await self._backends.maintenance.of(self._other(request)).order(
+            await self._backends.maintenance.of(self._remote_datacenter(request)).order(
                 node, service_id, enable=enable, reason=parameters.get("reason")
             )
         except Conflict as error:

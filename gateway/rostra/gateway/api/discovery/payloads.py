@@ -13,7 +13,7 @@ from typing import Annotated, Any, ClassVar, Final, TypeAlias
 from msgspec import Meta, field
 
 from rostra.common.model.list_limits import MAX_LOCAL_CHECKS
-from rostra.gateway.api.discovery.check_fields import with_all_kinds
+from rostra.gateway.api.discovery.check_fields import with_check_kind_fields
 from rostra.gateway.http.bodies import Body
 
 Port = Annotated[int, Meta(ge=0, le=65535)]
@@ -27,8 +27,8 @@ TENANCY_FIELDS: Final = {
     "peername": "clusters are not peered",
 }
 _NO_EXPOSED_PORT: Final = {"exposedport": "no proxy exposes checks"}
-_OF_INDEXES: Final = frozenset({"createindex", "modifyindex"})
-_OF_REQUEST: Final = frozenset({"writerequest"})
+_INDEX_FIELDS: Final = frozenset({"createindex", "modifyindex"})
+_REQUEST_FIELDS: Final = frozenset({"writerequest"})
 
 
 class AddressBody(Body):
@@ -67,7 +67,7 @@ class ConnectBody(Body, forbid_unknown_fields=False):
     sidecar_service: dict[str, Any] | None = None
 
 
-@with_all_kinds
+@with_check_kind_fields
 class DefinitionBody(Body, forbid_unknown_fields=False):
     """The definition of a check, as the catalog keeps it. Unknown fields are ignored here, as in Consul."""
 
@@ -100,8 +100,8 @@ class DefinitionBody(Body, forbid_unknown_fields=False):
 class CatalogCheckBody(Body):
     """A check in a catalog registration."""
 
-    unserved: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT
-    ignored: ClassVar = _OF_INDEXES
+    unsupported: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT
+    ignored: ClassVar = _INDEX_FIELDS
     free_text: ClassVar = {"notes", "output"}
 
     node: str = ""
@@ -122,8 +122,8 @@ class CatalogCheckBody(Body):
 class CatalogServiceBody(Body):
     """A service in a catalog registration."""
 
-    unserved: ClassVar = TENANCY_FIELDS
-    ignored: ClassVar = _OF_INDEXES | {"contenthash", "datacenter"}
+    unsupported: ClassVar = TENANCY_FIELDS
+    ignored: ClassVar = _INDEX_FIELDS | {"contenthash", "datacenter"}
 
     kind: str = ""
     id: str = field(name="ID", default="")
@@ -147,8 +147,8 @@ class RegisterBody(Body):
     """``PUT /v1/catalog/register``."""
 
     aliases: ClassVar = {"meta": "nodemeta"}
-    unserved: ClassVar = TENANCY_FIELDS
-    ignored: ClassVar = _OF_INDEXES | _OF_REQUEST
+    unsupported: ClassVar = TENANCY_FIELDS
+    ignored: ClassVar = _INDEX_FIELDS | _REQUEST_FIELDS
 
     id: str = field(name="ID", default="")
     node: str = ""
@@ -167,8 +167,8 @@ class RegisterBody(Body):
 class DeregisterBody(Body):
     """``PUT /v1/catalog/deregister``."""
 
-    unserved: ClassVar = TENANCY_FIELDS
-    ignored: ClassVar = _OF_REQUEST
+    unsupported: ClassVar = TENANCY_FIELDS
+    ignored: ClassVar = _REQUEST_FIELDS
 
     node: str = ""
     address: str = ""
@@ -178,12 +178,12 @@ class DeregisterBody(Body):
     token: str = ""
 
 
-@with_all_kinds
+@with_check_kind_fields
 class AgentCheckBody(Body):
     """A check for this agent to run: ``PUT /v1/agent/check/register``, and the checks of a service."""
 
-    unserved: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
-    ignored: ClassVar = _OF_INDEXES | {"node", "output", "servicename", "servicetags", "type"}
+    unsupported: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
+    ignored: ClassVar = _INDEX_FIELDS | {"node", "output", "servicename", "servicetags", "type"}
     free_text: ClassVar = {"notes"}
     wrappers: ClassVar = {"check", "checks"}
 
@@ -222,7 +222,7 @@ class AgentServiceBody(Body):
     """``PUT /v1/agent/service/register``."""
 
     aliases: ClassVar = {"service": "name", "serviceweights": "weights"}
-    unserved: ClassVar = CatalogServiceBody.unserved
+    unsupported: ClassVar = CatalogServiceBody.unsupported
     ignored: ClassVar = CatalogServiceBody.ignored
     max_items: ClassVar = {"checks": MAX_LOCAL_CHECKS}
     wrappers: ClassVar = {"service", "services"}
@@ -250,7 +250,7 @@ class AgentServiceBody(Body):
 class TtlBody(Body):
     """``PUT /v1/agent/check/update/ID``."""
 
-    unserved: ClassVar = TENANCY_FIELDS
+    unsupported: ClassVar = TENANCY_FIELDS
     free_text: ClassVar = {"output"}
 
     status: str = ""

@@ -17,7 +17,7 @@ from msgspec import UNSET, Raw, Struct, UnsetType, field, json
 from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, Locality, Node, Service, ServiceAddress, ServiceInstance
 from rostra.common.model.proxies import proxy_fields
 from rostra.common.text.durations import format_go_duration
-from rostra.gateway.api.discovery.check_fields import copier, with_all_kinds
+from rostra.gateway.api.discovery.check_fields import copier, with_check_kind_fields
 
 _NO_PROXY: Final = Raw(b'{"MeshGateway":{},"Expose":{}}')
 """The value of ``Proxy`` for a service without one. Consul's clients expect this object."""
@@ -138,7 +138,7 @@ class AgentServiceRecord(Struct, rename="pascal"):
     content_hash: str | UnsetType = UNSET
 
 
-@with_all_kinds
+@with_check_kind_fields
 class DefinitionRecord(Struct, rename="pascal", omit_defaults=True):
     """The definition of a check. Fields without a value are left out."""
 

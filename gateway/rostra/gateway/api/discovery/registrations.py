@@ -43,11 +43,11 @@ from rostra.gateway.api.discovery.payloads import (
 )
 from rostra.gateway.http.response import HttpError
 
-SHORTEST_S: Final = 0.001
+MIN_DURATION_S: Final = 0.001
 """Durations are kept in milliseconds, so this is the shortest."""
 _UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")  # Go takes both letters mu
 _NUMBER: Final = r"(?:\d+\.?\d*|\.\d+)"
-_UNREAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*{_NUMBER}([^\d.]*)")
+_FIRST_BAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*{_NUMBER}([^\d.]*)")
 _NO_DEFINITION_BODY: Final = DefinitionBody()
 BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
 """Consul's error for an invalid status in a check that is registered with its service."""
@@ -134,11 +134,11 @@ def agent_service(body: AgentServiceBody) -> tuple[Service, tuple[LocalCheck, ..
     return service, (*single, *(local_check(check) for check in body.checks))
 
 
-def local_check(body: AgentCheckBody, refusal: str = BAD_STATUS) -> LocalCheck:
-    """Converts a check for the agent to run. The agent validates the combination of fields. ``refusal`` is the error text for an unknown
+def local_check(body: AgentCheckBody, error_text: str = BAD_STATUS) -> LocalCheck:
+    """Converts a check for the agent to run. The agent validates the combination of fields. ``error_text`` is the error text for an unknown
     status."""
-    body = _with_shown(body)
-    status = _local_status(body.status, refusal) if body.status else HealthStatus.CRITICAL
+    body = _merge_definition(body)
+    status = _local_status(body.status, error_text) if body.status else HealthStatus.CRITICAL
     same = dict(_from_agent_check(body))
     definition = CheckDefinition(
         **same,
@@ -153,7 +153,7 @@ def local_check(body: AgentCheckBody, refusal: str = BAD_STATUS) -> LocalCheck:
     return LocalCheck(body.name, body.id or body.check_id, body.notes, status, definition, body.service_id)
 
 
-def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
+def _merge_definition(body: AgentCheckBody) -> AgentCheckBody:
     """Returns the check with its unset fields filled from ``Definition``. Reads return them there, and clients may send that back."""
     if body.definition == _NO_DEFINITION_BODY:
         return body
@@ -171,11 +171,11 @@ def check_status(text: str) -> HealthStatus:
         raise HttpError(400, f"Invalid check status: '{text}'") from None
 
 
-def _local_status(text: str, refusal: str) -> HealthStatus:
+def _local_status(text: str, error_text: str) -> HealthStatus:
     try:
         return HealthStatus(text)
     except ValueError:
-        raise HttpError(400, refusal) from None
+        raise HttpError(400, error_text) from None
 
 
 def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
@@ -257,12 +257,12 @@ def _seconds(given: Duration) -> float:
             raise HttpError(400, f"Request decode failed: time: {duration_problem(given)}") from None
     else:
         seconds = max(-1, min(given, 2**63)) / 1e9
-    return min(max(seconds, SHORTEST_S), MAX_DURATION_S) if seconds > 0 else seconds
+    return min(max(seconds, MIN_DURATION_S), MAX_DURATION_S) if seconds > 0 else seconds
 
 
 def duration_problem(given: str) -> str:
     """Returns Consul's error text for an invalid duration."""
-    found = _UNREAD_UNIT.match(given)
+    found = _FIRST_BAD_UNIT.match(given)
     if found is None or found[1] in _UNITS:
         return f'invalid duration "{given}"'
     return f'unknown unit "{found[1]}" in duration "{given}"' if found[1] else f'missing unit in duration "{given}"'

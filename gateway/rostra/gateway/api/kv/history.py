@@ -14,17 +14,17 @@ from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Requirement
-from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, RateLimiting, Route
 from rostra.gateway.http.request import MAX_INDEX, Request
 from rostra.gateway.http.response import FILTERED, HttpError, HttpResponse
 from rostra.v1 import keys_pb2
 
 T = TypeVar("T")
 
-KEYS: Final = "/v1/kv-history/"
-PREFIXES: Final = "/v1/operator/kv-history/"
+KEYS_PATH: Final = "/v1/kv-history/"
+PREFIXES_PATH: Final = "/v1/operator/kv-history/"
 _KINDS: Final = {kind.value: kind.name.lower() for kind in AuthorKind}
 _DESCRIPTIONS: Final = {
     "at": "A log index, or a time in RFC 3339. Returns the version of each key that existed then.",
@@ -36,55 +36,62 @@ _DESCRIPTIONS: Final = {
 }
 
 
-class HistoryEndpoints(Subject):
+class HistoryEndpoints(EndpointGroup):
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS, responses=JSON_ONLY)
-        operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
+        route = partial(Route, checks=TENANCY_CHECKS, errors=OLD_SERVERS, responses=JSON_ONLY)
+        operator, reads = partial(route, rated=RateLimiting.OPERATOR), ("dc", "stale", "consistent")
         return [
-            route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
+            route("GET", f"{KEYS_PATH}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
                   (Requirement(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
-                  permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, READ, On.BELOW, hides=True),)),
-                  refusals={**OLD_SERVERS, 409: "The history does not cover the requested index or time."}),
-            route("DELETE", f"{KEYS}{{key}}", "Deletes all versions of a key except the latest.",
-                  partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS), (Requirement(Resource.KEY, WRITE, On.PATH),), ("dc",)),
-            operator("GET", PREFIXES[:-1], "Lists the prefixes with key history enabled.", self.prefixes, OPERATOR_READ, reads),
-            operator("PUT", f"{PREFIXES}{{prefix}}", "Enables key history for a prefix.",
-                     partial(self.change, keys_pb2.HISTORY_VERB_ENABLE, PREFIXES), OPERATOR_WRITE, ("dc", "keep"),
+                  permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
+                  errors={**OLD_SERVERS, 409: "The history does not cover the requested index or time."}),
+            route("DELETE", f"{KEYS_PATH}{{key}}", "Deletes all versions of a key except the latest.",
+                  partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS_PATH), (Requirement(Resource.KEY, WRITE, On.PATH),), ("dc",)),
+            operator("GET", PREFIXES_PATH[:-1], "Lists the prefixes with key history enabled.", self.prefixes, OPERATOR_READ, reads),
+            operator("PUT", f"{PREFIXES_PATH}{{prefix}}", "Enables key history for a prefix.",
+                     partial(self.change, keys_pb2.HISTORY_VERB_ENABLE, PREFIXES_PATH), OPERATOR_WRITE, ("dc", "keep"),
                      descriptions={"keep": f"Versions to keep of each key, from 1 to {MAX_KEEP}. Default: {DEFAULT_KEEP}."},
-                     refusals={**OLD_SERVERS, 409: "The prefix overlaps an enabled one."}),
-            operator("DELETE", f"{PREFIXES}{{prefix}}", "Disables key history for a prefix, and deletes its versions.",
-                     partial(self.change, keys_pb2.HISTORY_VERB_DISABLE, PREFIXES), OPERATOR_WRITE, ("dc",),
-                     refusals={**OLD_SERVERS, 409: "The prefix is not enabled."}),
+                     errors={**OLD_SERVERS, 409: "The prefix overlaps an enabled one."}),
+            operator("DELETE", f"{PREFIXES_PATH}{{prefix}}", "Disables key history for a prefix, and deletes its versions.",
+                     partial(self.change, keys_pb2.HISTORY_VERB_DISABLE, PREFIXES_PATH), OPERATOR_WRITE, ("dc",),
+                     errors={**OLD_SERVERS, 409: "The prefix is not enabled."}),
         ]  # fmt: skip
 
     async def versions(self, request: Request) -> HttpResponse:
-        given = request.parameters
+        parameters = request.parameters
         query = keys_pb2.ListKeyVersionsRequest(
-            key=_name(request, KEYS), with_prefix="recurse" in given, without_values="no-values" in given, page=given.get("page")
+            key=_key_in_path(request, KEYS_PATH),
+            with_prefix="recurse" in parameters,
+            without_values="no-values" in parameters,
+            page=parameters.get("page"),
         )
-        if sum(name in given for name in ("at", "version", "deleted")) > 1:
+        if sum(name in parameters for name in ("at", "version", "deleted")) > 1:
             raise BadRequest("give only one of at, version and deleted", field="at")
-        if "limit" in given:
+        if "limit" in parameters:
             query.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_VERSIONS)
-        if "deleted" in given:
+        if "deleted" in parameters:
             query.deleted = True
-        elif "version" in given:
+        elif "version" in parameters:
             query.index = _number(request, "version", 0, MAX_INDEX)
-        elif given.get("at").isdigit():
+        elif parameters.get("at").isdigit():
             query.at_index = _number(request, "at", 0, MAX_INDEX)
-        elif "at" in given:
+        elif "at" in parameters:
             try:
-                query.at_ns = min(max(parse_time(given.get("at")), 0), MAX_INDEX // 2)
+                query.at_ns = min(max(parse_time(parameters.get("at")), 0), MAX_INDEX // 2)
             except ValueError:
                 raise BadRequest("at must be an index, or a time such as 2026-03-01T12:00:00Z", field="at") from None
-        page = await _with_http_errors(self._backends.keys.of(self._other(request)).versions(query, self._options(request).consistency))
+        page = await _with_http_errors(
+            self._backends.keys.of(self._remote_datacenter(request)).versions(query, self._options(request).consistency)
+        )
         versions = [_version(each, query.without_values) for each in page.versions]
         body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
         hides = query.with_prefix and may_hide_keys(request.permissions.caller, query.key)
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
     async def prefixes(self, request: Request) -> HttpResponse:
-        found = await _with_http_errors(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
+        found = await _with_http_errors(
+            self._backends.keys.of(self._remote_datacenter(request)).history_prefixes(self._options(request).consistency)
+        )
         body = {"Prefixes": [_prefix(each, each) for each in found.prefixes], "Bytes": found.bytes, "MaxBytes": found.max_bytes}
         return self._json(request, body, [(b"X-Consul-Index", b"%d" % found.meta.index)])
 
@@ -92,8 +99,8 @@ class HistoryEndpoints(Subject):
         if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # if it were ignored, secrets would seem to be purged
             raise BadRequest("recurse is not possible: purge each key", field="recurse")
         keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0
-        change = keys_pb2.HistoryChange(verb=verb, key=_name(request, path), keep=keep)
-        index = await _with_http_errors(self._backends.keys.of(self._other(request)).change_history(change))
+        change = keys_pb2.HistoryChange(verb=verb, key=_key_in_path(request, path), keep=keep)
+        index = await _with_http_errors(self._backends.keys.of(self._remote_datacenter(request)).change_history(change))
         return self._encoded(request, b"true", [(b"X-Consul-Index", b"%d" % index)])
 
 
@@ -106,7 +113,7 @@ async def _with_http_errors(call: Awaitable[T]) -> T:
         raise HttpError(501, f"the history of keys needs version 0.4 on all servers: {error}") from error
 
 
-def _name(request: Request, path: str) -> bytes:
+def _key_in_path(request: Request, path: str) -> bytes:
     return unquote_to_bytes(request.raw_path)[len(path) :]
 
 

@@ -18,12 +18,12 @@ from rostra.gateway.api.kv.key_requests import key_of, separator_of
 from rostra.gateway.http.encoding import indent_json, join_list
 from rostra.gateway.http.request import Parameters, Request, parse_index
 from rostra.gateway.http.response import JSON, VARY, HttpError, HttpResponse, StreamedResponse, filtered_if
-from rostra.gateway.reads.anonymous import NEEDS_TOKEN, needs_token_below
+from rostra.gateway.reads.anonymous import NEEDS_TOKEN, needs_token_for_prefix
 from rostra.gateway.reads.key_values import keys_json, list_body, list_response, names_json
 from rostra.gateway.reads.reads import contact_headers
 
-PIECE_BYTES: Final = 64 * 1024
-PIECE_ITEMS: Final = 1024
+CHUNK_BYTES: Final = 64 * 1024
+CHUNK_ITEMS: Final = 1024
 """Parts are collected into a chunk until one of these limits is reached. Each chunk is sent in one call."""
 MAX_PAGE: Final = 2**32 - 1
 
@@ -43,13 +43,13 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
         limit=_limit(parameters),
     )
     headers = (*filtered_if(may_hide_keys(request.permissions.caller, prefix)), *contact_headers(max(1, found.index), found.contact))
-    if needs_token_below(request.permissions.caller, prefix):
+    if needs_token_for_prefix(request.permissions.caller, prefix):
         headers = (NEEDS_TOKEN, *headers)
-    pieces = _pieces(found.parts, time_slice, names_only=names_only)
+    chunks = _chunks(found.parts, time_slice, names_only=names_only)
     nothing: list[bytes] = []
-    first, second = await anext(pieces, nothing), await anext(pieces, nothing)
+    first, second = await anext(chunks, nothing), await anext(chunks, nothing)
     if second:
-        return StreamedResponse((JSON, VARY, *headers), _stream(first, second, pieces, pretty=pretty), has_end=True)
+        return StreamedResponse((JSON, VARY, *headers), _stream(first, second, chunks, pretty=pretty), is_finite=True)
     return list_response(list_body(first) if first or prefix or not names_only else b"[]", pretty, headers)
 
 
@@ -62,11 +62,11 @@ def _limit(parameters: Parameters) -> int:
     return limit
 
 
-async def _pieces(
+async def _chunks(
     parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
 ) -> AsyncGenerator[list[bytes], None]:
     """Yields the encoded list in chunks. Each item of a chunk holds the names or records of one part, separated by commas."""
-    piece: list[bytes] = []
+    chunk: list[bytes] = []
     size, count, is_first = 0, 0, True
     try:
         async for part in parts:
@@ -74,13 +74,13 @@ async def _pieces(
                 await time_slice.next()
             is_first = False
             if part:
-                piece.append((names_json if names_only else keys_json)(part)[1:-1])
-                size, count = size + len(piece[-1]), count + len(part)
-            if size >= PIECE_BYTES or count >= PIECE_ITEMS:
-                yield piece
-                piece, size, count = [], 0, 0
-        if piece:
-            yield piece
+                chunk.append((names_json if names_only else keys_json)(part)[1:-1])
+                size, count = size + len(chunk[-1]), count + len(part)
+            if size >= CHUNK_BYTES or count >= CHUNK_ITEMS:
+                yield chunk
+                chunk, size, count = [], 0, 0
+        if chunk:
+            yield chunk
     finally:
         await parts.aclose()
 
@@ -92,8 +92,8 @@ async def _stream(
     try:
         yield _inner(first, pretty=pretty, start=b"[")
         yield _inner(second, pretty=pretty, start=b",")
-        async for piece in others:
-            yield _inner(piece, pretty=pretty, start=b",")
+        async for chunk in others:
+            yield _inner(chunk, pretty=pretty, start=b",")
         yield b"\n]\n" if pretty else b"]"
     finally:
         await others.aclose()

@@ -46,7 +46,9 @@ def key(name: bytes, *, is_raw: bool) -> Lookup:
         of the view."""
         return next((entry.value.modify_index for entry in views[0].entries() if isinstance(entry.value, KeyValue)), 0)
 
-    return Lookup((key_topic(name),), ("key", is_raw), rows, shape, present=raw_response if is_raw else list_response, since=since)
+    return Lookup(
+        (key_topic(name),), ("key", is_raw), rows, shape, to_response=raw_response if is_raw else list_response, earlier_index=since
+    )
 
 
 def key_tree(prefix: bytes) -> Lookup:
@@ -58,7 +60,7 @@ def key_tree(prefix: bytes) -> Lookup:
         lambda _views, encoded: list_body(encoded),
         lambda views: list_body(views[0].fragments(render_key)),
         is_heavy=True,
-        present=list_response,
+        to_response=list_response,
     )
 
 
@@ -81,10 +83,10 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
     def present(body: bytes, pretty: bool, headers: Sequence[Header]) -> HttpResponse:
         return list_response(body.partition(b"\n")[2], pretty, headers)
 
-    return Lookup((key_names_topic(prefix, separator),), ("names", separator), rows, shape, is_heavy=True, present=present)
+    return Lookup((key_names_topic(prefix, separator),), ("names", separator), rows, shape, is_heavy=True, to_response=present)
 
 
-def either(first: Lookup, second: Lookup) -> Lookup:
+def with_fallback(first: Lookup, second: Lookup) -> Lookup:
     """Returns a lookup that uses ``first`` while its topic has keys, and ``second`` otherwise. Both must be of the same kind and have one
     topic each."""
 
@@ -97,9 +99,9 @@ def either(first: Lookup, second: Lookup) -> Lookup:
 
     def shape(views: Views, encoded: list[bytes]) -> bytes:
         lookup, own = chosen(views)
-        return lookup.shape(own, encoded)
+        return lookup.join_rows(own, encoded)
 
-    return Lookup(first.topics + second.topics, first.key, rows, shape, is_heavy=first.is_heavy, present=first.present)
+    return Lookup(first.topics + second.topics, first.key, rows, shape, is_heavy=first.is_heavy, to_response=first.to_response)
 
 
 def sessions() -> Lookup:
@@ -123,7 +125,7 @@ def session(session_id: str) -> Lookup:
             yield Row(entry.value, entry.value.node, render_session(entry))
 
     topic = Topic(TopicKind.SESSION, session_id)
-    return Lookup((topic,), "session", rows, lambda _views, encoded: join_list(encoded), present=sessions_response)
+    return Lookup((topic,), "session", rows, lambda _views, encoded: join_list(encoded), to_response=sessions_response)
 
 
 def _sessions(topic: Topic, name: object, is_wanted: Callable[[Session], bool]) -> Lookup:
@@ -133,7 +135,7 @@ def _sessions(topic: Topic, name: object, is_wanted: Callable[[Session], bool]) 
             if is_wanted(entry.value):
                 yield Row(entry.value, entry.value.node, encoded)
 
-    return Lookup((topic,), ("sessions", name), rows, lambda _views, encoded: join_list(encoded), present=sessions_response)
+    return Lookup((topic,), ("sessions", name), rows, lambda _views, encoded: join_list(encoded), to_response=sessions_response)
 
 
 def _rows(render: Callable[[Entry], bytes]) -> Callable[[Views], Iterable[Row]]:

@@ -27,7 +27,7 @@ def key_of(request: Request) -> bytes:
     return (unquote_to_bytes(raw) if b"%" in raw else raw)[len(PREFIX) :]
 
 
-def plain_key(raw_path: bytes) -> bytes | None:
+def key_if_clean(raw_path: bytes) -> bytes | None:
     """Returns the key or prefix in the path. Returns None if it has empty, ``.`` or ``..`` segments, because a read may then have to try
     its clean form too."""
     path = unquote_to_bytes(raw_path) if b"%" in raw_path else raw_path

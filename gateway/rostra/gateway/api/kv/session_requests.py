@@ -21,7 +21,7 @@ from rostra.gateway.http.response import Header, HttpError
 DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
 MAX_LOCK_DELAY_NS: Final = 60 * 10**9
 """Consul stores longer delays, but cuts them off after this time too."""
-SHORTEST_NS: Final = 1000
+SECONDS_THRESHOLD: Final = 1000
 """A numeric ``LockDelay`` below this is in seconds; otherwise it is in nanoseconds."""
 UUID_LENGTH: Final = 36
 _NOT_HEXADECIMAL: Final = re.compile(r"[^0-9a-fA-F-]")
@@ -55,38 +55,38 @@ def names_node(body: bytes) -> bool:
 
 def new_session(body: bytes, agent_node: str) -> Session:
     """Parses a new session, which has no ID yet. Its node is the agent's unless the body names one."""
-    wish = decode_body(body if body.strip() else b"{}", SessionBody)
-    lock_delay_ns = _lock_delay_ns(wish.lock_delay)
-    node = agent_node if wish.node is UNSET else wish.node
+    requested = decode_body(body if body.strip() else b"{}", SessionBody)
+    lock_delay_ns = _lock_delay_ns(requested.lock_delay)
+    node = agent_node if requested.node is UNSET else requested.node
     if not node:
         raise HttpError(500, "Must provide Node")
-    node_checks, shown = _checks(wish)
+    node_checks, legacy_checks = _checks(requested)
     return Session(
         id="",
         node=node,
-        name=wish.name,
+        name=requested.name,
         lock_delay_ns=lock_delay_ns,
-        behavior=_behavior(wish.behavior),
-        ttl=_ttl(wish.ttl),
+        behavior=_behavior(requested.behavior),
+        ttl=_ttl(requested.ttl),
         node_checks=node_checks,
-        service_checks=tuple(check.id for check in wish.service_checks),
-        checks=shown,
+        service_checks=tuple(check.id for check in requested.service_checks),
+        checks=legacy_checks,
     )
 
 
-def _checks(wish: SessionBody) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _checks(requested: SessionBody) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Returns the node checks that the session depends on, and the value to return in the old field ``Checks``.
 
     ``NodeChecks`` defaults to serfHealth. An empty list in either field means no checks. The catalog enforces the old field too.
     """
-    if wish.checks is UNSET:
-        return (SERF_HEALTH,) if wish.node_checks is UNSET else tuple(wish.node_checks), ()
-    if not wish.checks or wish.node_checks == []:
+    if requested.checks is UNSET:
+        return (SERF_HEALTH,) if requested.node_checks is UNSET else tuple(requested.node_checks), ()
+    if not requested.checks or requested.node_checks == []:
         return (), ()
-    shown = () if wish.checks == [SERF_HEALTH] else tuple(wish.checks)
-    if wish.node_checks is UNSET:
-        return (SERF_HEALTH, *(check for check in wish.checks if check != SERF_HEALTH)), shown
-    return tuple(wish.node_checks), shown
+    legacy_checks = () if requested.checks == [SERF_HEALTH] else tuple(requested.checks)
+    if requested.node_checks is UNSET:
+        return (SERF_HEALTH, *(check for check in requested.checks if check != SERF_HEALTH)), legacy_checks
+    return tuple(requested.node_checks), legacy_checks
 
 
 def _behavior(text: str) -> SessionBehavior:
@@ -105,19 +105,19 @@ def _ttl(text: str) -> str:
     return text
 
 
-def _lock_delay_ns(wish: object) -> int:
+def _lock_delay_ns(requested: object) -> int:
     """Returns the lock delay in nanoseconds. A number below 1000 is in seconds, and a fraction is truncated. As in Consul, a value of
     another type means no delay."""
-    if wish is None:
+    if requested is None:
         return DEFAULT_LOCK_DELAY_NS
-    if isinstance(wish, str):
+    if isinstance(requested, str):
         try:
-            delay_ns = round(parse_duration(wish) * 10**9)
+            delay_ns = round(parse_duration(requested) * 10**9)
         except ValueError:
-            raise HttpError(400, f"Request decode failed: time: {duration_problem(wish)}") from None
-    elif isinstance(wish, int | float) and not isinstance(wish, bool):
-        delay_ns = int(min(wish, MAX_LOCK_DELAY_NS))
-        delay_ns = delay_ns * 10**9 if delay_ns < SHORTEST_NS else delay_ns
+            raise HttpError(400, f"Request decode failed: time: {duration_problem(requested)}") from None
+    elif isinstance(requested, int | float) and not isinstance(requested, bool):
+        delay_ns = int(min(requested, MAX_LOCK_DELAY_NS))
+        delay_ns = delay_ns * 10**9 if delay_ns < SECONDS_THRESHOLD else delay_ns
     else:
         delay_ns = 0
     if delay_ns < 0:

@@ -40,7 +40,7 @@ V = TypeVar("V", bound=Enum)
 class KeyBody(Body):
     """An operation on a key. ``Value`` is in base64, or a list of its bytes."""
 
-    unserved: ClassVar = TENANCY_FIELDS
+    unsupported: ClassVar = TENANCY_FIELDS
 
     verb: str = ""
     key: str = ""
@@ -53,7 +53,7 @@ class KeyBody(Body):
 class NodeRecordBody(Body):
     """A node in a transaction."""
 
-    unserved: ClassVar = TENANCY_FIELDS
+    unsupported: ClassVar = TENANCY_FIELDS
     ignored: ClassVar = frozenset({"createindex", "datacenter"})
 
     id: str = field(name="ID", default="")

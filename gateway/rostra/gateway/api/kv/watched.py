@@ -45,7 +45,7 @@ def keys(catalog: CatalogReads, request: Request) -> Read:
         if clean is None or not caller.allows(Resource.KEY, Level.READ, rule_name(key_of(clean))):
             caller.require(Resource.KEY, Level.READ, rule_name(key_of(request)))
     if clean:
-        lookup = key_lookups.either(lookup, _key_lookup(clean))
+        lookup = key_lookups.with_fallback(lookup, _key_lookup(clean))
     return catalog.prepare(request, options, lookup, None)
 
 

@@ -14,9 +14,9 @@ from msgspec import Struct, field
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer
 from rostra.common.text.durations import format_duration, parse_duration
 from rostra.errors import Conflict
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
-from rostra.gateway.api.base.route import JSON_ONLY, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_ONLY, RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import MAX_INDEX, Request, check_read_parameters, parse_index
 from rostra.gateway.http.response import HttpError, HttpResponse
@@ -99,11 +99,11 @@ class StateRecord(Struct, rename="pascal"):
     voters: Sequence[str]
 
 
-class AutopilotEndpoints(Subject):
+class AutopilotEndpoints(EndpointGroup):
     """The autopilot endpoints. The leader serves all of them."""
 
     def routes(self) -> Sequence[Route]:
-        route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/autopilot"
+        route, path = partial(Route, rated=RateLimiting.OPERATOR), "/v1/operator/autopilot"
         read = partial(route, permissions=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
         return [
             read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
@@ -115,7 +115,7 @@ class AutopilotEndpoints(Subject):
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> HttpResponse:
-        state = await self._servers(request).get_autopilot()
+        state = await self._catalog_client(request).get_autopilot()
         found = state.configuration
         record = ConfigurationBody(
             cleanup_dead_servers=found.cleanup_dead_servers,
@@ -134,19 +134,19 @@ class AutopilotEndpoints(Subject):
         """With ``cas``, the write succeeds only if the configuration has this modify index. The response is true or false."""
         change = AutopilotChange(_configuration(decode_body(request.body, ConfigurationBody, BAD_CONFIGURATION)), _cas(request))
         try:
-            await self._servers(request).set_autopilot(change)
+            await self._catalog_client(request).set_autopilot(change)
         except Conflict:
             return self._json(request, False)
         return self._json(request, True)
 
     async def health(self, request: Request) -> HttpResponse:
         """Returns the health of the servers. The status is 429 if a server is unhealthy."""
-        state = await self._servers(request).get_autopilot()
+        state = await self._catalog_client(request).get_autopilot()
         record = HealthRecord(state.healthy, state.failure_tolerance, [_server(server) for server in state.servers])
         return self._json(request, record, status=200 if state.healthy else UNHEALTHY)
 
     async def state(self, request: Request) -> HttpResponse:
-        state = await self._servers(request).get_autopilot()
+        state = await self._catalog_client(request).get_autopilot()
         record = StateRecord(
             healthy=state.healthy,
             failure_tolerance=state.failure_tolerance,
@@ -203,7 +203,7 @@ def _server(server: AutopilotServer) -> ServerRecord:
         serf_status=server.serf_status,
         version=as_consul(server.version),
         leader=server.leader,
-        last_contact=_contact(server),
+        last_contact=_last_contact(server),
         last_term=server.last_term,
         last_index=server.last_index,
         healthy=server.healthy,
@@ -219,7 +219,7 @@ def _state_server(server: AutopilotServer) -> StateServerRecord:
         address=server.address,
         node_status=server.serf_status,
         version=as_consul(server.version),
-        last_contact=_contact(server),
+        last_contact=_last_contact(server),
         last_term=server.last_term,
         last_index=server.last_index,
         healthy=server.healthy,
@@ -231,7 +231,7 @@ def _state_server(server: AutopilotServer) -> StateServerRecord:
     )
 
 
-def _contact(server: AutopilotServer) -> str:
+def _last_contact(server: AutopilotServer) -> str:
     """Returns the time since the last contact. It is always a duration, because Go clients would reject the whole response otherwise."""
     return format_duration(server.last_contact_ms / 1000) if server.last_contact_ms is not None else NEVER
 

@@ -24,11 +24,11 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import WAN
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import BadRequest, NoPath
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS, READ, SEE_NODES, WRITE_NODE, On, Requirement
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
-from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
+from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, CoordinateIndex, NodeCoordinates
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
 from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
@@ -88,15 +88,15 @@ def coordinate_record(coordinate: Coordinate) -> CoordinateRecord:
     return CoordinateRecord(coordinate.vector, coordinate.error, coordinate.adjustment, coordinate.height)
 
 
-class CoordinateEndpoints(Subject):
+class CoordinateEndpoints(EndpointGroup):
     """The coordinate endpoints. Their blocking queries count towards the gateway's limit on blocking queries."""
 
-    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+    def __init__(self, context: EndpointContext, nodes: NodeCoordinates) -> None:
         super().__init__(context)
         self._nodes = nodes
-        self._changes: dict[tuple[str, str], Changes] = {}
+        self._changes: dict[tuple[str, str], CoordinateIndex] = {}
         """The last polled coordinates, by datacenter and by what the request's token may read there."""
-        self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._poll_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         """One lock per datacenter, so that an unresponsive one does not delay queries for the others."""
 
     def routes(self) -> Sequence[Route]:
@@ -106,7 +106,7 @@ class CoordinateEndpoints(Subject):
                   NO_PERMISSIONS),
             read("GET", "/v1/coordinate/nodes", "Lists the network coordinates of the nodes.", self.nodes, (SEE_NODES,)),
             read("GET", "/v1/coordinate/node/{node}", "Shows the network coordinate of a node.", self.node,
-                 (Requirement(Resource.NODE, READ, On.PATH),), refusals=UNKNOWN_NAME),
+                 (Requirement(Resource.NODE, READ, On.PATH),), errors=UNKNOWN_NAME),
             Route("PUT", "/v1/coordinate/update", "Sets the network coordinate of a node without an agent.", self.update, (WRITE_NODE,),
                   ("dc",), checks=(check_partition,), body=CoordinateBody),
         ]  # fmt: skip
@@ -129,17 +129,17 @@ class CoordinateEndpoints(Subject):
             return coordinates
 
     async def nodes(self, request: Request) -> HttpResponse:
-        index, found = await self._found(request, None)
+        index, found = await self._wait_for_records(request, None)
         visible = await self._visible(request, found)
         # The servers of another datacenter have left out the hidden nodes already.
-        hides = request.permissions.caller.hides_any(Resource.NODE) if self._other(request) else len(visible) < len(found)
+        hides = request.permissions.caller.hides_any(Resource.NODE) if self._remote_datacenter(request) else len(visible) < len(found)
         return self._response(request, index, visible, *filtered_if(hides))
 
     async def node(self, request: Request) -> HttpResponse:
         """Returns the coordinate of a node, or 404 if it has none."""
         if (caller := await self._caller(request)) is not None:
             caller.require(Resource.NODE, Level.READ, request.tail)
-        index, found = await self._found(request, request.tail)
+        index, found = await self._wait_for_records(request, request.tail)
         found = await self._visible(request, found)  # the name in the path may differ in case
         return self._response(request, index, found) if found else HttpResponse(404)
 
@@ -163,41 +163,41 @@ class CoordinateEndpoints(Subject):
     async def _caller(self, request: Request) -> Caller | None:
         """Returns the caller that the request acts for. Returns None if access control is off, or if the servers of another datacenter have
         already applied it."""
-        return None if self._other(request) else await present_caller(self._backends.callers)
+        return None if self._remote_datacenter(request) else await present_caller(self._backends.callers)
 
     async def _visible(self, request: Request, found: list[NodeCoordinateRecord]) -> list[NodeCoordinateRecord]:
         caller = await self._caller(request)
         return found if caller is None else [each for each in found if caller.allows(Resource.NODE, Level.READ, each.node)]
 
-    async def _found(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
+    async def _wait_for_records(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
         """Returns the index and the records, once the index exceeds that of the request or the wait time has passed."""
-        options, datacenter, clock = self._options(request), self._other(request), asyncio.get_running_loop().time
-        index, found = (await self._poll(datacenter)).of(name)
+        options, datacenter, clock = self._options(request), self._remote_datacenter(request), asyncio.get_running_loop().time
+        index, found = (await self._poll(datacenter)).select(name)
         if options.index and index <= options.index:
             end = clock() + options.wait_s * (1 + random.random() * JITTER_FRACTION)
             with self._query_slots:
                 while index <= options.index and (left_s := end - clock()) > 0:
                     await asyncio.sleep(min(left_s, POLL_INTERVAL_S))
-                    async with self._turns[datacenter]:  # the first query polls on behalf of all the others
-                        index, found = (await self._poll(datacenter, POLL_INTERVAL_S / 2)).of(name)
+                    async with self._poll_locks[datacenter]:  # the first query polls on behalf of all the others
+                        index, found = (await self._poll(datacenter, POLL_INTERVAL_S / 2)).select(name)
         if request.parameters.get("segment"):
             return index, []  # network segments are not supported
         return index, [_record(each, coordinate) for each, coordinate in found]
 
-    async def _poll(self, datacenter: str, age_s: float = 0.0) -> Changes:
-        """Returns the coordinates of a datacenter, at most ``age_s`` old."""
+    async def _poll(self, datacenter: str, max_age_s: float = 0.0) -> CoordinateIndex:
+        """Returns the coordinates of a datacenter, at most ``max_age_s`` old."""
         loop = asyncio.get_running_loop()
         cache_key = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
         changes = self._changes.get(cache_key)
-        if changes is None or loop.time() - changes.polled_at >= age_s:
+        if changes is None or loop.time() - changes.polled_at >= max_age_s:
             try:
                 coordinates = await (self._backends.datacenters.coordinates(datacenter) if datacenter else self._nodes())
             except NoPath as error:
                 raise no_path() from error
             if cache_key not in self._changes and len(self._changes) >= MAX_SCOPES:
                 self._changes.clear()
-            changes = self._changes.setdefault(cache_key, Changes())
-            changes.take(coordinates, loop.time(), time.time())
+            changes = self._changes.setdefault(cache_key, CoordinateIndex())
+            changes.update(coordinates, loop.time(), time.time())
         return changes
 
     def _response(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> HttpResponse:

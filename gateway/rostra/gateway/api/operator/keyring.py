@@ -19,10 +19,10 @@ from rostra.common.access.operations import GossipOperation
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
 from rostra.errors import PermissionDenied, RostraError, UnknownToken, Unsupported
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import READ, WRITE, Requirement
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.route import Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
@@ -58,11 +58,11 @@ class KeyringRecord(Struct, rename="pascal"):
     num_nodes: int
 
 
-class KeyringEndpoints(Subject):
+class KeyringEndpoints(EndpointGroup):
     """The keyring endpoints. Each request is authorized twice: by the catalog (``authorize``) and by this agent (``callers``)."""
 
     def routes(self) -> Sequence[Route]:
-        route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/keyring"
+        route, path = partial(Route, rated=RateLimiting.OPERATOR), "/v1/operator/keyring"
         change = partial(route, permissions=(Requirement(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
         return [
             route(
@@ -83,7 +83,7 @@ class KeyringEndpoints(Subject):
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
         await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
         pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
-        found = await self._in_each(pools, lambda pool: self._backends.gossip.list_keys(pool, relay_factor=factor))
+        found = await self._run_in_pools(pools, lambda pool: self._backends.gossip.list_keys(pool, relay_factor=factor))
         datacenter = self._settings.datacenter
         records = [
             KeyringRecord(pool == WAN, datacenter, "", keys.keys, keys.primary_keys, keys.members)
@@ -109,19 +109,19 @@ class KeyringEndpoints(Subject):
             members = (await gossip.list_members(WAN))[0] if WAN in pools else ()
             names = {each.tags.get("dc", "") for each in members if each.status in (MemberStatus.ALIVE, MemberStatus.FAILED)}
             change = partial(gossip.change_key, action, key, relay_factor=factor)
-            here = await asyncio.gather(*(self._in_one(pool, change) for pool in pools))
-            return await self._finish_elsewhere(here, names, action, key, factor)
+            local_results = await asyncio.gather(*(self._run_in_pool(pool, change) for pool in pools))
+            return await self._apply_in_other_datacenters(local_results, names, action, key, factor)
         try:
             wan_size = (await catalog.mirror_key_change(None)).members
         except Unsupported:
             raise Unsupported("the servers are too old to change keys for a client agent: ask a server") from None
         datacenters = (await catalog.describe_wan_pool())[0] if wan_size > 1 else ()
-        lan = await self._in_one(LAN, lambda _: gossip.change_key(action, key, LAN, relay_factor=factor))
-        wan = await self._in_one(WAN, lambda _: catalog.mirror_key_change(action, key, relay_factor=factor))
-        return await self._finish_elsewhere([wan, lan], datacenters, action, key, factor)
+        lan = await self._run_in_pool(LAN, lambda _: gossip.change_key(action, key, LAN, relay_factor=factor))
+        wan = await self._run_in_pool(WAN, lambda _: catalog.mirror_key_change(action, key, relay_factor=factor))
+        return await self._apply_in_other_datacenters([wan, lan], datacenters, action, key, factor)
 
-    async def _finish_elsewhere(
-        self, here: Sequence[KeyChange | _Problems], names: Iterable[str], action: KeyAction, key: bytes, factor: int
+    async def _apply_in_other_datacenters(
+        self, local_results: Sequence[KeyChange | _Problems], names: Iterable[str], action: KeyAction, key: bytes, factor: int
     ) -> HttpResponse:
         """Repeats the change in the other datacenters. One with an older version causes only a warning, so that scripts work during an
         upgrade."""
@@ -135,32 +135,32 @@ class KeyringEndpoints(Subject):
                 return KeyChange(0, 0, {})
 
         others = sorted(name for name in names if other_datacenter(name, self._settings.datacenter))
-        elsewhere = await asyncio.gather(*(self._in_one(LAN, partial(mirror, name), name) for name in others))
-        _succeeded([*here, *elsewhere])
+        remote_results = await asyncio.gather(*(self._run_in_pool(LAN, partial(mirror, name), name) for name in others))
+        _raise_if_failed([*local_results, *remote_results])
         if not older:
             return DONE
         warning = f"the LAN keys of {', '.join(sorted(older))} are unchanged, because a server is older than 0.7: repeat the command there"
         return HttpResponse(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
 
-    async def _require(self, operation: GossipOperation, refusal: str) -> None:
+    async def _require(self, operation: GossipOperation, error_text: str) -> None:
         """Raises 500 if the token of the request lacks the permission, as in Consul."""
         try:
             if self._backends.authorize is not None:
                 await self._backends.authorize(operation, "")
         except PermissionDenied as error:
-            raise error if isinstance(error, UnknownToken) else HttpError(500, refusal) from None
+            raise error if isinstance(error, UnknownToken) else HttpError(500, error_text) from None
         caller = await present_caller(self._backends.callers)
         if caller is not None and not caller.allows(*operation.required_permission):
-            raise HttpError(500, refusal)
+            raise HttpError(500, error_text)
 
     async def _pools(self) -> Sequence[str]:
         """Returns the gossip pools of this node, in Consul's order."""
         return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
 
-    async def _in_each(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
-        return _succeeded(await asyncio.gather(*(self._in_one(pool, operation) for pool in pools)))
+    async def _run_in_pools(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
+        return _raise_if_failed(await asyncio.gather(*(self._run_in_pool(pool, operation) for pool in pools)))
 
-    async def _in_one(self, pool: str, operation: Callable[[str], Awaitable[Outcome]], datacenter: str = "") -> Outcome | _Problems:
+    async def _run_in_pool(self, pool: str, operation: Callable[[str], Awaitable[Outcome]], datacenter: str = "") -> Outcome | _Problems:
         label = "WAN" if pool == WAN else f"{datacenter or self._settings.datacenter} (LAN)"
         try:
             outcome = await operation(pool)
@@ -176,7 +176,7 @@ class _Problems(Struct, frozen=True):
     lines: Sequence[str]
 
 
-def _succeeded(outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
+def _raise_if_failed(outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
     """Returns the outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
     done: list[Outcome] = []
     problems: list[str] = []

@@ -11,9 +11,9 @@ from rostra.common.role_clients.links import LinkClient, LinkSummary
 from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest, Unsupported
 from rostra.gateway.api.acl.records import format_time
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE
-from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, UNKNOWN_NAME, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, UNKNOWN_NAME, RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
@@ -55,12 +55,12 @@ class SummaryRecord(Struct, rename="pascal"):
     error: str
 
 
-class LinkEndpoints(Subject):
+class LinkEndpoints(EndpointGroup):
     """The endpoints for links. The catalog checks the permissions of each request."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, parameters=("dc",), rated=Rated.OPERATOR, responses=JSON_ONLY, refusals=OLD_SERVERS)
-        delete = partial(route, "DELETE", refusals=OLD_SERVERS | UNKNOWN_NAME)
+        route = partial(Route, parameters=("dc",), rated=RateLimiting.OPERATOR, responses=JSON_ONLY, errors=OLD_SERVERS)
+        delete = partial(route, "DELETE", errors=OLD_SERVERS | UNKNOWN_NAME)
         return [
             route("GET", "/v1/links", "Lists the links to and from other clusters.", self.list, ACL_READ),
             route("PUT", "/v1/links/inbound/{link}", "Invites a cluster to read this one.", self.invite, ACL_WRITE, body=InviteLinkBody),
@@ -96,7 +96,7 @@ class LinkEndpoints(Subject):
     def _client(self, request: Request) -> LinkClient:
         if self._backends.links is None:
             raise Unsupported("this gateway does not manage links")
-        return self._backends.links.of(self._other(request))
+        return self._backends.links.of(self._remote_datacenter(request))
 
 
 def _record(link: LinkSummary) -> SummaryRecord:

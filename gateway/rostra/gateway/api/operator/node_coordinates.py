@@ -17,7 +17,7 @@ from rostra.common.rpc.caller import TOKEN
 from rostra.errors import RostraError
 from rostra.views.access.callers import Callers, present_caller
 
-KEPT_S: Final = 1.0
+CACHE_S: Final = 1.0
 """How long the coordinates from the catalog are cached before they are requested again."""
 RETRY_S: Final = 10.0
 """Delay before the next request after the catalog did not respond."""
@@ -30,7 +30,7 @@ class _CatalogCoordinates:
 
     def __init__(self) -> None:
         self.coordinates: Mapping[str, Coordinate] = {}
-        self.good_until = 0.0
+        self.valid_until = 0.0
         self.is_new = True
         """No request has finished yet, so readers must wait for one."""
         self.refresh_lock = asyncio.Lock()
@@ -66,13 +66,13 @@ class NodeCoordinates:
 
     async def _refresh(self, cached: _CatalogCoordinates) -> None:
         clock = asyncio.get_running_loop().time
-        if clock() < cached.good_until:
+        if clock() < cached.valid_until:
             return
         try:
             cached.coordinates = await self._catalog.list_node_coordinates(QUICK_TIMEOUT_S, stored_only=True)
-            cached.good_until = clock() + KEPT_S
+            cached.valid_until = clock() + CACHE_S
         except RostraError:
-            cached.good_until = clock() + RETRY_S
+            cached.valid_until = clock() + RETRY_S
         cached.is_new = False
 
     async def update(self, update: CoordinateUpdate, datacenter: str) -> None:
@@ -81,7 +81,7 @@ class NodeCoordinates:
         self._cache.clear()
 
 
-class Changes:
+class CoordinateIndex:
     """The index at which each coordinate of a datacenter last changed.
 
     These changes have no log index. Their index is the time in seconds, or the last index plus one if that is higher. So it grows across
@@ -95,7 +95,7 @@ class Changes:
         self._index = 1
         """Index of the last change of any coordinate, removals included."""
 
-    def take(self, coordinates: Mapping[str, Coordinate], now: float, time_s: float) -> None:
+    def update(self, coordinates: Mapping[str, Coordinate], now: float, time_s: float) -> None:
         """Replaces the coordinates with the current ones. ``now`` is the event loop's time, and ``time_s`` the wall-clock time."""
         self.polled_at = now
         if coordinates == self.coordinates and self._index > 1:
@@ -105,7 +105,7 @@ class Changes:
         self._changed = {name: self._changed[name] if known.get(name) == each else index for name, each in coordinates.items()}
         self.coordinates = coordinates
 
-    def of(self, name: str | None) -> tuple[int, list[tuple[str, Coordinate]]]:
+    def select(self, name: str | None) -> tuple[int, list[tuple[str, Coordinate]]]:
         """Returns the index and the coordinates of all nodes, sorted by name, or only of the node ``name``, ignoring case."""
         if name is None:
             return self._index, sorted(self.coordinates.items(), key=itemgetter(0))

@@ -10,9 +10,9 @@ from msgspec import Struct, field
 
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import BadRequest
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import OPERATOR_READ, OPERATOR_WRITE
-from rostra.gateway.api.base.route import JSON_ONLY, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_ONLY, RateLimiting, Route
 from rostra.gateway.http.request import Request, check_read_parameters, is_set
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
 
@@ -45,11 +45,11 @@ class TransferRecord(Struct, rename="pascal"):
     success: bool
 
 
-class RaftOperator(Subject):
+class RaftOperator(EndpointGroup):
     """The endpoints for the Raft configuration of this datacenter or another one."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, rated=Rated.OPERATOR)
+        route = partial(Route, rated=RateLimiting.OPERATOR)
         return [
             route("GET", "/v1/operator/raft/configuration", "Lists the servers of the Raft configuration.", self.configuration,
                   OPERATOR_READ, ("dc", "stale"), checks=(check_read_parameters,)),
@@ -60,7 +60,7 @@ class RaftOperator(Subject):
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> HttpResponse:
-        found = await self._servers(request).get_servers(from_leader=not is_set(request.parameters, "stale"))
+        found = await self._catalog_client(request).get_servers(from_leader=not is_set(request.parameters, "stale"))
         servers = [_record(member, found.leader_id) for member in found.members]
         return self._json(request, ConfigurationRecord(servers, found.index))
 
@@ -72,17 +72,17 @@ class RaftOperator(Subject):
             raise HttpError(400, "Bad request: Must specify only one of ?id or ?address")
         if not node_id and not address:
             raise HttpError(400, "Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")
-        catalog = self._servers(request)
+        catalog = self._catalog_client(request)
         found = await catalog.get_servers()
-        member = _only(found, "id", node_id, _has_id) if node_id else _only(found, "address", address, _has_address)
+        member = _find_member(found, "id", node_id, _has_id) if node_id else _find_member(found, "address", address, _has_address)
         await catalog.remove_server(member)
         return DONE
 
     async def transfer_leader(self, request: Request) -> HttpResponse:
         """Transfers leadership to the server with this ``id``, or to the most up-to-date voter."""
-        catalog, node_id = self._servers(request), request.parameters.get("id")
+        catalog, node_id = self._catalog_client(request), request.parameters.get("id")
         if node_id:
-            _only(await catalog.get_servers(), "id", node_id, _has_id)
+            _find_member(await catalog.get_servers(), "id", node_id, _has_id)
         await catalog.hand_over_leadership(node_id)
         return self._json(request, TransferRecord(True))
 
@@ -100,8 +100,8 @@ def _has_address(member: RaftMember, text: str) -> bool:
     return member.address == text
 
 
-def _only(found: Configuration, name: str, text: str, fits: Callable[[RaftMember, str], bool]) -> RaftMember:
-    members = [member for member in found.members if fits(member, text)]
+def _find_member(found: Configuration, name: str, text: str, matches: Callable[[RaftMember, str], bool]) -> RaftMember:
+    members = [member for member in found.members if matches(member, text)]
     if not members:
         raise HttpError(500, f'{name} "{text}" was not found in the Raft configuration')
     if len(members) > 1:

@@ -19,9 +19,9 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import ACL_READ, ACL_WRITE, READ, WRITE, Requirement
-from rostra.gateway.api.base.route import Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
@@ -149,11 +149,11 @@ class ExportRecord(Struct, rename="pascal"):
     cluster_file: str
 
 
-class SecretsEndpoints(Subject):
+class SecretsEndpoints(EndpointGroup):
     """The endpoints for secrets. The leader authorizes each request. Only the export returns secrets."""
 
     def routes(self) -> Sequence[Route]:
-        route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/secrets"
+        route, path = partial(Route, rated=RateLimiting.OPERATOR), "/v1/operator/secrets"
         write = partial(route, checks=(self._check_datacenter,))
         return [
             route("GET", path, "Shows the progress of secret rotations.", self.status, (Requirement(Resource.KEYRING, READ),)),
@@ -169,7 +169,7 @@ class SecretsEndpoints(Subject):
         ]  # fmt: skip
 
     def _check_datacenter(self, request: Request) -> None:
-        if self._other(request):
+        if self._remote_datacenter(request):
             own = self._settings.datacenter
             raise BadRequest(f"dc: this agent manages only the secrets of {own}; use an agent of the other datacenter", field="dc")
 
@@ -201,24 +201,24 @@ class SecretsEndpoints(Subject):
         try:
             status = await call
         except Unsupported:
-            raise Conflict(await self._too_old()) from None
+            raise Conflict(await self._old_servers_message()) from None
         return self._render(request, status)
 
     def _render(self, request: Request, status: SecretsStatus) -> HttpResponse:
         if not status.epoch:
             raise Conflict(status.refusal)
         followers = status.followers
-        keys = ChangeRecord(status.gossip_step or 3, 3, [_waiting(each) for each in followers if not each.has_keys])
-        authority = ChangeRecord(status.authority_step or 2, 2, [_waiting(each) for each in followers if not each.has_authority])
+        keys = ChangeRecord(status.gossip_step or 3, 3, [_waiting_record(each) for each in followers if not each.has_keys])
+        authority = ChangeRecord(status.authority_step or 2, 2, [_waiting_record(each) for each in followers if not each.has_authority])
         older = [each.name for each in followers if each.is_older]
         fingerprint = fingerprint_of(status.authority).hex()
-        backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving, status.saving_servers)])
+        backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving_record, status.saving_servers)])
         dates = DatesRecord(*map(_date, astuple(status.dates)))
         skipped = [each.name for each in status.skipped_clients]
         record = SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, dates, skipped, backups)
         return self._json(request, record)
 
-    async def _too_old(self) -> str:
+    async def _old_servers_message(self) -> str:
         """Returns the error that names the servers to upgrade. The server has not checked the token, so only this agent's rules decide
         which names it may see."""
         members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
@@ -228,7 +228,7 @@ class SecretsEndpoints(Subject):
         return f"the secrets can be changed when all servers have version 0.4: upgrade {names or 'the older ones'}"
 
 
-def _saving(server: SavingServer) -> SavingRecord:
+def _saving_record(server: SavingServer) -> SavingRecord:
     newest = _date(server.saved_ns), server.sealed_to
     return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.is_older, server.own_key, *newest)
 
@@ -237,7 +237,7 @@ def _date(date_ns: int) -> str | None:
     return format_time(date_ns) if date_ns else None
 
 
-def _waiting(follower: Follower) -> WaitingRecord:
+def _waiting_record(follower: Follower) -> WaitingRecord:
     return WaitingRecord(
         follower.name, follower.is_server, follower.is_alive, format_time(follower.renews_ns) if follower.is_older else UNSET
     )

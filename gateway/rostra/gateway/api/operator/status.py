@@ -8,18 +8,18 @@ from functools import partial
 from rostra.common.model.catalog import CONSUL_SERVICE
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
-from rostra.gateway.api.base.route import Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.request import Request, check_read_parameters
 from rostra.gateway.http.response import HttpResponse
 
 
-class StatusReads(Subject):
+class StatusReads(EndpointGroup):
     """The endpoints that return the addresses of the servers."""
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
+        route = partial(Route, permissions=NO_PERMISSIONS, parameters=("dc",), checks=(check_read_parameters,), rated=RateLimiting.OPERATOR)
         return [
             route(
                 "GET", "/v1/status/leader", "Returns the Raft leader.", self.leader, is_trivial=True, version=self._backends.leader_version
@@ -29,13 +29,13 @@ class StatusReads(Subject):
 
     async def leader(self, request: Request) -> HttpResponse:
         """Returns the address of the leader, or an empty string if there is none."""
-        other = self._other(request)
+        other = self._remote_datacenter(request)
         self._backends.reader.use()  # a client agent uses its server's last heartbeat, and an idle one rarely gets any
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
 
     async def peers(self, request: Request) -> HttpResponse:
-        other = self._other(request)
+        other = self._remote_datacenter(request)
         peers = self._backends.datacenters.servers(other) if other else await self._backends.raft.peers()
         return self._json(request, list(peers))
 

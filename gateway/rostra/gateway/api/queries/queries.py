@@ -16,16 +16,16 @@ from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
 from rostra.errors import BadRequest, Conflict, NoPath, NotFound, RostraError
-from rostra.gateway.api.base.last_results import LastResults, Rendered
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
+from rostra.gateway.api.base.last_results import LastResults, RenderedResult
 from rostra.gateway.api.base.permissions import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Requirement
 from rostra.gateway.api.base.route import JSON_ONLY, OLD_SERVERS, TENANCY_CHECKS, UNKNOWN_NAME, Route
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
-from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
+from rostra.gateway.api.queries.requests import QueryBody, limit_of, origin_of, query_from_body
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.request import Request, is_set
 from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
-from rostra.gateway.reads.reads import LEVEL, contact_headers
+from rostra.gateway.reads.reads import CONSISTENCY_HEADERS, contact_headers
 
 T = TypeVar("T")
 
@@ -33,18 +33,18 @@ NO_INDEX: Final = 1
 """The index of responses that do not block."""
 
 
-class QueryEndpoints(Subject):
+class QueryEndpoints(EndpointGroup):
     """The endpoints for prepared queries. The catalog authorizes each request by its token."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: EndpointContext) -> None:
         super().__init__(context)
         self._last_results = LastResults(context.backends)
 
     def routes(self) -> Sequence[Route]:
-        route = partial(Route, checks=TENANCY_CHECKS, refusals=OLD_SERVERS)
-        named = partial(route, refusals=OLD_SERVERS | UNKNOWN_NAME)
+        route = partial(Route, checks=TENANCY_CHECKS, errors=OLD_SERVERS)
+        named = partial(route, errors=OLD_SERVERS | UNKNOWN_NAME)
         # A query with an empty name needs no permission. Executing one needs the permissions of its own token, if it has one.
-        read, write = (Requirement(Resource.QUERY, READ, On.ELSEWHERE),), (Requirement(Resource.QUERY, WRITE, On.ELSEWHERE),)
+        read, write = (Requirement(Resource.QUERY, READ, On.BODY_OR_RECORD),), (Requirement(Resource.QUERY, WRITE, On.BODY_OR_RECORD),)
         fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
         return [
             route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, responses=JSON_ONLY),
@@ -53,7 +53,7 @@ class QueryEndpoints(Subject):
             named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
             named("DELETE", "/v1/query/{query}", "Removes a prepared query.", self.delete, write, ("dc",)),
             named("GET", "/v1/query/{query}/execute", "Finds the healthy instances that a query selects, by ID or name.", self.execute,
-                  (replace(SEE_SERVICES, on=On.ELSEWHERE), SEE_NODES), (*fresh, "cached", "near", "limit"),
+                  (replace(SEE_SERVICES, on=On.BODY_OR_RECORD), SEE_NODES), (*fresh, "cached", "near", "limit"),
                   descriptions={"limit": "Maximum number of instances."}),
             named("GET", "/v1/query/{query}/explain", "Shows the query that a name selects, with its template filled in.", self.explain,
                   read, fresh),
@@ -76,37 +76,37 @@ class QueryEndpoints(Subject):
     async def list(self, request: Request) -> HttpResponse:
         options = self._read_options(request)
         result = await self._read(request, lambda client: client.list(options), options)
-        return await self._listed(request, result, options)
+        return await self._list_response(request, result, options)
 
     async def get(self, request: Request) -> HttpResponse:
         """Returns one query, as a list of one. It is selected only by ID, not by name."""
         options, query_id = self._read_options(request), request.tail
         if not query_id:
-            raise _failed(BadRequest("failed prepared query lookup: index error: UUID must be 36 characters"))
+            raise _read_error(BadRequest("failed prepared query lookup: index error: UUID must be 36 characters"))
         result = await self._read(request, lambda client: client.list(options, query_id=query_id), options)
         if not result.value:
             raise _not_found()
-        return await self._listed(request, result, options)
+        return await self._list_response(request, result, options)
 
     async def execute(self, request: Request) -> HttpResponse:
         """Executes a query. With ``?cached``, any server may respond, because servers keep their copy of the catalog up to date; if none
         does, the last result is returned. ``?connect`` requests service mesh instances, of which there are none."""
         options, parameters = self._read_options(request, blocks=False), request.parameters
-        limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
+        limit, near, origin = limit_of(parameters), parameters.get("near"), origin_of(request, self._settings.node_name)
         name, is_cached = _name(request, "/execute"), "cached" in parameters
         effective_options = ReadOptions(Consistency.STALE) if is_cached else options
 
-        async def run(client: QueryClient) -> Rendered:
-            result = await client.execute(name, effective_options, limit=limit, near=near, source=asker)
+        async def run(client: QueryClient) -> RenderedResult:
+            result = await client.execute(name, effective_options, limit=limit, near=near, source=origin)
             found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
             return _rendered(await found_json(found, options.consistency), result)
 
-        async def run_or_recall(client: QueryClient) -> Rendered:
+        async def run_or_use_last(client: QueryClient) -> RenderedResult:
             if not self._knows_datacenter(request):  # the results of a removed datacenter or link must not stay available
                 return await run(client)
-            return await self._last_results.read(request, (name, parameters.encoded(), asker.address), partial(run, client))
+            return await self._last_results.read(request, (name, parameters.encoded(), origin.address), partial(run, client))
 
-        rendered = await self._read(request, run_or_recall if is_cached else run, effective_options)
+        rendered = await self._read(request, run_or_use_last if is_cached else run, effective_options)
         return self._response(request, rendered, options, NO_INDEX, rendered.cache_headers if is_cached else ())
 
     async def explain(self, request: Request) -> HttpResponse:
@@ -114,19 +114,19 @@ class QueryEndpoints(Subject):
         result = await self._read(request, lambda client: client.explain(name, options), options)
         return self._response(request, _rendered(explained_json(result.value, options.consistency), result), options, NO_INDEX)
 
-    async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> HttpResponse:
+    async def _list_response(self, request: Request, result: Result[Any], options: ReadOptions) -> HttpResponse:
         body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await start_request())])
         return self._response(request, _rendered(body, result), options, result.index)
 
     def _response(
-        self, request: Request, result: Rendered, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
+        self, request: Request, result: RenderedResult, options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
     ) -> HttpResponse:
-        headers = (*filtered_if(result.may_hide), *cache, LEVEL[options.consistency], *contact_headers(index, result.contact))
+        headers = (*filtered_if(result.may_hide), *cache, CONSISTENCY_HEADERS[options.consistency], *contact_headers(index, result.contact))
         return self._encoded(request, result.body, headers)
 
     def _knows_datacenter(self, request: Request) -> bool:
         try:
-            if other := self._other(request):
+            if other := self._remote_datacenter(request):
                 self._backends.datacenters.reach(other)
         except NoPath:
             return False
@@ -135,7 +135,7 @@ class QueryEndpoints(Subject):
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """Performs a write and returns its result. If the catalog rejects it, the status is 500, as in Consul."""
         try:
-            return await call(self._backends.queries.of(self._other(request)))
+            return await call(self._backends.queries.of(self._remote_datacenter(request)))
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
@@ -143,24 +143,24 @@ class QueryEndpoints(Subject):
         """Performs a read and returns its result. A blocking query occupies one of the shared query slots."""
         with self._query_slots if options.wait_index else nullcontext():
             try:
-                return await call(self._backends.queries.of(self._other(request)))
+                return await call(self._backends.queries.of(self._remote_datacenter(request)))
             except NotFound:
                 raise _not_found() from None
             except RostraError as error:
-                raise _failed(error) from error
+                raise _read_error(error) from error
 
     def _read_options(self, request: Request, *, blocks: bool = True) -> ReadOptions:
         options = self._options(request)
         return ReadOptions(options.consistency, options.index, options.wait_s) if blocks else ReadOptions(options.consistency)
 
 
-def _rendered(body: bytes, result: Result[Any]) -> Rendered:
-    return Rendered(body, Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms), result.may_hide)
+def _rendered(body: bytes, result: Result[Any]) -> RenderedResult:
+    return RenderedResult(body, Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms), result.may_hide)
 
 
-def _name(request: Request, ending: str) -> str:
+def _name(request: Request, suffix: str) -> str:
     """Returns the ID or name in the path."""
-    name = request.tail.removesuffix(ending)
+    name = request.tail.removesuffix(suffix)
     if not name:
         raise _not_found()
     return name
@@ -170,7 +170,7 @@ def _not_found() -> HttpError:
     return HttpError(404, "Query not found")
 
 
-def _failed(error: RostraError) -> HttpError:
+def _read_error(error: RostraError) -> HttpError:
     """Returns the HTTP error for a failed read. Its index 1 makes the client start over. An invalid ID gets a 500, as in Consul."""
     status = 500 if isinstance(error, BadRequest) else http_status(error)
     return HttpError(status, str(error), contact_headers(NO_INDEX, Contact()))

@@ -112,10 +112,10 @@ class ExplainedRecord(Struct, rename="pascal"):
 def query_record(query: PreparedQuery) -> QueryRecord:
     template, service = query.template, query.service
 
-    def shown(name: str, items: S) -> S | None:
+    def or_null(name: str, items: S) -> S | None:
         return items if len(items) or name in service.written_empty else None
 
-    targets = shown("Targets", [TargetRecord("", name) for name in service.failover.targets])
+    targets = or_null("Targets", [TargetRecord("", name) for name in service.failover.targets])
     return QueryRecord(
         id=query.id,
         name=query.name,
@@ -125,14 +125,14 @@ def query_record(query: PreparedQuery) -> QueryRecord:
         service=ServiceQueryRecord(
             service=service.service,
             failover=FailoverRecord(
-                service.failover.nearest_n, shown("Datacenters", service.failover.datacenters), UNSET if targets is None else targets
+                service.failover.nearest_n, or_null("Datacenters", service.failover.datacenters), UNSET if targets is None else targets
             ),
             only_passing=service.only_passing,
-            ignore_check_ids=shown("IgnoreCheckIDs", service.ignore_check_ids),
+            ignore_check_ids=or_null("IgnoreCheckIDs", service.ignore_check_ids),
             near=service.near,
-            tags=shown("Tags", service.tags),
-            node_meta=shown("NodeMeta", dict(service.node_meta)),
-            service_meta=shown("ServiceMeta", dict(service.service_meta)),
+            tags=or_null("Tags", service.tags),
+            node_meta=or_null("NodeMeta", dict(service.node_meta)),
+            service_meta=or_null("ServiceMeta", dict(service.service_meta)),
             connect=service.connect,
         ),
         dns=QueryDnsRecord(query.dns_ttl),

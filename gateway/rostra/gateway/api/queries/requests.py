@@ -31,7 +31,7 @@ Int64: TypeAlias = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
 class TargetBody(Body):
     """A failover datacenter."""
 
-    unserved: ClassVar = _TENANCY_FIELDS
+    unsupported: ClassVar = _TENANCY_FIELDS
 
     datacenter: str = ""
 
@@ -47,7 +47,7 @@ class FailoverBody(Body):
 class ServiceQueryBody(Body):
     """The service that a query looks up."""
 
-    unserved: ClassVar = _TENANCY_FIELDS
+    unsupported: ClassVar = _TENANCY_FIELDS
 
     service: str = ""
     failover: FailoverBody = field(default_factory=FailoverBody)
@@ -90,19 +90,19 @@ class QueryBody(Body):
 
 def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
     """Parses a prepared query. ``query_id`` is the ID in the path, which overrides the one in the body."""
-    wish = decode_body(body, QueryBody)
-    service, failover = wish.service, wish.service.failover
+    parsed = decode_body(body, QueryBody)
+    service, failover = parsed.service, parsed.service.failover
     lists = {
         "Datacenters": failover.datacenters, "Targets": failover.targets, "IgnoreCheckIDs": service.ignore_check_ids, "Tags": service.tags,
         "NodeMeta": service.node_meta, "ServiceMeta": service.service_meta,
     }  # fmt: skip
     targets = tuple(target.datacenter for target in failover.targets or ())
     return PreparedQuery(
-        id=wish.id if query_id is None else query_id,
-        name=wish.name,
-        session=wish.session,
-        token=wish.token,
-        template=QueryTemplate(wish.template.type, wish.template.regexp, wish.template.remove_empty_tags),
+        id=parsed.id if query_id is None else query_id,
+        name=parsed.name,
+        session=parsed.session,
+        token=parsed.token,
+        template=QueryTemplate(parsed.template.type, parsed.template.regexp, parsed.template.remove_empty_tags),
         service=ServiceQuery(
             service=service.service,
             failover=QueryFailover(failover.nearest_n, tuple(failover.datacenters or ()), targets),
@@ -115,7 +115,7 @@ def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
             connect=service.connect,
             written_empty=tuple(name for name, items in lists.items() if items is not None and not items),
         ),
-        dns_ttl=wish.dns.ttl,
+        dns_ttl=parsed.dns.ttl,
     )
 
 
@@ -127,7 +127,7 @@ def limit_of(parameters: Parameters) -> int:
     return min(max(0, int(text[:20] or 0)), MAX_LIMIT)
 
 
-def asker_of(request: Request, node: str) -> QuerySource:
+def origin_of(request: Request, node: str) -> QuerySource:
     """Returns the agent and the client address that a query comes from. Behind a proxy, the address is taken from ``X-Forwarded-For``."""
     forwarded = request.headers.get("x-forwarded-for", "").partition(",")[0].strip()
     return QuerySource(agent=node, address=forwarded or request.client)

@@ -14,7 +14,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import PermissionDenied
 from rostra.gateway.api.agent.agent import AgentEndpoints
-from rostra.gateway.api.base.subject import Context
+from rostra.gateway.api.base.endpoint_group import EndpointContext
 from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.keyring import KeyringEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -52,7 +52,7 @@ class World:
         datacenters: Any = SmallDatacenters()
         self.gossip = gossip
         backends = MagicMock(gossip=gossip, reader=SmallHub(), datacenters=datacenters, callers=callers, authorize=None)
-        context = Context(backends, SETTINGS, QuerySlots(10))
+        context = EndpointContext(backends, SETTINGS, QuerySlots(10))
         self.agent = AgentEndpoints(context)
         self.keyring = {route.method: route.handle for route in KeyringEndpoints(context).routes()}
         self.coordinates = CoordinateEndpoints(context, NodeCoordinates(gossip, catalog, callers))

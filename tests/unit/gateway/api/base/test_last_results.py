@@ -55,7 +55,7 @@ async def outage(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Outage]:
     outage = Outage()
 
     def role(backends: Any, settings: Any) -> GatewayRole:
-        return GatewayRole(replace(backends, unreached=lambda: outage.reason, callers=outage), settings)
+        return GatewayRole(replace(backends, unreachable_reason=lambda: outage.reason, callers=outage), settings)
 
     monkeypatch.setattr(conftest, "GatewayRole", role)
     await outage.world.start()

@@ -160,8 +160,8 @@ VALUES = st.recursive(SCALARS, lambda inner: st.lists(inner, max_size=2) | st.di
 @given(st.dictionaries(NAMES, VALUES, max_size=5), st.sampled_from(KINDS), st.booleans())
 def test_the_quick_way_to_decode_a_body_gives_what_the_thorough_one_gives(value, kind, ascii_only) -> None:
     body = json.dumps(value, ensure_ascii=ascii_only).encode(errors="surrogatepass")
-    quick = bodies._decode_usual(body, kind)
-    assert quick is None or quick == bodies._decoded(body, kind)
+    quick = bodies._decode_fast(body, kind)
+    assert quick is None or quick == bodies._decode_leniently(body, kind)
 
 
 @given(
@@ -170,10 +170,10 @@ def test_the_quick_way_to_decode_a_body_gives_what_the_thorough_one_gives(value,
 )
 def test_the_quick_way_gives_the_same_for_a_list_of_bodies(kind, value) -> None:
     body = json.dumps([{kind: value}]).encode()
-    quick = bodies._decode_usual(body, list[OperationBody])
-    assert quick is None or quick == bodies._decoded(body, list[OperationBody])
+    quick = bodies._decode_fast(body, list[OperationBody])
+    assert quick is None or quick == bodies._decode_leniently(body, list[OperationBody])
 
 
 def test_a_usual_body_is_decoded_in_one_go() -> None:
-    assert bodies._decode_usual(b'{"Node":"a","Address":"b","Service":{"Service":"c","Tags":["d"]}}', RegisterBody) is not None
-    assert bodies._decode_usual(b'[{"KV":{"Verb":"set","Key":"a","Value":"YQ=="}}]', list[OperationBody]) is not None
+    assert bodies._decode_fast(b'{"Node":"a","Address":"b","Service":{"Service":"c","Tags":["d"]}}', RegisterBody) is not None
+    assert bodies._decode_fast(b'[{"KV":{"Verb":"set","Key":"a","Value":"YQ=="}}]', list[OperationBody]) is not None

@@ -11,7 +11,7 @@ import pytest
 
 from rostra.common.model.coordinates import Coordinate
 from rostra.gateway.api.operator import coordinates
-from rostra.gateway.api.operator.node_coordinates import Changes, NodeCoordinates
+from rostra.gateway.api.operator.node_coordinates import CoordinateIndex, NodeCoordinates
 from tests.support.virtual_time import in_virtual_time, skip
 
 from ...conftest import World
@@ -106,13 +106,13 @@ async def test_a_silent_datacenter_does_not_delay_local_watchers(world: World, m
 
 
 def test_an_index_grows_with_every_change_and_is_the_time() -> None:
-    changes = Changes()
-    changes.take({"a": at(1), "b": at(1)}, 0.0, 1000.5)
-    assert changes.of(None)[0] == changes.of("a")[0] == 1000
-    changes.take({"a": at(2), "b": at(1)}, 1.0, 1000.6)
-    assert (changes.of(None)[0], changes.of("A")[0], changes.of("b")[0]) == (1001, 1001, 1000)
-    changes.take({"b": at(1)}, 2.0, 900.0)  # the clock was set back
-    assert (changes.of(None)[0], changes.of("a"), changes.of("b")[0]) == (1002, (1002, []), 1000)
+    changes = CoordinateIndex()
+    changes.update({"a": at(1), "b": at(1)}, 0.0, 1000.5)
+    assert changes.select(None)[0] == changes.select("a")[0] == 1000
+    changes.update({"a": at(2), "b": at(1)}, 1.0, 1000.6)
+    assert (changes.select(None)[0], changes.select("A")[0], changes.select("b")[0]) == (1001, 1001, 1000)
+    changes.update({"b": at(1)}, 2.0, 900.0)  # the clock was set back
+    assert (changes.select(None)[0], changes.select("a"), changes.select("b")[0]) == (1002, (1002, []), 1000)
 
 
 @pytest.mark.parametrize("is_first_cancelled", [False, True])

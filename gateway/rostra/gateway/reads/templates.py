@@ -16,19 +16,19 @@ from rostra.common.model.key_responses import FoundKey, KeyPrefix
 from rostra.common.model.topics import NAMED, Topic, TopicKind
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.response import FILTERED, HttpResponse, json_response
-from rostra.gateway.reads.anonymous import need_headers, token_need
+from rostra.gateway.reads.anonymous import token_need, token_need_headers
 from rostra.gateway.reads.key_values import keys_json, list_response, names_json, raw_body, raw_response
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
-from rostra.gateway.reads.reads import LEVEL, contact_headers
+from rostra.gateway.reads.reads import CONSISTENCY_HEADERS, contact_headers
 from rostra.views.access.callers import TokenPermissions
 from rostra.views.view import View
 
-LONGEST_NAME: Final = 1024
+MAX_NAME_LENGTH: Final = 1024
 """Reads of longer names are left to the views, which limit the memory for such names."""
 
 
-class KeyForm(Struct, frozen=True, kw_only=True):
+class KeyReadTemplate(Struct, frozen=True, kw_only=True):
     """The template for reading one key, or a list of keys that may be short."""
 
     consistency: Consistency
@@ -38,22 +38,22 @@ class KeyForm(Struct, frozen=True, kw_only=True):
     names_only: bool = False
     separator: bytes = b""
 
-    def wanted(self, name: bytes) -> bytes | KeyPrefix:
+    def selector(self, name: bytes) -> bytes | KeyPrefix:
         return KeyPrefix(name, self.names_only, self.separator) if self.is_list else name
 
-    def render(self, wanted: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
+    def render(self, selector: bytes | KeyPrefix, found: FoundKey, contact: Contact) -> HttpResponse:
         """Returns the uncompressed response for what the catalog has found."""
         record, headers = found.record, contact_headers(found.index or 1, contact)
-        if isinstance(wanted, KeyPrefix):
+        if isinstance(selector, KeyPrefix):
             if self.names_only:  # only the empty prefix returns an empty list instead of a 404
-                return list_response(names_json(found.listed) if found.listed or not wanted.prefix else b"", self.pretty, headers)
+                return list_response(names_json(found.listed) if found.listed or not selector.prefix else b"", self.pretty, headers)
             return list_response(keys_json(found.listed) if found.listed else b"", self.pretty, headers)
         if self.is_raw:
             return raw_response(raw_body(record) if record else b"", self.pretty, headers)
         return list_response(keys_json((record,)) if record else b"", self.pretty, headers)
 
 
-class NameForm(Struct, frozen=True, kw_only=True):
+class NameReadTemplate(Struct, frozen=True, kw_only=True):
     """The template for reading one service or node. It renders with the same lookup as a read from views, so both give the same bytes."""
 
     consistency: Consistency
@@ -61,7 +61,7 @@ class NameForm(Struct, frozen=True, kw_only=True):
     kind: TopicKind
     lookup: Lookup
     """The lookup of an earlier read. Its name does not matter, because it renders whichever view it is given."""
-    text: str
+    filter_text: str
     """The filter expression; ``match`` is its compiled form."""
     match: Match | None
 
@@ -69,21 +69,23 @@ class NameForm(Struct, frozen=True, kw_only=True):
         """Returns the uncompressed response for a one-shot view of the records."""
         views = (view,)
         body = self.lookup.render(views, self.match)
-        headers = (LEVEL[self.consistency], *contact_headers(view.index or 1, contact))
+        headers = (CONSISTENCY_HEADERS[self.consistency], *contact_headers(view.index or 1, contact))
         if view.hides or not len(view):
-            need = token_need(permissions, (topic,), has_filter=bool(self.text))
-            headers = (*need_headers(need, views), *((FILTERED,) if view.hides else ()), *headers)
+            need = token_need(permissions, (topic,), has_filter=bool(self.filter_text))
+            headers = (*token_need_headers(need, views), *((FILTERED,) if view.hides else ()), *headers)
         return json_response(indent_json(body) if self.pretty else body, headers=headers)
 
 
-Form: TypeAlias = KeyForm | NameForm
+ReadTemplate: TypeAlias = KeyReadTemplate | NameReadTemplate
 
 
-def form_of(read: Read) -> NameForm | None:
+def template_of(read: Read) -> NameReadTemplate | None:
     """Returns the template for reads like this one. Returns None if they need views: they are of a list, block, use ``?cached``, or depend
     on more than the records."""
     lookup, options = read.lookup, read.options
     if len(lookup.topics) > 1 or lookup.topics[0].kind not in NAMED or options.index or options.max_stale_s or read.is_cached or read.near:
         return None
     kind = lookup.topics[0].kind
-    return NameForm(consistency=read.consistency, pretty=read.pretty, kind=kind, lookup=lookup, text=read.text, match=read.match)
+    return NameReadTemplate(
+        consistency=read.consistency, pretty=read.pretty, kind=kind, lookup=lookup, filter_text=read.filter_text, match=read.match
+    )

@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 
 from rostra.common.model.authorities import Authorities, Authority
+from rostra.gateway.api.base.endpoint_group import EndpointGroup
 from rostra.gateway.api.base.permissions import NO_PERMISSIONS
-from rostra.gateway.api.base.route import JSON_TYPE, Rated, Route
-from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.api.base.route import JSON_TYPE, RateLimiting, Route
 from rostra.gateway.http.request import Request, required_flag
 from rostra.gateway.http.response import VARY, HttpError, HttpResponse
 
@@ -27,7 +27,7 @@ SERIAL_MASK: Final = 2**64 - 1
 """Go's client reads the serial number into 64 bits."""
 
 
-class AuthorityEndpoints(Subject):
+class CaRootEndpoints(EndpointGroup):
     """The endpoints for CA roots. If the cluster issues no certificates, these paths are not served, like the rest of the service mesh
     API."""
 
@@ -36,13 +36,13 @@ class AuthorityEndpoints(Subject):
             return ()
         summary = "Lists the CA certificates that clients must trust. Only in a cluster that issues certificates."
         return [
-            Route("GET", path, summary, partial(self.roots, read), NO_PERMISSIONS, ("pem", "index", "wait"), rated=Rated.NEVER,
+            Route("GET", path, summary, partial(self.roots, read), NO_PERMISSIONS, ("pem", "index", "wait"), rated=RateLimiting.NEVER,
                   responses=(JSON_TYPE, PEM_TYPE))
             for path in ("/v1/connect/ca/roots", "/v1/agent/connect/ca/roots")
         ]  # fmt: skip
 
     async def roots(self, read: Callable[[], Awaitable[Authorities]], request: Request) -> HttpResponse:
-        if other := self._other(request):
+        if other := self._remote_datacenter(request):
             raise HttpError(400, f"dc: an agent knows only the authorities of its own datacenter: query an agent in {other}")
         as_pem = bool(request.parameters.get("pem")) and required_flag(request.parameters, "pem")
         options = self._options(request)

@@ -16,10 +16,10 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, are_on_etcd, is_server, may_belong_to, server_address
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
+from rostra.gateway.api.base.endpoint_group import EndpointContext, EndpointGroup
 from rostra.gateway.api.base.remote_datacenters import no_path
-from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console.certificates import certificates, expired_servers
-from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, in_short, member_counts
+from rostra.gateway.console.cluster import by_autopilot, by_consensus, by_gossip, member_counts, summary_of
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import NON_BLOCKING, Lists
 from rostra.gateway.console.messages import Fields
@@ -27,14 +27,14 @@ from rostra.gateway.console.role_reports import RoleReports
 from rostra.gateway.console.roles import NoReport, Report, split_processes, with_roles
 from rostra.gateway.http.request import Request
 
-RESPONSE_S: Final = 2.0
+QUERY_TIMEOUT_S: Final = 2.0
 """How long to wait for the leader and for gossip. After that, their information is shown as unknown."""
 
 
-class Situation(Subject):
+class ClusterLists(EndpointGroup):
     """Produces the lists ``now`` and ``cluster``. These two methods have the same signature as those of ``Lists``."""
 
-    def __init__(self, context: Context, lists: Lists) -> None:
+    def __init__(self, context: EndpointContext, lists: Lists) -> None:
         super().__init__(context)
         self._lists = lists
         fetch = context.backends.server_roles
@@ -51,10 +51,10 @@ class Situation(Subject):
         cluster = await self.cluster_of(request, members)
         return {
             **overview,
-            "cluster": {**in_short(cluster), "from_leader": cluster["from_leader"]},
+            "cluster": {**summary_of(cluster), "from_leader": cluster["from_leader"]},
             "certificates": None if members is None else certificates(visible(members, request), time.time()),
             "node": self._settings.node_name,
-            "datacenter": self._lists.elsewhere(request) or self._settings.datacenter,
+            "datacenter": self._lists.remote_datacenter(request) or self._settings.datacenter,
             "datacenters": names,
             "hidden": sorted({*overview["hidden"], *cluster["hidden"]}),
         }
@@ -70,7 +70,7 @@ class Situation(Subject):
 
     async def _roles_of(self, request: Request, servers: Sequence[Fields]) -> Mapping[str, Report]:
         addresses = {server["name"]: server["address"] for server in servers}
-        if self._lists.elsewhere(request):
+        if self._lists.remote_datacenter(request):
             return dict.fromkeys(addresses, NoReport.OTHER_DATACENTER)
         return {} if self._role_reports is None else await self._role_reports.latest(addresses)
 
@@ -78,27 +78,29 @@ class Situation(Subject):
         """Returns the processes of the other live servers that run as separate services. It needs ``operator:read``."""
         if self._role_reports is None or hidden_from(request, operator=""):
             return []
-        servers = [each for each in self._here(request, members)[1] if each.status is MemberStatus.ALIVE]
+        servers = [each for each in self._local_state(request, members)[1] if each.status is MemberStatus.ALIVE]
         addresses = {each.name: server_address(each) for each in servers if each.name != self._settings.node_name}
-        return split_processes(await self._role_reports.latest(addresses, refresh_s=RESPONSE_S))
+        return split_processes(await self._role_reports.latest(addresses, refresh_s=QUERY_TIMEOUT_S))
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None, *, names_missing: bool = False) -> Fields:
         """Returns the ``cluster`` list without roles. ``members`` is the result of the method of that name. With ``names_missing``, any
         caller learns which voters are missing while there is no leader."""
-        datacenter, hidden = self._lists.elsewhere(request), hidden_from(request, node="", operator="")
+        datacenter, hidden = self._lists.remote_datacenter(request), hidden_from(request, node="", operator="")
         is_link = bool(datacenter) and self._backends.datacenters.is_link(datacenter)
         may_see = "operator" not in hidden and not is_link
         found = await self._autopilot_state(datacenter) if may_see else None
-        counts, servers, is_led = await self._elsewhere(request, datacenter) if datacenter else self._here(request, members or ())
+        counts, servers, has_leader = (
+            await self._remote_state(request, datacenter) if datacenter else self._local_state(request, members or ())
+        )
         expired = expired_servers(servers, time.time())
         if found is not None:
             cluster = by_autopilot(found, expired, servers)
-        elif not (datacenter or is_led) and (may_see or names_missing) and (election := await self._election(servers)):
+        elif not (datacenter or has_leader) and (may_see or names_missing) and (election := await self._election(servers)):
             cluster = by_consensus(election, expired, servers, shows_servers=may_see)
         else:
-            cluster = by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)
+            cluster = by_gossip(servers, expired, has_leader=has_leader, shows_servers=may_see)
         if is_link:
-            cluster = {**cluster, "link": True, "text": "A link does not show the servers." if is_led else cluster["text"]}
+            cluster = {**cluster, "link": True, "text": "A link does not show the servers." if has_leader else cluster["text"]}
         return {
             "index": 1,
             "now_ms": time.time_ns() // 1_000_000,
@@ -113,7 +115,7 @@ class Situation(Subject):
         if not datacenter and not self._backends.reader.contact.known_leader:
             return None
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return await self._backends.catalog.of(datacenter).get_autopilot()
         except NoPath as error:
             raise no_path() from error
@@ -127,22 +129,22 @@ class Situation(Subject):
     async def members(self, request: Request) -> Sequence[Member] | None:
         """Returns this datacenter's gossip members. Returns None if the request is for another datacenter, or if gossip does not
         respond."""
-        if self._lists.elsewhere(request):
+        if self._lists.remote_datacenter(request):
             return None
         try:
-            async with asyncio.timeout(RESPONSE_S):
+            async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return (await self._backends.gossip.list_members())[0]
         except (RostraError, TimeoutError):
             return None
 
-    def _here(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
+    def _local_state(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
         """Returns the counts of the members that the token may see, the servers, and whether a leader is known."""
         own = next((member.tags.get(CLUSTER_TAG, "") for member in members if member.name == self._settings.node_name), "")
         servers = [member for member in members if is_server(member.tags, self._settings.datacenter) and may_belong_to(member.tags, own)]
         return member_counts(visible(members, request)), servers, self._backends.reader.contact.known_leader
 
-    async def _elsewhere(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:
-        """Returns the same as ``_here`` for another datacenter. Its gossip does not reach this agent, so the counts come from its
+    async def _remote_state(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:
+        """Returns the same as ``_local_state`` for another datacenter. Its gossip does not reach this agent, so the counts come from its
         catalog."""
         overview = await self._lists.overview(request)
         nodes = overview["nodes"]

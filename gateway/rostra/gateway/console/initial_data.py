@@ -14,7 +14,7 @@ from urllib.parse import parse_qs, quote_plus, unquote
 NAMES: Final = ("service", "node", "id")
 FILTERS: Final = ("q", "state", "tag", "sort", "after")
 ROWS: Final = "100"
-OTHERS: Final = {
+MODULES_WITHOUT_DATA: Final = {
     "changes": "changes",
     "cluster": "cluster",
     "status": "status",
@@ -47,18 +47,18 @@ class InitialRequest(NamedTuple):
         return "&".join(f"{name}={_encoded(value)}" for name, value in self.parameters.items() if value)
 
 
-def initial_request(below: str, query: str, datacenter: str) -> InitialRequest:
-    """Returns the initial request of the page at ``below``, a path relative to the console. Its ``list`` is empty for pages without a list,
-    or with a slow one."""
-    first, *segments = map(unquote, below.rstrip("/").split("/"))
+def initial_request(relative_path: str, query: str, datacenter: str) -> InitialRequest:
+    """Returns the initial request of the page at ``relative_path``, a path relative to the console. Its ``list`` is empty for pages without
+    a list, or with a slow one."""
+    first, *segments = map(unquote, relative_path.rstrip("/").split("/"))
     if first in ("setting", "settings"):
         return InitialRequest("pages/settings.js", "", {})
-    if below == "oidc/callback":
+    if relative_path == "oidc/callback":
         return InitialRequest("pages/login.js", "", {})
     given = {name: values[0] for name, values in parse_qs(query).items()}
     found = _list_of(segments)
     if found is None:
-        module = OTHERS.get(segments[0], "")
+        module = MODULES_WITHOUT_DATA.get(segments[0], "")
         return InitialRequest(module and f"pages/{module}.js", "", {})
     module, name, names, filters = found
     named = {each: given.get(each) or value for each, value in zip(NAMES, names, strict=False) if value}

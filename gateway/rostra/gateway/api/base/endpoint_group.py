@@ -20,7 +20,7 @@ from rostra.gateway.traffic import Traffic
 from rostra.views.reader import Outcome
 
 
-class Context(Struct, frozen=True):
+class EndpointContext(Struct, frozen=True):
     """The dependencies of all endpoints. Each blocking query occupies one of the ``query_slots``."""
 
     backends: Backends
@@ -29,21 +29,21 @@ class Context(Struct, frozen=True):
     traffic: Traffic = field(default_factory=Traffic)
 
 
-class Subject:
+class EndpointGroup:
     """A group of related endpoints. A subclass has one method for each endpoint, and lists them in its ``routes`` method."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: EndpointContext) -> None:
         self._backends = context.backends
         self._settings = context.settings
         self._query_slots = context.query_slots
 
-    def _other(self, request: Request) -> str:
+    def _remote_datacenter(self, request: Request) -> str:
         """Returns the datacenter that the request names, or an empty string if it is this one."""
         return other_datacenter(request.parameters.get("dc"), self._settings.datacenter) if "dc" in request.parameters else ""
 
-    def _servers(self, request: Request) -> CatalogClient:
+    def _catalog_client(self, request: Request) -> CatalogClient:
         """Returns the client for the servers of the datacenter that the request names."""
-        return self._backends.catalog.of(self._other(request))
+        return self._backends.catalog.of(self._remote_datacenter(request))
 
     def _options(self, request: Request) -> ReadOptions:
         settings = self._settings
