@@ -199,7 +199,7 @@ class Peers:
                     self.counters["flood acks"] += 1
                     self._send(number, [encode_message(self._ping(number))])
                     continue
-                for message in decode_packet(self._envelope.open_packet(data)).messages:
+                for message in decode_packet(self._envelope.unwrap_packet(data)).messages:
                     self._on_message(number, message, Address.parse(*source))
 
     @staticmethod
@@ -273,10 +273,10 @@ class Peers:
 
     def _sealed(self, message: StreamMessage, *, dialled: bool) -> bytes:
         content = encode_stream(message, compress=False)
-        return self._envelope.seal_stream(compress_message(content) if self._compress else content, dialled=dialled)
+        return self._envelope.wrap_stream(compress_message(content) if self._compress else content, dialled=dialled)
 
     def _send(self, number: int, parts: list[bytes]) -> None:
-        data = self._envelope.seal_packet(encode_packet(parts, compress=False, checksum=True))
+        data = self._envelope.wrap_packet(encode_packet(parts, compress=False, checksum=True))
         with suppress(BlockingIOError, ConnectionError):
             self._packets[number].sendto(data, self._to)
 

@@ -63,9 +63,9 @@ def core(members: int, keys: Sequence[bytes] = ()) -> tuple[Core, Envelope]:
     envelope = Envelope(entropy=os.urandom, keyring=Keyring(keys) if keys else None)
     made = Core(CoreConfig("target", Address(bytes((10, 0, 0, 1)), 7946), TAGS, LAN), envelope, random.Random(1), 0.0)
     for number in range(members):
-        made.receive_packet(envelope.seal_packet(encode_message(alive(number))), made.config.address, 0.0)
+        made.receive_packet(envelope.wrap_packet(encode_message(alive(number))), made.config.address, 0.0)
     clear_broadcasts(made)
-    made.take()
+    made.take_output()
     return made, envelope
 
 
@@ -102,14 +102,14 @@ def measure_core(members: int, seconds: float) -> None:
     print("| packet | packets per second of CPU | microseconds each |\n| --- | --- | --- |")
     for name, keys, make in packet_kinds(members):
         one, envelope = core(members, keys)
-        packets = [envelope.seal_packet(make(number)) for number in range(2000)]
+        packets = [envelope.wrap_packet(make(number)) for number in range(2000)]
         source, handled, spent = Address(bytes((10, 1, 0, 1)), 7946), 0, 0.0
         while spent < seconds:
             began = time.process_time()
             for number, data in enumerate(packets):
                 one.receive_packet(data, source, handled * 1e-6)
                 if number % 100 == 0:
-                    one.take()
+                    one.take_output()
             spent += time.process_time() - began
             handled += len(packets)
             if name.startswith("news"):  # each is news only once

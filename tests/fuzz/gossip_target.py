@@ -31,11 +31,11 @@ class Fuzzed:
         if way == b"\x00":
             self.plain.packet(rest)
         elif way == b"\x01":
-            self.encrypted.packet(self.encrypted.envelope.seal_packet(rest))
+            self.encrypted.packet(self.encrypted.envelope.wrap_packet(rest))
         elif way == b"\x02":
             self.plain.stream(rest, chunk=100_000)
         elif way == b"\x03":
-            self.encrypted.stream(self.encrypted.envelope.seal_stream(rest, dialled=True), chunk=100_000)
+            self.encrypted.stream(self.encrypted.envelope.wrap_stream(rest, dialled=True), chunk=100_000)
         elif way == b"\x04":
             self.plain.stream(rest, chunk=7)
         else:
@@ -53,7 +53,7 @@ def seeds() -> list[bytes]:
     for vector in vectors("udp"):
         data = bytes.fromhex(vector["hex"])
         envelope = Envelope(entropy=bytes, keyring=Keyring(keys(vector)) if keys(vector) else None, label=label(vector))
-        opened = envelope.open_packet(data)
+        opened = envelope.unwrap_packet(data)
         found += [b"\x00" + opened, b"\x01" + opened, b"\xff" + data]
     for vector in vectors("tcp"):
         data = bytes.fromhex(vector["hex"])

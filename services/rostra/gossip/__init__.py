@@ -14,17 +14,17 @@ One pool:
 ``driver``       runs one core on asyncio: timers, datagrams, streams
 ``pool``         public interface of one gossip pool
 ``discovery``    finds and joins the pool, and new servers; ``joining`` resolves and retries join addresses
-``belonging``    which cluster this member belongs to, and whether a server of it is alive
+``cluster_tracker``    which cluster this member belongs to, and whether a server of it is alive
 ``restored``     moves a client to the servers that have restored its lost cluster
 ``network_faults``  reports blocked UDP and a lost address
 ``auto_join``    finds join addresses with a command or in a cloud
 ``persistence``  decides when the files of a pool are read and written; ``storage`` has the files: keyring and known peers
 ``query_run``    collects the responses to one query
 ``key_changes``  stores each change of the keyring before it takes effect
-``kept_keys``    sends keyring operations to the servers if the Raft log holds the keys
+``replicated_keys``    sends keyring operations to the servers if the Raft log holds the keys
 ``feed``         bounded subscriptions to changes and events
 ``log``          log lines of a pool, rate-limited; ``metrics`` counts the same events
-``namesake_trouble``  reports a name conflict between two processes
+``name_conflicts``  reports a name conflict between two processes
 
 The role:
 

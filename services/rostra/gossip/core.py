@@ -22,7 +22,7 @@ from rostra.errors import NotFound
 from rostra.gossip.effects import ExchangeDone, ExchangeKind, OpenStream, Output
 from rostra.gossip.restored import RestoredCluster
 from rostra.gossip.serf.departure import Departure, LeaveProgress, LeaveStep
-from rostra.gossip.serf.members import FASTER_WHEN_CUT_OFF
+from rostra.gossip.serf.members import PARTITIONED_RECONNECT_FACTOR
 from rostra.gossip.serf.merging import merge, size
 from rostra.gossip.serf.queries import QueryKey, QueryRequest
 from rostra.gossip.serf.query_responses import KeyChangeRequested
@@ -32,7 +32,7 @@ from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.coordinates import CoordinateClient, decode_coordinate, encode_coordinate
 from rostra.gossip.swim.dissemination import Dissemination, SerfQueues
 from rostra.gossip.swim.membership import Admit, Membership, Node, NodeJoined, NodeState, admit_all
-from rostra.gossip.swim.namesakes import Namesakes
+from rostra.gossip.swim.name_conflicts import NameConflictDetector
 from rostra.gossip.swim.probe import Acked, Found, PingStream, ProbeOutput, Prober, Send, reply_address
 from rostra.gossip.swim.timing import Timing
 from rostra.gossip.wire.address import Address
@@ -58,7 +58,7 @@ from rostra.gossip.wire.tags import encode_tags, same_id
 from rostra.gossip.wire.versions import OURS, Versions
 from rostra.gossip.wire.work_queue import CooperativeTask, WorkQueue
 
-_JOINS_OF_FOUND_MAX: Final = 8
+_MAX_CONCURRENT_SEARCH_JOINS: Final = 8
 """Nodes that ``search`` has found are not joined while this many joins are in progress. One join often discovers all the other nodes."""
 
 
@@ -91,8 +91,8 @@ class _Exchange(Struct, frozen=True):
 class Core:
     """One gossip member.
 
-    The inputs are ``receive_…``, ``on_…``, ``tick`` and the commands. After each input, call ``take`` for the effects to perform, and call
-    ``tick`` no later than ``deadline``. Invalid input from a peer never raises an error: it is counted in ``refused``.
+    The inputs are ``receive_…``, ``on_…``, ``tick`` and the commands. After each input, call ``take_output`` for the effects to perform,
+    and call ``tick`` no later than ``deadline``. Invalid input from a peer never raises an error: it is counted in ``refused``.
     """
 
     def __init__(self, config: CoreConfig, envelope: Envelope, rng: random.Random, now: float) -> None:
@@ -127,16 +127,16 @@ class Core:
             stores_keys=config.stores_keys,
         )
         self._prober = Prober(
-            self.membership, self.awareness, timing, rng, now + rng.random() * timing.probe_interval_s, self._fellow_servers
+            self.membership, self.awareness, timing, rng, now + rng.random() * timing.probe_interval_s, self._other_servers
         )
-        self.namesakes = Namesakes(self.membership, timing.probe_interval_s, self.serf.members.living_servers)
+        self.namesakes = NameConflictDetector(self.membership, timing.probe_interval_s, self.serf.members.alive_servers)
         self._dissemination = Dissemination(
             self.membership, self._node_queue, self._serf_queues, envelope, timing, compress=config.compress
         )
         self._gossip_at = now + rng.random() * timing.gossip_interval_s
         self._push_pull_at = now + rng.random() * timing.push_pull_interval_s
         self._reap_at = now + timing.reap_interval_s
-        self._reconnect_at = now + timing.reconnect_interval_s / FASTER_WHEN_CUT_OFF
+        self._reconnect_at = now + timing.reconnect_interval_s / PARTITIONED_RECONNECT_FACTOR
         self._forward_events(now)
 
     @property
@@ -160,7 +160,7 @@ class Core:
             departure,
         )
 
-    def take(self) -> Output:
+    def take_output(self) -> Output:
         output, self._output = self._output, Output()
         return output
 
@@ -173,8 +173,8 @@ class Core:
         """Whether the probes of this member get responses only over TCP."""
         return self._prober.udp.is_blocked
 
-    def _fellow_servers(self) -> list[Address]:
-        own, servers = self.membership.local.address, self.serf.members.living_servers()
+    def _other_servers(self) -> list[Address]:
+        own, servers = self.membership.local.address, self.serf.members.alive_servers()
         return [each for each in servers if each != own] if own in servers else []
 
     def stats(self) -> dict[str, int]:
@@ -183,7 +183,7 @@ class Core:
         return {
             "members": len(self.serf.members),
             "health_score": self.awareness.score,
-            "unanswered_probes": self._prober.unanswered,
+            "unanswered_probes": self._prober.consecutive_failures,
             "member_time": self.serf.members.clock.time,
             "event_time": self.serf.events.clock.time,
             "query_time": self.serf.queries.clock.time,
@@ -200,11 +200,11 @@ class Core:
         if self.is_finished:
             return
         try:
-            packet = decode_packet(self._envelope.open_packet(data))
+            packet = decode_packet(self._envelope.unwrap_packet(data))
         except WireError as error:
             self.refused[error.reason] += 1
             return
-        self._prober.udp.datagram()
+        self._prober.udp.on_datagram()
         self.refused.update(error.reason for error in packet.refused)
         # Pings come last: a probe may bring a suspicion of this member, and the ack then carries the refutation.
         for message in sorted(packet.messages, key=lambda message: isinstance(message, Ping)):
@@ -253,7 +253,7 @@ class Core:
             case Acked(node=node, payload=payload, round_trip_s=round_trip_s) if payload:
                 self.coordinates.observe(node.name, decode_coordinate(payload), round_trip_s)
             case Found(address=address):
-                if sum(exchange.kind is ExchangeKind.JOIN for exchange in self._exchanges.values()) < _JOINS_OF_FOUND_MAX:
+                if sum(exchange.kind is ExchangeKind.JOIN for exchange in self._exchanges.values()) < _MAX_CONCURRENT_SEARCH_JOINS:
                     self.join(address, now, ignore_old_events=False)
             case _:
                 pass
@@ -270,13 +270,13 @@ class Core:
             self.refused[error.reason] += 1
             response = None
         self._forward_events(now)
-        return None if response is None else self._sealed(response, dialled=False)
+        return None if response is None else self._encode_for_stream(response, dialled=False)
 
     def refuse_stream(self, error: WireError) -> bytes | None:
         """Counts a stream that could not be read. Returns the response to send, or None. Only encryption problems get a response."""
         self.refused[error.reason] += 1
         if error.reason in (Reason.ENCRYPTED, Reason.NOT_ENCRYPTED, Reason.WRONG_KEY):
-            return self._sealed(Err(error=error.detail or "no key of this pool decrypts the stream"), dialled=False)
+            return self._encode_for_stream(Err(error=error.detail or "no key of this pool decrypts the stream"), dialled=False)
         return None
 
     def _on_request(self, message: StreamMessage, now: float) -> StreamMessage | None:
@@ -284,7 +284,7 @@ class Core:
             case Ping(node=node, sequence=sequence):
                 if node not in ("", self.config.name):
                     raise WireError(Reason.NOT_FOR_US)
-                self._prober.udp.stream_ping()
+                self._prober.udp.on_tcp_ping()
                 return Ack(sequence=sequence)
             case PushPull():
                 if not self._merges.has_room(size(message)):
@@ -359,13 +359,13 @@ class Core:
     def _open(self, exchange: _Exchange, message: StreamMessage, now: float) -> int:
         self._last_exchange += 1
         self._exchanges[self._last_exchange] = exchange
-        data = self._sealed(message, dialled=True)
+        data = self._encode_for_stream(message, dialled=True)
         deadline = now + self.config.timing.stream_timeout_s
         self._output.streams.append(OpenStream(self._last_exchange, exchange.kind, exchange.address, data, deadline))
         return self._last_exchange
 
-    def _sealed(self, message: StreamMessage, *, dialled: bool) -> bytes:
-        return self._envelope.seal_stream(encode_stream(message, compress=self.config.compress), dialled=dialled)
+    def _encode_for_stream(self, message: StreamMessage, *, dialled: bool) -> bytes:
+        return self._envelope.wrap_stream(encode_stream(message, compress=self.config.compress), dialled=dialled)
 
     # Time
 
@@ -376,7 +376,7 @@ class Core:
         self._probe_output(self._prober.tick(now), now)
         while self._prober.udp.events:
             self._output.events.append(self._prober.udp.events.pop())
-        self._watch_namesakes(now)
+        self._check_name_conflicts(now)
         self.membership.expire(now)
         self.serf.tick(now)
         self._continue_merges(now)
@@ -392,7 +392,7 @@ class Core:
         if min(self._reap_at, self.serf.members.prune_at) <= now:
             self._reap(now)
         if self._reconnect_at <= now:
-            self._reconnect_at = now + timing.reconnect_interval_s / FASTER_WHEN_CUT_OFF
+            self._reconnect_at = now + timing.reconnect_interval_s / PARTITIONED_RECONNECT_FACTOR
             if (address := self.serf.members.choose_failed()) is not None:
                 self.join(address, now, ignore_old_events=False)  # after a partition, the events of the other side are new here
         while self._departure is not None and (progress := self._departure.tick(now)) is not None:
@@ -400,9 +400,11 @@ class Core:
             self._output.events.append(progress)
             self.is_finished = progress.step is LeaveStep.DONE
 
-    def _watch_namesakes(self, now: float) -> None:
+    def _check_name_conflicts(self, now: float) -> None:
         was_displaced = self.membership.is_displaced
-        self._output.packets += [self._dissemination.alone(send.address, send.messages[0]) for send in self.namesakes.tick(now)]
+        self._output.packets += [
+            self._dissemination.packet_without_broadcasts(send.address, send.messages[0]) for send in self.namesakes.tick(now)
+        ]
         self._output.events += self.namesakes.take_events()
         if was_displaced and not self.membership.is_displaced:
             self.serf.announce_join(now)  # some members may have applied the leave intent of the other process to this one
@@ -436,7 +438,7 @@ class Core:
         """Pings a node that is not a member, and joins it if it responds. The ping carries the name, so that a node of another pool that
         now has the address is not joined."""
         if self.serf.members.member(name) is None and address.is_usable and self._departure is None:
-            self._output.packets.append(self._dissemination.alone(address, self._prober.search(name, address)))
+            self._output.packets.append(self._dissemination.packet_without_broadcasts(address, self._prober.search(name, address)))
 
     def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
         """Resolves a name conflict in favour of the process with this node ID, if it is alive. If both processes have that ID, because one
@@ -512,7 +514,7 @@ class Core:
                 self.namesakes.on_joined(event.node)
         self._output.events += self.serf.take_events()
         for address, payload in self.serf.take_direct_messages():
-            self._output.packets.append(self._dissemination.alone(address, User(payload=payload)))
+            self._output.packets.append(self._dissemination.packet_without_broadcasts(address, User(payload=payload)))
 
 
 def push_pull_scale(members: int) -> int:

@@ -123,7 +123,7 @@ class Driver:
     # Outputs
 
     def _flush(self) -> None:
-        output = self._core.take()
+        output = self._core.take_output()
         if self._is_closed:
             return
         if output.events:
@@ -196,9 +196,9 @@ class Driver:
             return
         self._inbound_streams += 1
         serving = self._tasks.create_task(self._serve(reader, writer), name="gossip stream of a peer")
-        serving.add_done_callback(lambda _: self._end_serving(writer))  # a task cancelled before its first step runs no ``finally``
+        serving.add_done_callback(lambda _: self._close_inbound(writer))  # a task cancelled before its first step runs no ``finally``
 
-    def _end_serving(self, writer: asyncio.StreamWriter) -> None:
+    def _close_inbound(self, writer: asyncio.StreamWriter) -> None:
         self._inbound_streams -= 1
         writer.close()
 

@@ -10,7 +10,7 @@ from msgspec import Struct, field
 from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.serf import SerfEvent
 from rostra.gossip.swim.dissemination import SendPacket
-from rostra.gossip.swim.namesakes import Namesake
+from rostra.gossip.swim.name_conflicts import Namesake
 from rostra.gossip.swim.udp_evidence import OnlyTcp
 from rostra.gossip.wire.address import Address
 

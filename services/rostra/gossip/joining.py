@@ -22,7 +22,7 @@ _log = logging.getLogger("rostra.gossip")
 FIRST_RETRY_S: Final = 1.0
 ONLY_ITSELF: Final = "only this member is there"
 REFUSED: Final = "Connection refused"
-FOUND_JOINS: Final = 16
+MAX_AUTO_JOIN_ADDRESSES: Final = 16
 """The most addresses from an auto-join lookup that are tried in one attempt. A cloud tag may match thousands of machines."""
 
 
@@ -84,7 +84,7 @@ async def join_once(
             found = await finder.find()
         except Unavailable as error:
             return [JoinResult(str(finder.look_up), str(error))]
-        return await join(rng.sample(found, min(len(found), FOUND_JOINS)))
+        return await join(rng.sample(found, min(len(found), MAX_AUTO_JOIN_ADDRESSES)))
 
     finders = [Finder(address, pool) for address in addresses if isinstance(address, LookUp)]
     async with asyncio.TaskGroup() as tasks:  # a slow look-up does not delay the other addresses
@@ -96,7 +96,7 @@ async def join_once(
     return "; ".join(f"{result.address}: {result.error}" for result in results) or "there is no address"
 
 
-async def join_persistently(
+async def join_with_retries(
     retry: RetryJoin,
     join: Callable[[Sequence[str]], Awaitable[list[JoinResult]]],
     pool: str,

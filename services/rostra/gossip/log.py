@@ -12,7 +12,7 @@ from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.swim.membership import NameClaimed, NodeSuspected, Refuted
-from rostra.gossip.swim.namesakes import Namesake
+from rostra.gossip.swim.name_conflicts import Namesake
 from rostra.gossip.swim.udp_evidence import OnlyTcp
 from rostra.gossip.wire.serf_messages import UserEvent
 
@@ -41,21 +41,21 @@ class PoolLog:
     def __init__(self, pool: str, own_name: str) -> None:
         self._pool = pool
         self._own_name = own_name
-        self._allowance = float(_BURST_LINES)
+        self._tokens = float(_BURST_LINES)
         self._refilled_at = 0.0
         self._suppressed = 0
         self._warned_of_consul = False
 
     def write(self, event: CoreEvent, now: float) -> None:
-        self._allowance = min(_BURST_LINES, self._allowance + (now - self._refilled_at) * _LINES_PER_S)
+        self._tokens = min(_BURST_LINES, self._tokens + (now - self._refilled_at) * _LINES_PER_S)
         self._refilled_at = now
-        if self._allowance < 1:
+        if self._tokens < 1:
             self._suppressed += 1
             return
         if self._suppressed:
             _log.warning("log rate limit reached", extra={"pool": self._pool, "lines_left_out": self._suppressed})
             self._suppressed = 0
-        self._allowance -= 1
+        self._tokens -= 1
         self._write(event)
 
     def _write(self, event: CoreEvent) -> None:

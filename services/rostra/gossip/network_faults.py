@@ -42,7 +42,7 @@ class NetworkFaults:
         elif has_it is not None and self._had_address:
             troubles.report("address_lost", f"The {self._pool} pool knows this node at {self._address.host}.", source=self)
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Clears the reported faults, because the pool has stopped."""
         for kind in ("udp_blocked", "address_lost"):
             troubles.clear(kind, source=self)

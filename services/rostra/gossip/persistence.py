@@ -16,7 +16,7 @@ from rostra.gossip.storage import KnownPeers, PoolStorage
 _log = logging.getLogger("rostra.gossip")
 
 _PEERS_EVERY_S: Final = 5.0
-_PATIENCE_S: Final = 4.0
+_SAVE_TIMEOUT_S: Final = 4.0
 _THREAD: Final = DiskThreads(1, "gossip files")
 """One thread keeps the writes in order."""
 
@@ -39,15 +39,15 @@ class Persistence:
         be read or written."""
         if self._storage is None:
             return tuple(given)
-        kept = self._storage.load_keys()
-        if given and kept and given[0] not in kept:
+        stored = self._storage.load_keys()
+        if given and stored and given[0] not in stored:
             _log.warning("the key given is not in the keyring that was kept: using the keyring", extra={"pool": self._pool})
-        if given and not kept:
+        if given and not stored:
             try:
                 self._storage.save_keys(given)
             except OSError as error:
                 raise ConfigError([f"the keyring of the {self._pool.upper()} pool cannot be written: {error}"]) from None
-        return kept or tuple(given)
+        return stored or tuple(given)
 
     def load_peers(self) -> KnownPeers:
         return self._storage.load_peers() if self._storage is not None else KnownPeers()
@@ -76,7 +76,7 @@ class Persistence:
     async def save_peers(self) -> None:
         """Writes the known peers. Waits only briefly, so that a stalled disk cannot block a leave or a stop."""
         if self._storage is not None:
-            await asyncio.wait([self.start_saving_peers()], timeout=_PATIENCE_S)
+            await asyncio.wait([self.start_saving_peers()], timeout=_SAVE_TIMEOUT_S)
 
     def start_saving_peers(self) -> asyncio.Future[None]:
         return _in_order(partial(self._write, self._peers()))

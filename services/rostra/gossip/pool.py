@@ -26,7 +26,7 @@ from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.common.model.servers import RESTORED_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
 from rostra.gossip import transport
-from rostra.gossip.belonging import Belonging, MemberProfile
+from rostra.gossip.cluster_tracker import ClusterTracker, MemberProfile
 from rostra.gossip.core import Core, CoreConfig
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
 from rostra.gossip.driver import Driver
@@ -36,7 +36,7 @@ from rostra.gossip.joining import JoinResult, RetryJoin, resolve
 from rostra.gossip.key_changes import KeyChanges
 from rostra.gossip.log import PoolLog
 from rostra.gossip.metrics import PoolMetrics
-from rostra.gossip.namesake_trouble import report_namesake
+from rostra.gossip.name_conflicts import report_namesake
 from rostra.gossip.network_faults import NetworkFaults
 from rostra.gossip.persistence import Persistence
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
@@ -49,7 +49,7 @@ from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.swim.admission import ANYWHERE, Networks
 from rostra.gossip.swim.membership import Admit, NameClaimed, NodeSuspected, admit_all
-from rostra.gossip.swim.namesakes import Namesake
+from rostra.gossip.swim.name_conflicts import Namesake
 from rostra.gossip.swim.timing import LAN, Timing
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.address import Address
@@ -66,7 +66,7 @@ _START_S: Final = 5.0
 _REPORT_REFUSALS_EVERY_S: Final = 60.0
 _REMEMBER_S: Final = 3600.0
 """How long the address of a member from the last run is remembered if that member is not seen in this run."""
-_SOUGHT_UNHEARD: Final = 8
+_MAX_SEARCHED_PEERS: Final = 8
 _FIRST_INCARNATION_MAX: Final = 1 << 31
 """Half of the wire format's range, which leaves room for the higher incarnations of refutations."""
 
@@ -138,7 +138,7 @@ class Pool:
         self._sockets: tuple[socket.socket, socket.socket] | None = None
         self._keyring: Keyring | None = None
         self._known = KnownPeers()
-        self._unheard: dict[str, str] = {}
+        self._missing_peers: dict[str, str] = {}
         """The host:port, by name, of the members from the last run that have not been seen in this run."""
         self._running: tuple[Core, Driver] | None = None
         self._on_member_change = on_member_change
@@ -150,7 +150,7 @@ class Pool:
         self._persistence = Persistence(config.pool, config.storage, self._known_peers)
         self._key_changes = KeyChanges(self._persistence, self._finish_key_change)
         self._name_lost: asyncio.Future[Conflict] | None = None
-        self._belonging: Belonging | None = None
+        self._cluster_tracker: ClusterTracker | None = None
         self._is_client = config.profile is not None and not config.profile.is_server
         self._takes_over_until = 0.0
         self._is_pinned = config.profile is not None and config.profile.is_pinned
@@ -200,15 +200,15 @@ class Pool:
                 tasks.create_task(self._find_the_pool(), name=f"gossip {self.config.pool}: join")
                 tasks.create_task(self._report_refusals(), name=f"gossip {self.config.pool}: refusals")
                 tasks.create_task(self._persistence.save_peers_on_change(), name=f"gossip {self.config.pool}: known peers")
-                tasks.create_task(self._forget_unheard(), name=f"gossip {self.config.pool}: members of the last run")
+                tasks.create_task(self._forget_missing_peers(), name=f"gossip {self.config.pool}: members of the last run")
                 if self._keyring is not None:
                     tasks.create_task(self._key_changes.run(self._keyring), name=f"gossip {self.config.pool}: key changes")
                 raise await self._name_lost
         finally:
             self.ready.clear()
-            faults.end()
-            if self._belonging is not None:
-                self._belonging.end()
+            faults.close()
+            if self._cluster_tracker is not None:
+                self._cluster_tracker.close()
             try:
                 await self._persistence.save_peers()
             finally:
@@ -221,11 +221,11 @@ class Pool:
         address = Address.parse(config.advertise_host or bound.host, config.advertise_port or bound.port)
         if not address.is_usable:
             raise ConfigError([f"advertise: other members cannot send to {address.host}; set an address that they can reach"])
-        self._unheard = dict(known.members)
+        self._missing_peers = dict(known.members)
         if config.profile is not None:
             has_addresses = bool(config.start_join or config.retry_join)
             cluster = self.pinned_cluster if self._is_pinned else known.cluster
-            self._belonging = Belonging(config.name, config.profile, cluster, has_addresses=has_addresses)
+            self._cluster_tracker = ClusterTracker(config.name, config.profile, cluster, has_addresses=has_addresses)
         envelope = Envelope(
             entropy=os.urandom,
             keyring=self._keyring,
@@ -236,7 +236,7 @@ class Pool:
         core_config = CoreConfig(
             name=config.name,
             address=address,
-            tags={**config.tags, **(self._belonging.tags if self._belonging else {})},
+            tags={**config.tags, **(self._cluster_tracker.tags if self._cluster_tracker else {})},
             timing=config.timing,
             versions=config.versions,
             compress=config.compress,
@@ -263,7 +263,7 @@ class Pool:
     @property
     def joined_cluster(self) -> str:
         """The ID of the cluster that this member belongs to, or an empty string if it is unknown."""
-        return self._belonging.cluster if self._belonging is not None else ""
+        return self._cluster_tracker.cluster if self._cluster_tracker is not None else ""
 
     @property
     def has_others(self) -> bool:
@@ -271,14 +271,14 @@ class Pool:
         return self._core.serf.members.has_others
 
     @property
-    def population(self) -> int:
+    def alive_count(self) -> int:
         """The number of alive members."""
         return self._core.serf.members.alive_count
 
     @property
     def lacks_servers(self) -> bool:
         """Whether this member needs a server, and none is alive."""
-        return self._belonging is not None and self._belonging.lacks_servers and not self._core.serf.members.is_leaving
+        return self._cluster_tracker is not None and self._cluster_tracker.lacks_servers and not self._core.serf.members.is_leaving
 
     @property
     def is_settled(self) -> bool:
@@ -460,56 +460,56 @@ class Pool:
         finally:
             del self._exchanges[number]
 
-    def attempted(self, succeeded: bool) -> None:
+    def on_join_attempt(self, succeeded: bool) -> None:
         """Records the result of a join with configured addresses, or with addresses that an operator gave."""
-        self._settle_cluster(is_led=succeeded)
+        self._reconcile_cluster(join_succeeded=succeeded)
 
-    def seek_unheard(self) -> None:
+    def search_missing_peers(self) -> None:
         """Pings some members of the last run that have not been seen in this one, and joins those that respond."""
-        for name in self._rng.sample(sorted(self._unheard), min(len(self._unheard), _SOUGHT_UNHEARD)):
-            self.search(name, self._unheard.get(name, "").rpartition(":")[0].strip("[]"))
+        for name in self._rng.sample(sorted(self._missing_peers), min(len(self._missing_peers), _MAX_SEARCHED_PEERS)):
+            self.search(name, self._missing_peers.get(name, "").rpartition(":")[0].strip("[]"))
 
-    async def servers_change_within(self, seconds: float | None) -> bool:
+    async def wait_for_server_change(self, seconds: float | None) -> bool:
         """Waits until a server appears or disappears. Returns False on timeout."""
-        assert self._belonging is not None
-        return await self._belonging.changes_within(seconds)
+        assert self._cluster_tracker is not None
+        return await self._cluster_tracker.wait_for_change(seconds)
 
-    def _settle_cluster(self, *, is_led: bool | None = None) -> None:
-        if self._belonging is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
+    def _reconcile_cluster(self, *, join_succeeded: bool | None = None) -> None:
+        if self._cluster_tracker is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
             return
         now = asyncio.get_running_loop().time()
-        if is_led and self._belonging.profile.is_server:
+        if join_succeeded and self._cluster_tracker.profile.is_server:
             self._takes_over_until = now + TAKE_OVER_S
         if now < self._takes_over_until:
-            self._belonging.take_over(self.members())
-        self._belonging.settle(is_led=is_led, is_restored=self._follow_restore(self._belonging))
-        if self._is_pinned and self.pinned_cluster != self._belonging.cluster:
-            self.pinned_cluster = self._belonging.cluster
+            self._cluster_tracker.take_over(self.members())
+        self._cluster_tracker.reconcile(join_succeeded=join_succeeded, is_restored=self._follow_restore(self._cluster_tracker))
+        if self._is_pinned and self.pinned_cluster != self._cluster_tracker.cluster:
+            self.pinned_cluster = self._cluster_tracker.cluster
             self._persistence.start_saving_peers()
         own = self.local_member().tags
-        if (tags := {**own, **self._belonging.tags}) != own:
+        if (tags := {**own, **self._cluster_tracker.tags}) != own:
             with contextlib.suppress(BadRequest):  # the user's tags leave no room; the views then check the servers' Hello messages
                 self.set_tags(tags)
 
-    def _follow_restore(self, belonging: Belonging) -> bool:
-        if not (self._is_client and belonging.cluster):
+    def _follow_restore(self, tracker: ClusterTracker) -> bool:
+        if not (self._is_client and tracker.cluster):
             return False
-        own, others = belonging.possible_servers, belonging.foreign_servers
-        return self._driver.command(lambda now: self._core.follow_restore(belonging.cluster, own, others, now))
+        own, others = tracker.possible_servers, tracker.foreign_servers
+        return self._driver.command(lambda now: self._core.follow_restore(tracker.cluster, own, others, now))
 
     def _last_address(self, name: str, host: str, default_port: int) -> Address:
         """Returns ``host`` with the port that the member had there in the last run, or else with ``default_port``. Returns the unspecified
         address if ``host`` is not an IP address."""
-        last_host, _, port = self._unheard.get(name, "").rpartition(":")
+        last_host, _, port = self._missing_peers.get(name, "").rpartition(":")
         try:
             address = Address.parse(host, default_port)
             return Address(address.ip, int(port)) if last_host.strip("[]") == address.host and 0 < int(port) < 65536 else address
         except ValueError:
             return Address(bytes(4), 0)
 
-    async def _forget_unheard(self) -> None:
+    async def _forget_missing_peers(self) -> None:
         await asyncio.sleep(_REMEMBER_S)
-        self._unheard.clear()
+        self._missing_peers.clear()
 
     async def _find_the_pool(self) -> None:
         config, known = self.config, self._known
@@ -524,8 +524,8 @@ class Pool:
         search = DiscoverySettings(peers, config.start_join, retry, config.timing.reconnect_interval_s)
         discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
         await discovery.find(search)
-        if self._belonging is not None:
-            await discovery.keep_servers(search)
+        if self._cluster_tracker is not None:
+            await discovery.rejoin_while_no_server(search)
 
     # Persistence and events
 
@@ -540,7 +540,7 @@ class Pool:
             event_time=self._core.serf.events.clock.time,
             query_time=self._core.serf.queries.clock.time,
             has_left=self._left.is_set(),
-            members=self._unheard | {m.name: host_port(m.address, m.port) for m in others},
+            members=self._missing_peers | {m.name: host_port(m.address, m.port) for m in others},
             cluster=self.joined_cluster,
             stays_out=self.stays_out,
             keeps_cluster=self._keeps_cluster,
@@ -552,10 +552,10 @@ class Pool:
         while True:
             await asyncio.sleep(_REPORT_REFUSALS_EVERY_S)
             total = Counter(self.refused())
-            news = dict(total - reported)
-            news.pop(Reason.STALE.value, None)  # normal: networks delay some packets
-            if news:
-                _log.warning("input was refused", extra={"pool": self.config.pool, "reasons": news})
+            new_refusals = dict(total - reported)
+            new_refusals.pop(Reason.STALE.value, None)  # normal: networks delay some packets
+            if new_refusals:
+                _log.warning("input was refused", extra={"pool": self.config.pool, "reasons": new_refusals})
             reported = total
 
     def _on_events(self, events: Sequence[CoreEvent]) -> None:
@@ -565,18 +565,20 @@ class Pool:
             self._metrics.count(event, now)
             match event:
                 case MemberChange():
-                    self._unheard.pop(event.member.name, None)
-                    if self.stays_out and self.population > 1 and not self._core.serf.members.is_leaving:
+                    self._missing_peers.pop(event.member.name, None)
+                    if self.stays_out and self.alive_count > 1 and not self._core.serf.members.is_leaving:
                         self.stays_out = False
-                    if self._belonging is not None and (self._belonging.take(event.member) or RESTORED_TAG in event.member.tags):
-                        asyncio.get_running_loop().call_soon(self._settle_cluster)  # the core must not be called from here
+                    if self._cluster_tracker is not None and (
+                        self._cluster_tracker.on_member_change(event.member) or RESTORED_TAG in event.member.tags
+                    ):
+                        asyncio.get_running_loop().call_soon(self._reconcile_cluster)  # the core must not be called from here
                     self._changes.publish(event)
                     self._persistence.on_change()
-                case NodeSuspected(node=node) if self._is_client and self._belonging is not None:
-                    if self._belonging.suspect(node.name):
-                        asyncio.get_running_loop().call_soon(self._settle_cluster)
+                case NodeSuspected(node=node) if self._is_client and self._cluster_tracker is not None:
+                    if self._cluster_tracker.on_suspected(node.name):
+                        asyncio.get_running_loop().call_soon(self._reconcile_cluster)
                 case NameClaimed(node=node) if self._is_client and decode_tags(node.meta).get(ROLE_TAG) == SERVER_ROLE:
-                    asyncio.get_running_loop().call_soon(self._settle_cluster)
+                    asyncio.get_running_loop().call_soon(self._reconcile_cluster)
                 case UserEvent():
                     self._user_events.publish(event)
                     self._persistence.on_change()

@@ -53,10 +53,10 @@ class RestoredCluster:
             return False
         for name in own:
             membership.accuse(name, now)
-            membership.end_suspicion(name, now)
+            membership.declare_dead(name, now)
         for claimant in claimants:
             if (holder := membership.nodes.get(claimant.name)) is not None and holder.state is NodeState.DEAD:
-                membership.grant(claimant, now)
+                membership.grant_claim(claimant, now)
         return True
 
 

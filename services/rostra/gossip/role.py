@@ -17,7 +17,7 @@ from rostra.gossip.servers import flood_join, is_known_to_servers, report_server
 from rostra.gossip.servicer import GossipServicer
 
 if TYPE_CHECKING:
-    from rostra.gossip.kept_keys import KeptKeys
+    from rostra.gossip.replicated_keys import ReplicatedKeys
 
 log = logging.getLogger("rostra.gossip")
 
@@ -29,9 +29,9 @@ class GossipRole:
     """The membership of this node in its pools.
 
     - ``alone``: a pool without other members is expected, as for a single server with no addresses to join.
-    - ``ends_with_leave``: ``run`` returns after a graceful leave. This is for a process without other roles; an agent keeps running until
+    - ``exits_after_leave``: ``run`` returns after a graceful leave. This is for a process without other roles; an agent keeps running until
       it has responded to all its clients.
-    - ``kept_keys``: handles keyring operations in a secure cluster, whose gossip keys are stored in the Raft log.
+    - ``replicated_keys``: handles keyring operations in a secure cluster, whose gossip keys are stored in the Raft log.
     """
 
     name = "gossip"
@@ -42,16 +42,16 @@ class GossipRole:
         pools: Sequence[PoolConfig],
         *,
         alone: bool,
-        ends_with_leave: bool = False,
+        exits_after_leave: bool = False,
         rng: random.Random,
-        kept_keys: KeptKeys | None = None,
+        replicated_keys: ReplicatedKeys | None = None,
         on_member_change: Callable[[], None] = lambda: None,
     ) -> None:
         self.identity = identity
         self.pools = {config.pool: Pool(config, on_member_change) for config in pools}
-        self.servicer = GossipServicer(self, kept_keys)
+        self.servicer = GossipServicer(self, replicated_keys)
         self._alone = alone
-        self._ends_with_leave = ends_with_leave
+        self._exits_after_leave = exits_after_leave
         self._rng = rng
         self._bound: dict[str, int] = {}
         self._flood: asyncio.Task[None] | None = None
@@ -77,13 +77,13 @@ class GossipRole:
             self._bound[name] = pool.bind().port
 
     async def run(self) -> None:
-        """Runs until cancelled, or until ``leave`` has finished if ``ends_with_leave`` is set."""
-        hide = expose_stats(self.name, self.stats)
+        """Runs until cancelled, or until ``leave`` has finished if ``exits_after_leave`` is set."""
+        unexpose_stats = expose_stats(self.name, self.stats)
         GOSSIP.watch("memberlist.health.score", lambda: self.pools[LAN].health_score if LAN in self.pools else None)
         try:
             await self._run()
         finally:
-            hide()
+            unexpose_stats()
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -110,11 +110,11 @@ class GossipRole:
         response."""
         if self._flood is not None:
             self._flood.cancel()
-        there = [name for name in pools if name in self.pools and self.pools[name].ready.is_set()]
-        for name in there:
+        running = [name for name in pools if name in self.pools and self.pools[name].ready.is_set()]
+        for name in running:
             log.info("leaving the %s pool", name.upper())
-        await asyncio.gather(*(self.pools[name].leave(stays_out=stays_out, keeps_cluster=keeps_cluster) for name in there))
-        if LAN in pools and self._ends_with_leave:
+        await asyncio.gather(*(self.pools[name].leave(stays_out=stays_out, keeps_cluster=keeps_cluster) for name in running))
+        if LAN in pools and self._exits_after_leave:
             asyncio.get_running_loop().call_later(0.2, self._left.set)
 
     async def force_leave(self, pool: str, name: str, *, prune: bool) -> None:

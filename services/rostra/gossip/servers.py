@@ -109,14 +109,14 @@ async def _join_missing(lan: Pool, wan: Pool, datacenter: str) -> None:
 
 def missing_in_wan(lan: Sequence[Member], wan: Sequence[Member], datacenter: str) -> list[str]:
     """Returns the WAN addresses of the alive servers of the LAN pool that are not alive in the WAN pool."""
-    there = {member.name for member in wan if member.status is MemberStatus.ALIVE}
+    in_wan = {member.name for member in wan if member.status is MemberStatus.ALIVE}
     return [
         host_port(member.address, member.tags[_WAN_PORT_TAG])
         for member in lan
         if member.status is MemberStatus.ALIVE
         and is_server(member.tags, datacenter)
         and _is_port(member.tags.get(_WAN_PORT_TAG, ""))
-        and f"{member.name}.{datacenter}" not in there
+        and f"{member.name}.{datacenter}" not in in_wan
     ]
 
 

@@ -32,7 +32,7 @@ from rostra.v1 import common_pb2, gossip_pb2, gossip_pb2_grpc
 from rostra.version import VERSION
 
 if TYPE_CHECKING:
-    from rostra.gossip.kept_keys import KeptKeys
+    from rostra.gossip.replicated_keys import ReplicatedKeys
 
 FETCH_KEY: Final = (
     "A member fetches the current gossip key as soon as it reaches a server: restart the client with -retry-join=ADDRESS of a server, or "
@@ -41,7 +41,7 @@ FETCH_KEY: Final = (
 HEARTBEAT_S: Final = 1.0
 SETTLED_POLL_S: Final = 0.25
 RELAY_FACTOR_MAX: Final = 5
-MEMBERS_IN_PART: Final = 512
+MEMBERS_PER_MESSAGE: Final = 512
 """Members in one message of a snapshot. A member has a few hundred bytes, at most 2,000. So a message stays below the size limit and takes
 a few milliseconds to build."""
 
@@ -92,7 +92,7 @@ class GossipPool(Protocol):
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
 
-    def attempted(self, succeeded: bool) -> None: ...
+    def on_join_attempt(self, succeeded: bool) -> None: ...
 
     def set_tags(self, tags: Mapping[str, str]) -> None: ...
 
@@ -142,17 +142,17 @@ class GossipBackend(Protocol):
 class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
     """Translates requests and responses. All decisions are in the pools and the role."""
 
-    def __init__(self, gossip: GossipBackend, kept_keys: KeptKeys | None = None) -> None:
-        self._kept_keys = kept_keys
+    def __init__(self, gossip: GossipBackend, replicated_keys: ReplicatedKeys | None = None) -> None:
+        self._replicated_keys = replicated_keys
         self._gossip = gossip
 
     async def GetStatus(self, request: gossip_pb2.GetStatusRequest, context: Any) -> gossip_pb2.GetStatusResponse:
-        who = self._gossip.identity
+        identity = self._gossip.identity
         return gossip_pb2.GetStatusResponse(
-            node=common_pb2.NodeIdentity(name=who.name, id=who.id, datacenter=who.datacenter),
-            server=who.server,
-            advertise_address=who.address,
-            advertise_wan_address=who.wan_address,
+            node=common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter),
+            server=identity.server,
+            advertise_address=identity.address,
+            advertise_wan_address=identity.wan_address,
             build=VERSION,
             pinned_cluster=self._gossip.pinned_cluster(),
             stays_out=self._gossip.stays_out(),
@@ -220,12 +220,12 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             raise BadRequest("addresses: at least one is needed", field="addresses")
         _, pool = self._pool(request.pool)
         results = await pool.join(list(request.addresses))
-        pool.attempted(any(not result.error for result in results))
+        pool.on_join_attempt(any(not result.error for result in results))
         failures = [gossip_pb2.JoinFailure(address=each.address, reason=each.error) for each in results if each.error]
         if len(failures) == len(results):
             reasons = "; ".join(_with_address(failure.address, failure.reason) for failure in failures)
-            has_way = self._kept_keys is not None and Reason.WRONG_KEY.value in reasons
-            raise Unavailable(f"{reasons}. {FETCH_KEY}" if has_way else reasons)
+            can_fetch_key = self._replicated_keys is not None and Reason.WRONG_KEY.value in reasons
+            raise Unavailable(f"{reasons}. {FETCH_KEY}" if can_fetch_key else reasons)
         return gossip_pb2.JoinResponse(joined=len(results) - len(failures), failures=failures)
 
     async def Leave(self, request: gossip_pb2.LeaveRequest, context: Any) -> gossip_pb2.LeaveResponse:
@@ -245,10 +245,10 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             if len(members) > MAX_MISSING:
                 raise BadRequest(f"{field}: at most {MAX_MISSING} members", field=field)
         _, pool = self._pool(gossip_pb2.POOL_LAN)
-        async for member in _in_turns(request.sought):
+        async for member in _yielding_between(request.sought):
             pool.search(member.name, member.address)
             pool.prefer(member.name, member.tags.get("id", ""), member.address)
-        async for member in _in_turns(request.failed):
+        async for member in _yielding_between(request.failed):
             pool.recall(member.name, member.address, dict(member.tags))
         return gossip_pb2.ReportMissingResponse()
 
@@ -256,8 +256,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         names = list(self._gossip.pools) if request.pool == gossip_pb2.POOL_UNSPECIFIED else [self._pool(request.pool)[0]]
         for name in names:
             pool = self._gossip.pools[name]
-            kept = {tag: value for tag, value in pool.local_member().tags.items() if tag not in request.remove}
-            if (tags := kept | dict(request.set)) != pool.local_member().tags:  # each change is broadcast to all members
+            remaining = {tag: value for tag, value in pool.local_member().tags.items() if tag not in request.remove}
+            if (tags := remaining | dict(request.set)) != pool.local_member().tags:  # each change is broadcast to all members
                 pool.set_tags(tags)
         return gossip_pb2.SetTagsResponse(tags=self._gossip.pools[names[0]].local_member().tags)
 
@@ -284,8 +284,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def ListKeys(self, request: gossip_pb2.ListKeysRequest, context: Any) -> gossip_pb2.ListKeysResponse:
         (name, pool), factor = self._pool(request.pool), _relay_factor(request.relay_factor)
-        if not (request.only or request.local_only) and (kept := await self._kept(pool)) is not None:
-            found = await kept.list_keys(name)
+        if not (request.only or request.local_only) and (replicated := await self._replicated_keys_for(pool)) is not None:
+            found = await replicated.list_keys(name)
         else:
             found = await pool.list_keys(relay_factor=factor, local_only=request.local_only, only=request.only)
         # A message means that a member responded but could not list all its keys, so it counts as an error.
@@ -299,8 +299,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             raise BadRequest(f"action {request.action} is not one that this version knows", field="action")
         if len(request.key) not in KEY_SIZES:
             raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(request.key)}", field="key")
-        if not request.only and (kept := await self._kept(pool)) is not None:
-            done = await kept.change_key(KeyAction(request.action), request.key, name)
+        if not request.only and (replicated := await self._replicated_keys_for(pool)) is not None:
+            done = await replicated.change_key(KeyAction(request.action), request.key, name)
         else:
             done = await pool.change_keys(operation, request.key, relay_factor=factor, only=request.only)
         return gossip_pb2.ChangeKeyResponse(members=done.members, responses=done.responses, errors=done.errors)
@@ -323,10 +323,10 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         response.more = bool(response.next)
         return response
 
-    async def _kept(self, pool: GossipPool) -> KeptKeys | None:
+    async def _replicated_keys_for(self, pool: GossipPool) -> ReplicatedKeys | None:
         """Returns the handler for gossip keys that are stored in the Raft log, or None if the keys are changed through gossip."""
-        kept = self._kept_keys
-        return kept if kept is not None and (pool.has_private_keys or await kept.are_in_log()) else None
+        replicated = self._replicated_keys
+        return replicated if replicated is not None and (pool.has_private_keys or await replicated.are_in_log()) else None
 
     def _pool(self, number: gossip_pb2.Pool.ValueType) -> tuple[str, GossipPool]:
         name = _POOL_NAMES.get(number)
@@ -337,7 +337,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         return name, self._gossip.pools[name]
 
 
-async def _in_turns(members: Sequence[gossip_pb2.Member]) -> AsyncIterator[gossip_pb2.Member]:
+async def _yielding_between(members: Sequence[gossip_pb2.Member]) -> AsyncIterator[gossip_pb2.Member]:
     """Lets other tasks run after each member, so that the responses to many pings are read before the socket's buffer is full."""
     for member in members:
         yield member
@@ -352,9 +352,9 @@ def _relay_factor(number: int) -> int:
 
 def _parts(members: Sequence[Member], *, settled: bool) -> Iterator[gossip_pb2.MemberSnapshot]:
     """Splits the members into messages of bounded size. An empty list gives one message."""
-    for first in range(0, max(1, len(members)), MEMBERS_IN_PART):
-        part = [member_to_proto(member) for member in members[first : first + MEMBERS_IN_PART]]
-        yield gossip_pb2.MemberSnapshot(members=part, settled=settled, more=first + MEMBERS_IN_PART < len(members))
+    for first in range(0, max(1, len(members)), MEMBERS_PER_MESSAGE):
+        part = [member_to_proto(member) for member in members[first : first + MEMBERS_PER_MESSAGE]]
+        yield gossip_pb2.MemberSnapshot(members=part, settled=settled, more=first + MEMBERS_PER_MESSAGE < len(members))
 
 
 def member_to_proto(member: Member) -> gossip_pb2.Member:

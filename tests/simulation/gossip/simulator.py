@@ -143,7 +143,7 @@ class Simulation:
         acquaint(cores, self.rng)
         for process in self.processes.values():
             clear_broadcasts(process.core)
-            process.core.take()
+            process.core.take_output()
         return names
 
     def join(self, name: str, other: str) -> None:
@@ -223,7 +223,7 @@ class Simulation:
 
     def settle(self, process: Process) -> None:
         """Carry out what the core asks, and check what must hold after every step."""
-        output = process.core.take()
+        output = process.core.take_output()
         for address, data in output.packets:
             self.packets_sent[process.name] += 1
             self.packet_bytes_sent += len(data)

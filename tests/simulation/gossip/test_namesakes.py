@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from rostra.common.model.members import MemberChangeKind, MemberStatus
 from rostra.gossip.core import Core
 from rostra.gossip.swim.membership import alive_message
-from rostra.gossip.swim.namesakes import Namesake
+from rostra.gossip.swim.name_conflicts import Namesake
 from rostra.gossip.wire.messages import encode_message
 
 from .simulator import Process, Simulation
@@ -65,7 +65,7 @@ def test_a_namesake_is_named_while_it_lives_and_its_end_does_not_count_against_t
     pool.run(25)
     assert (pool.told("first"), pool.told("server")) == ([True], [True])
     if end == "leave aloud":  # as older versions do
-        second.core.membership._displaced_by.clear()
+        second.core.membership._displacing_claimants.clear()
     (pool.crash if end == "crash" else pool.leave)("second")
     pool.run(50 if end == "leave aloud" else 15)
     assert "second" not in pool.processes

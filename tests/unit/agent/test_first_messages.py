@@ -9,7 +9,7 @@ import pytest
 
 from rostra.cli.commands.explain import _runner_notes
 from rostra.common.net.listening import listen_error
-from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_persistently
+from rostra.gossip.joining import ONLY_ITSELF, REFUSED, JoinResult, RetryJoin, join_with_retries
 from tests.support.virtual_time import in_virtual_time
 
 
@@ -22,7 +22,7 @@ async def test_a_single_server_does_not_warn_about_finding_only_itself(caplog, m
     async def join(addresses):
         return [JoinResult("a", ONLY_ITSELF), JoinResult("b", next(errors))]
 
-    await join_persistently(RetryJoin(["a", "b"], may_stay_alone=may_stay_alone), join, "lan", random.Random(1), lambda _: asyncio.sleep(0))
+    await join_with_retries(RetryJoin(["a", "b"], may_stay_alone=may_stay_alone), join, "lan", random.Random(1), lambda _: asyncio.sleep(0))
     assert any(record.levelno >= logging.WARNING for record in caplog.records) == warns
 
 
@@ -31,7 +31,7 @@ async def test_a_refused_join_of_a_new_server_is_a_warning_after_a_minute(caplog
     async def join(addresses):
         return [JoinResult("a", REFUSED)]
 
-    joining = asyncio.create_task(join_persistently(RetryJoin(["a"], awaits_others=True), join, "lan", random.Random(1)))
+    joining = asyncio.create_task(join_with_retries(RetryJoin(["a"], awaits_others=True), join, "lan", random.Random(1)))
     await asyncio.sleep(59)
     assert "WARNING" not in caplog.text
     await asyncio.sleep(40)

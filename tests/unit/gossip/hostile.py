@@ -114,8 +114,8 @@ class Target:
     def pass_time(self) -> None:
         self.now += 0.01
         self.core.tick(self.now)
-        output = self.core.take()
+        output = self.core.take_output()
         self.bytes_out += sum(len(packet.data) for packet in output.packets)
         for stream in output.streams:
             self.core.on_stream_failure(stream.exchange, "no network here")
-        self.core.take()
+        self.core.take_output()

@@ -18,8 +18,8 @@ from rostra.common.model.members import MemberChange, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient, Members, Settled
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
-from rostra.gossip.kept_keys import KeptKeys
 from rostra.gossip.pool import PoolConfig
+from rostra.gossip.replicated_keys import ReplicatedKeys
 from rostra.gossip.role import GossipRole
 from rostra.gossip.swim.timing import LAN
 from rostra.v1 import gossip_pb2_grpc
@@ -33,12 +33,12 @@ QUICK = structs.replace(
 class Node:
     """A gossip role behind a listener of its own."""
 
-    def __init__(self, directory: Path, name: str, *, server: bool = True, kept_keys: KeptKeys | None = None, **config: Any) -> None:
+    def __init__(self, directory: Path, name: str, *, server: bool = True, kept_keys: ReplicatedKeys | None = None, **config: Any) -> None:
         identity = Identity(name, f"id-of-{name}", "dc1", "127.0.0.1", "127.0.0.1", server=server)
         role, tags = ("rostra", {"port": "8300"}) if server else ("rostra-client", {})
         settings = {"bind_host": "127.0.0.1", "bind_port": 0, "tags": {"role": role, "dc": "dc1", **tags}, "timing": QUICK, **config}
         pools = [PoolConfig("lan", name, **settings)] + ([PoolConfig("wan", f"{name}.dc1", **settings)] if server else [])
-        self.role = GossipRole(identity, pools, alone=False, rng=random.Random(1), kept_keys=kept_keys)
+        self.role = GossipRole(identity, pools, alone=False, rng=random.Random(1), replicated_keys=kept_keys)
         self.lan = self.role.pools["lan"]
         handlers = Handlers()
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.role.servicer)

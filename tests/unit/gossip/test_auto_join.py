@@ -13,7 +13,7 @@ from rostra.config import load
 from rostra.config.effective import as_json, as_text
 from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.auto_join import finder
-from rostra.gossip.joining import FOUND_JOINS, JoinResult, RetryJoin, join_persistently
+from rostra.gossip.joining import MAX_AUTO_JOIN_ADDRESSES, JoinResult, RetryJoin, join_with_retries
 
 AWS = "provider=aws tag_key=a tag_value=b"
 
@@ -96,7 +96,7 @@ async def test_each_attempt_looks_again_and_tries_some_of_what_it_finds() -> Non
 
     retry = RetryJoin(["fixed", read_look_up("exec=sh -c 'echo warning >&2; seq -f 10.0.0.%g 200'")], interval_s=1.0, attempts=2)
     with pytest.raises(Unavailable, match="in 2 attempts"):
-        await join_persistently(retry, join, "lan", random.Random(1), sleep)
-    assert [len(each) for each in tried] == [1, FOUND_JOINS, 1, FOUND_JOINS]
+        await join_with_retries(retry, join, "lan", random.Random(1), sleep)
+    assert [len(each) for each in tried] == [1, MAX_AUTO_JOIN_ADDRESSES, 1, MAX_AUTO_JOIN_ADDRESSES]
     assert all(address.startswith("10.0.0.") for address in tried[1])
     assert set(tried[1]) != set(tried[3])

@@ -26,7 +26,7 @@ class Network:
         self.has_others = False
         self.told_of_old_events: set[str] = set()
         self.lacks_servers = True
-        self.population = 1
+        self.alive_count = 1
         self.has_sought = False
         self.changed = asyncio.Event()
 
@@ -39,13 +39,13 @@ class Network:
         self.lacks_servers &= not any(address.startswith("server") for address in there)
         return [JoinResult(address, "" if address in (*there, self.own) else "refused") for address in addresses]
 
-    def attempted(self, succeeded: bool) -> None:
+    def on_join_attempt(self, succeeded: bool) -> None:
         pass
 
-    def seek_unheard(self) -> None:
+    def search_missing_peers(self) -> None:
         self.has_sought = True
 
-    async def servers_change_within(self, seconds: float | None) -> bool:
+    async def wait_for_server_change(self, seconds: float | None) -> bool:
         try:
             await asyncio.wait_for(self.changed.wait(), seconds)
         except TimeoutError:
@@ -109,7 +109,9 @@ async def test_a_silent_configured_address_does_not_keep_a_member_from_its_known
 async def test_the_configured_addresses_are_tried_again_while_no_server_is_alive_and_only_then() -> None:
     network = Network()
     network.lacks_servers = False
-    keeping = asyncio.create_task(network.discovery().keep_servers(DiscoverySettings((), (), RetryJoin(["server"], attempts=1), 30.0)))
+    keeping = asyncio.create_task(
+        network.discovery().rejoin_while_no_server(DiscoverySettings((), (), RetryJoin(["server"], attempts=1), 30.0))
+    )
     await asyncio.sleep(600)
     assert not network.tried
     network.lacks_servers = True
@@ -128,9 +130,9 @@ async def test_the_configured_addresses_are_tried_again_while_no_server_is_alive
 @in_virtual_time
 async def test_thousands_of_members_without_a_server_make_few_attempts_together() -> None:
     network = Network()
-    network.population = 2000
+    network.alive_count = 2000
     search, rng = DiscoverySettings((), (), RetryJoin(["server"]), 30.0), random.Random(1)
-    members = [asyncio.create_task(PoolDiscovery("lan", network.join, network, rng).keep_servers(search)) for _ in range(2000)]
+    members = [asyncio.create_task(PoolDiscovery("lan", network.join, network, rng).rejoin_while_no_server(search)) for _ in range(2000)]
     await asyncio.sleep(10)
     assert 10 <= len(network.tried) <= 200
     for member in members:
@@ -142,7 +144,7 @@ async def test_thousands_of_members_without_a_server_make_few_attempts_together(
 async def test_a_member_that_finds_its_servers_again_asks_for_the_events_that_it_missed(was_in_pool: bool) -> None:
     network = Network("server")
     network.has_others = was_in_pool
-    keeping = asyncio.create_task(network.discovery().keep_servers(DiscoverySettings((), (), RetryJoin(["server"]), 30.0)))
+    keeping = asyncio.create_task(network.discovery().rejoin_while_no_server(DiscoverySettings((), (), RetryJoin(["server"]), 30.0)))
     await asyncio.sleep(10)
     keeping.cancel()
     assert not network.lacks_servers

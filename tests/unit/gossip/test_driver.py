@@ -48,7 +48,7 @@ def test_a_response_that_is_not_read_in_time_is_discarded() -> None:
         async with connected(stream_timeout_s=0.01) as (driver, reader, writer):
             with patch.object(driver, "_handle_request", return_value=bytes(4 << 20)):
                 await driver._serve(reader, writer)
-            driver._end_serving(writer)
+            driver._close_inbound(writer)
             await asyncio.wait_for(writer.wait_closed(), 10)
 
     uvloop.run(run())

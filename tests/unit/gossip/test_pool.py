@@ -285,7 +285,7 @@ async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(poo
         await b.join([str(a.address)])
     else:
         await a.join([str(b.address)])
-    await has(b, lambda: b.population == 2)
+    await has(b, lambda: b.alive_count == 2)
     await pools.stop(b)
     assert not storage.load_peers().stays_out
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec import structs
 
 from rostra.common.telemetry import troubles
-from rostra.gossip.belonging import MemberProfile
+from rostra.gossip.cluster_tracker import MemberProfile
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.swim.membership import NodeState
 from tests.support.ports import free_port
@@ -51,7 +51,7 @@ async def test_one_client_joins_the_restored_server_and_all_follow(pools, name):
     lost, port = [await server(pools, f"s{number}", "lost") for number in range(3)], free_port()
     await lost[0].join([str(each.address) for each in lost[1:]])
     clients = [await client(pools, "finder", str(lost[0].address), f"127.0.0.1:{port}"), await client(pools, "other", str(lost[0].address))]
-    await until(lambda: all(each.population == 5 for each in clients))
+    await until(lambda: all(each.alive_count == 5 for each in clients))
     for each in lost:
         await pools.stop(each)
     restored = await server(pools, name, "restored", port, was="lost")

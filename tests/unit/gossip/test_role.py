@@ -16,8 +16,8 @@ from rostra.common.model.members import MemberChange, MemberStatus
 from rostra.common.role_clients.gossip import KeyAction, KeyChange, KeyList, Members
 from rostra.common.role_clients.secrets import Follower, SecretsStatus
 from rostra.errors import BadRequest, ConfigError, NotFound, Unsupported
-from rostra.gossip.kept_keys import BEHIND, KeptKeys
 from rostra.gossip.pool import Pool
+from rostra.gossip.replicated_keys import BEHIND, ReplicatedKeys
 from rostra.gossip.storage import PoolStorage
 from rostra.gossip.wire.keyring import encode_key
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
@@ -211,7 +211,7 @@ async def test_once_the_log_has_the_keys_the_servers_answer_for_the_keyring(node
     followers = (Follower("a", is_server=True, has_keys=True), Follower("slow"), Follower("off", is_server=True, is_alive=False))
     status = SecretsStatus(epoch=2, gossip_keys=(NEW, OLD), followers=followers)
     ask = AsyncMock(side_effect=[Unsupported("too old"), SecretsStatus(), *[status] * 5])
-    a = await nodes.start("a", keys=[OLD], kept_keys=KeptKeys(ask))
+    a = await nodes.start("a", keys=[OLD], kept_keys=ReplicatedKeys(ask))
     assert [len((await a.client.list_keys()).keys) for _ in range(3)] == [1, 1, 2]
     for bad in ([], [NEW, b"short"]):
         with pytest.raises(BadRequest, match="keys"):

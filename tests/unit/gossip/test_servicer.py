@@ -15,7 +15,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.gossip.feed import Feed
 from rostra.gossip.pool import PoolWatch
-from rostra.gossip.servicer import MEMBERS_IN_PART, GossipServicer
+from rostra.gossip.servicer import MEMBERS_PER_MESSAGE, GossipServicer
 from rostra.v1 import gossip_pb2_grpc
 
 pytestmark = pytest.mark.ci
@@ -59,7 +59,7 @@ def client_of(pool: Pool) -> GossipClient:
 
 
 async def test_a_list_of_any_length_comes_as_one_and_before_the_changes_after_it() -> None:
-    for count in (0, 1, MEMBERS_IN_PART, MEMBERS_IN_PART + 1, 12_000):
+    for count in (0, 1, MEMBERS_PER_MESSAGE, MEMBERS_PER_MESSAGE + 1, 12_000):
         pool = Pool(count)
         async with asyncio.timeout(60):
             watch = client_of(pool).watch_members()

@@ -19,7 +19,7 @@ from rostra.config import Settings
 from rostra.config.layouts.node_key import tcp_addresses
 from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
-from rostra.gossip.joining import FOUND_JOINS, resolve
+from rostra.gossip.joining import MAX_AUTO_JOIN_ADDRESSES, resolve
 from rostra.gossip.wire.address import Address
 
 Result = TypeVar("Result")
@@ -106,7 +106,7 @@ async def _resolve(entry: str, port: int) -> list[Address]:
     try:
         if isinstance(entry, LookUp):
             found = await Finder(entry, "lan").find()
-            return await _resolve_all(random.sample(found, min(len(found), FOUND_JOINS)), port)
+            return await _resolve_all(random.sample(found, min(len(found), MAX_AUTO_JOIN_ADDRESSES)), port)
         return await resolve(entry, port)
     except (BadRequest, Unavailable):
         return []

@@ -25,13 +25,13 @@ from rostra.common.text.durations import format_duration
 from rostra.config import Settings
 from rostra.config.network import host_for_agents
 from rostra.config.settings import GossipTiming
-from rostra.gossip.belonging import MemberProfile
+from rostra.gossip.cluster_tracker import MemberProfile
 from rostra.gossip.joining import FIRST_RETRY_S, RetryJoin
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
 from rostra.gossip.storage import PoolStorage
-from rostra.gossip.swim.admission import every, from_networks, named_by_datacenter, same_datacenter, servers_only, within
+from rostra.gossip.swim.admission import all_of, from_networks, named_by_datacenter, same_datacenter, servers_only, within
 from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.keyring import decode_key
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
@@ -46,17 +46,17 @@ def build(process: ProcessContext, first_tags: Mapping[str, Mapping[str, str]]) 
     kept_keys = None
     if settings.admission.is_on:
         from rostra.agent.listeners.authorizer import call_catalog
-        from rostra.gossip.kept_keys import KeptKeys
+        from rostra.gossip.replicated_keys import ReplicatedKeys
 
-        kept_keys = KeptKeys(partial(call_catalog, process))
+        kept_keys = ReplicatedKeys(partial(call_catalog, process))
     hint = process.own_hint("gossip")
     role = GossipRole(
         identity,
         pools,
         alone=alone,
-        ends_with_leave=settings.roles.run == ("gossip",),
+        exits_after_leave=settings.roles.run == ("gossip",),
         rng=process.rng,
-        kept_keys=kept_keys,
+        replicated_keys=kept_keys,
         on_member_change=partial(hint.count_change, identity.id),
     )
     process.wiring.follow_cluster(role.pinned_cluster)
@@ -137,13 +137,15 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         has_private_keys=_has_secrets_from_log(settings),
         verify_incoming=gossip.encrypt_verify_incoming,
         verify_outgoing=gossip.encrypt_verify_outgoing,
-        admit=every(same_datacenter(identity.datacenter), from_networks(networks)),
+        admit=all_of(same_datacenter(identity.datacenter), from_networks(networks)),
         networks=networks,
         start_join=join.start_join,
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max, voters),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
-        profile=MemberProfile(identity.datacenter, identity.server, is_enough=voters == 1, is_pinned=_pins_cluster(settings, identity)),
+        profile=MemberProfile(
+            identity.datacenter, identity.server, is_sole_server=voters == 1, is_pinned=_pins_cluster(settings, identity)
+        ),
     )
 
 
@@ -160,7 +162,7 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         advertise_host=identity.wan_address,
         tags=gossip_tags(settings, identity),
         timing=_timing(DEV if settings.dev else WAN, gossip.wan, join.reconnect_timeout_wan_s),
-        admit=every(servers_only(frozenset({SERVER_ROLE})), named_by_datacenter(), from_networks(networks)),
+        admit=all_of(servers_only(frozenset({SERVER_ROLE})), named_by_datacenter(), from_networks(networks)),
         networks=networks,
         start_join=join.start_join_wan,
         retry_join=_retry(join.retry_join_wan, join.retry_interval_wan_s, join.retry_max_wan),

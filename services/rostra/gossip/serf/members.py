@@ -33,7 +33,7 @@ from rostra.gossip.wire.tags import decode_tags
 RECONNECT_TIMEOUT_TAG: Final = "rc_tm"
 """Consul's tag for a member's own reconnect timeout. The value is a duration in Go's format."""
 
-FASTER_WHEN_CUT_OFF: Final = 10
+PARTITIONED_RECONNECT_FACTOR: Final = 10
 """A member that seems to be partitioned tries to reconnect this many times as often as ``reconnect_interval_s`` says."""
 _TRIES_PER_SERVER: Final = 3
 """How many members of a pool without servers try each failed server in one round, on average."""
@@ -97,7 +97,7 @@ class SerfMembers:
         record = self._records.get(name)
         return record.address if record else None
 
-    def living_servers(self) -> list[Address]:
+    def alive_servers(self) -> list[Address]:
         return [each.address for each in self._records.values() if _is_server(each) and each.member.status is MemberStatus.ALIVE]
 
     def is_at(self, address: Address, name: str) -> bool:
@@ -190,7 +190,7 @@ class SerfMembers:
             return
         intent = self._recent_intents.pop(name, _RecentIntent(0, False, now))
         status, kind = (MemberStatus.LEFT, MemberChangeKind.LEFT) if intent.leaves else (MemberStatus.FAILED, MemberChangeKind.FAILED)
-        self._keep(_Record(Member(name, address.host, address.port, tags, status, 0, intent.ltime), address, now), kind)
+        self._store(_Record(Member(name, address.host, address.port, tags, status, 0, intent.ltime), address, now), kind)
 
     # Intents
 
@@ -260,15 +260,15 @@ class SerfMembers:
         server is alive, the failed servers come first, so that a server is found within seconds of its return."""
         failed = [each for each in self._not_alive.values() if each.member.status is MemberStatus.FAILED and each.address.is_usable]
         servers = [record for record in failed if _is_server(record)]
-        if servers and not self._has_living_server and self._rng.random() * self.alive_count < _TRIES_PER_SERVER * len(servers):
+        if servers and not self._has_alive_server and self._rng.random() * self.alive_count < _TRIES_PER_SERVER * len(servers):
             return self._rng.choice(servers).address
-        is_cut_off = len(failed) >= self.alive_count
-        if not failed or (not is_cut_off and self._rng.random() >= len(failed) / self.alive_count / FASTER_WHEN_CUT_OFF):
+        is_partitioned = len(failed) >= self.alive_count
+        if not failed or (not is_partitioned and self._rng.random() >= len(failed) / self.alive_count / PARTITIONED_RECONNECT_FACTOR):
             return None
         return self._rng.choice(failed).address
 
     @property
-    def _has_living_server(self) -> bool:
+    def _has_alive_server(self) -> bool:
         return any(_is_server(record) and record.member.status is MemberStatus.ALIVE for record in self._records.values())
 
     # Records
@@ -296,8 +296,8 @@ class SerfMembers:
         name, status = record.member.name, record.member.status
         if status not in _GONE or name == self._local_name:
             return False
-        kept_s = self._reconnect_timeout_s(record.member) if status is MemberStatus.FAILED else self._timing.tombstone_timeout_s
-        return now - record.since > kept_s or self._prune_after.get(name, math.inf) <= now
+        retention_s = self._reconnect_timeout_s(record.member) if status is MemberStatus.FAILED else self._timing.tombstone_timeout_s
+        return now - record.since > retention_s or self._prune_after.get(name, math.inf) <= now
 
     def _reconnect_timeout_s(self, member: Member) -> float:
         """The time after which a failed member is removed. A member can set its own in a tag, for example if it will never return."""
@@ -314,12 +314,12 @@ class SerfMembers:
     def _put(self, node: Node, status: MemberStatus, ltime: int, since: float, kind: MemberChangeKind | None) -> None:
         tags, address = decode_tags(node.meta), node.address
         member = Member(node.name, address.host, address.port, tags, status, node.incarnation, ltime, *node.versions)
-        self._keep(_Record(member, address, since), kind)
+        self._store(_Record(member, address, since), kind)
 
     def _set(self, known: _Record, status: MemberStatus, ltime: int, since: float, kind: MemberChangeKind | None = None) -> None:
-        self._keep(replace(known, member=replace(known.member, status=status, status_ltime=ltime), since=since), kind)
+        self._store(replace(known, member=replace(known.member, status=status, status_ltime=ltime), since=since), kind)
 
-    def _keep(self, record: _Record, kind: MemberChangeKind | None) -> None:
+    def _store(self, record: _Record, kind: MemberChangeKind | None) -> None:
         member = record.member
         former = self._records.get(member.name)
         self.on_change()

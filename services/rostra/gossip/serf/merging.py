@@ -37,7 +37,7 @@ def merge(
 ) -> CooperativeTask[None]:
     """Applies a push-pull. Raises ``WireError`` before any change if the two pools are not compatible."""
     now = yield 0
-    news = yield from _new_rows(remote, membership, refused)
+    changed_rows = yield from _new_rows(remote, membership, refused)
     if remote.user_state:
         # Intents first, so that a member that left gracefully is reported as left, not briefly as failed.
         try:
@@ -45,7 +45,7 @@ def merge(
             yield from serf.merge(state, refused, ignore_old_events=ignore_old_events)
         except WireError as error:  # the rows are still valid
             refused[error.reason] += 1
-    for row in news:
+    for row in changed_rows:
         now = yield _APPLYING_COST
         try:
             membership.on_row(row, now)
@@ -55,7 +55,7 @@ def merge(
 
 def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]) -> CooperativeTask[list[Row]]:
     """Returns the rows that differ from our own, after all of them were checked for compatibility."""
-    news: list[Row] = []
+    changed_rows: list[Row] = []
     kinds: dict[tuple[bytes, RowState], Row] = {}
     rows = iter(remote.rows)
     while group := list(islice(rows, GROUP)):
@@ -69,9 +69,9 @@ def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]
             if remote.join:
                 membership.check_admitted(row)
             kinds.setdefault((row.versions, row.state), row)
-            news.append(row)
+            changed_rows.append(row)
         if len(kinds) > _KINDS_MAX:
             raise WireError(Reason.BAD_VERSIONS, "too many different ones")
         yield len(group) + _DECODING_COST * len(unknown)
     membership.check_versions(kinds.values())
-    return news
+    return changed_rows

@@ -73,7 +73,7 @@ class QueryClosed(Struct, frozen=True):
 QueryEvent: TypeAlias = QueryAcked | QueryResponded | QueryClosed
 
 
-class _Open(Struct):
+class _OpenQuery(Struct):
     deadline: float
     acked: set[str] = field(default_factory=set)
     responded: set[str] = field(default_factory=set)
@@ -86,7 +86,7 @@ class Queries:
         self._oldest_wanted = 0
         self._rng = rng
         self._seen: Ring[int] = Ring()
-        self._open: dict[QueryKey, _Open] = {}
+        self._open: dict[QueryKey, _OpenQuery] = {}
 
     @property
     def clock(self) -> LamportClock:
@@ -120,7 +120,7 @@ class Queries:
         )
         if len(encode_serf(query)) > QUERY_BYTES:
             raise BadRequest(f"a query may have {QUERY_BYTES} bytes encoded", field="payload")
-        self._open[query.ltime, query.query_id] = _Open(now + timeout_s)
+        self._open[query.ltime, query.query_id] = _OpenQuery(now + timeout_s)
         return query
 
     def receive(self, query: Query) -> bool:

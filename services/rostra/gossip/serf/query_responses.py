@@ -27,7 +27,7 @@ from rostra.gossip.wire.serf_messages import (
     QueryResponse,
     Relay,
     decode_query_payload,
-    encode_nobody,
+    encode_empty_conflict_response,
     encode_serf,
 )
 from rostra.gossip.wire.versions import RELAY_PMAX
@@ -134,7 +134,7 @@ class QueryResponder:
             return
         member, address = self._members.member(name), self._members.address(name)
         if member is None or address is None:
-            self._reply(query, 0, encode_nobody())
+            self._reply(query, 0, encode_empty_conflict_response())
             return
         known = ConflictResponse(
             name=name,

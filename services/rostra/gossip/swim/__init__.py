@@ -3,7 +3,7 @@
 ``membership``     the state of each member: alive, suspect, dead, left
 ``probe``          failure detector: direct and indirect probes
 ``udp_evidence``   distinguishes blocked UDP from late responses
-``namesakes``      detects name conflicts: two running processes with one name
+``name_conflicts``      detects name conflicts: two running processes with one name
 ``suspicion``      timeout of a suspicion
 ``awareness``      local health
 ``admission``      rules for which members a pool accepts

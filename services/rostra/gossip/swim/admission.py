@@ -76,7 +76,7 @@ def from_networks(networks: Networks) -> Admit:
     return admit
 
 
-def every(*rules: Admit) -> Admit:
+def all_of(*rules: Admit) -> Admit:
     """Combines rules: a member must pass all of them. The reason for a refusal is that of the first rule that fails."""
 
     def admit(name: str, address: Address, meta: bytes) -> str:

@@ -48,8 +48,8 @@ class BroadcastQueue:
         self._last_id += 1
         if len(message) > self._max_bytes:
             return self._last_id
-        if subject is not None and (overtaken := self._by_subject.get(subject)) is not None:
-            self._discard(overtaken)
+        if subject is not None and (superseded := self._by_subject.get(subject)) is not None:
+            self._discard(superseded)
         elif len(self._queue) >= self._max_depth:
             self._discard(self._queue[-1])
         self._insert(Broadcast(0, -len(message), -self._last_id, message, subject))

@@ -71,7 +71,7 @@ class CoordinateClient:
             return
         self.peers[node] = peer
         try:
-            moved = self._update(peer, self._filtered(node, round_trip_s))
+            moved = self._update(peer, self._median_latency(node, round_trip_s))
         except OverflowError:
             moved = None
         if moved is None or not all(map(math.isfinite, (*moved.vector, moved.error, moved.adjustment, moved.height))):
@@ -83,7 +83,7 @@ class CoordinateClient:
         self.peers.pop(node, None)
         self._latencies.pop(node, None)
 
-    def _filtered(self, node: str, round_trip_s: float) -> float:
+    def _median_latency(self, node: str, round_trip_s: float) -> float:
         samples = self._latencies.setdefault(node, deque(maxlen=_LATENCY_SAMPLES))
         samples.append(round_trip_s)
         return max(_ZERO, sorted(samples)[len(samples) // 2])
@@ -91,16 +91,16 @@ class CoordinateClient:
     def _update(self, peer: Coordinate, round_trip_s: float) -> Coordinate:
         own = self.coordinate
         expected = distance_s(own, peer)
-        wrong = abs(expected - round_trip_s) / round_trip_s
+        relative_error = abs(expected - round_trip_s) / round_trip_s
         weight = own.error / max(own.error + peer.error, _ZERO)
-        error = min(_ERROR_MAX, _CE * weight * wrong + own.error * (1 - _CE * weight))
-        moved = self._pushed(own, peer, _CC * weight * (round_trip_s - expected))
+        error = min(_ERROR_MAX, _CE * weight * relative_error + own.error * (1 - _CE * weight))
+        moved = self._apply_force(own, peer, _CC * weight * (round_trip_s - expected))
         self._adjustments.append(round_trip_s - _raw_distance_s(moved, peer))
         adjustment = sum(self._adjustments) / (2 * _ADJUSTMENT_WINDOW)
         moved = Coordinate(moved.vector, error, adjustment, moved.height)
-        return self._pushed(moved, _ORIGIN, -((distance_s(_ORIGIN, moved) / _GRAVITY_RHO) ** 2))
+        return self._apply_force(moved, _ORIGIN, -((distance_s(_ORIGIN, moved) / _GRAVITY_RHO) ** 2))
 
-    def _pushed(self, own: Coordinate, other: Coordinate, force: float) -> Coordinate:
+    def _apply_force(self, own: Coordinate, other: Coordinate, force: float) -> Coordinate:
         """Returns ``own`` after a force that pushes it away from ``other``, or towards it if ``force`` is negative."""
         difference = [a - b for a, b in zip(own.vector, other.vector, strict=True)]
         magnitude = math.hypot(*difference)

@@ -83,7 +83,7 @@ class Dissemination:
         space = self._space - sum(len(part) + COMPOUND_PART_BYTES for part in parts)
         return self._packet(address, parts + self._take(space, serf_members, MAX_COMPOUND_PARTS - len(parts)), node)
 
-    def alone(self, address: Address, message: PacketMessage) -> SendPacket:
+    def packet_without_broadcasts(self, address: Address, message: PacketMessage) -> SendPacket:
         """Packs one message, without broadcasts."""
         return self._packet(address, [encode_message(message)], None)
 
@@ -100,4 +100,4 @@ class Dissemination:
 
     def _packet(self, address: Address, parts: Sequence[bytes], node: Node | None) -> SendPacket:
         checksum = node is not None and node.versions.pmax >= CHECKSUM_PMAX
-        return SendPacket(address, self._envelope.seal_packet(encode_packet(parts, compress=self._compress, checksum=checksum)))
+        return SendPacket(address, self._envelope.wrap_packet(encode_packet(parts, compress=self._compress, checksum=checksum)))

@@ -154,10 +154,10 @@ class Membership:
         self._ring: list[str] = [local.name]
         self._suspicions: dict[str, Suspicion] = {}
         self._claims: dict[NamedAddress, Alive] = {}
-        self._displaced_by: set[NamedAddress] = set()
+        self._displacing_claimants: set[NamedAddress] = set()
         self._earliest_expiry = math.inf
         self._events: list[NodeEvent] = [NodeJoined(local)]
-        self._keep(local)
+        self._store(local)
         self._broadcast_alive(local)
 
     # Current state
@@ -178,14 +178,14 @@ class Membership:
 
     @property
     def claims(self) -> Mapping[NamedAddress, Alive]:
-        """The last alive message of each claimant. The module ``namesakes`` decides when a claim is forgotten."""
+        """The last alive message of each claimant. The module ``name_conflicts`` decides when a claim is forgotten."""
         return self._claims
 
     @property
     def is_displaced(self) -> bool:
         """Whether other members know a second process under this member's name. Messages that this member sends about itself then affect
         that process."""
-        return bool(self._displaced_by)
+        return bool(self._displacing_claimants)
 
     @property
     def is_alone(self) -> bool:
@@ -223,18 +223,18 @@ class Membership:
         known = self._nodes.get(name)
         if known is not None and name != self._name and address == known.address and message.incarnation <= known.incarnation:
             return  # an old message: by far the most frequent case, so it is checked first
-        versions = self._checked(message, address)
+        versions = self._validate_alive(message, address)
         if known is None:
             if len(self._nodes) >= limits.MEMBERS:
                 raise WireError(Reason.QUEUE_FULL, "members")
             if message.incarnation > 0:
-                heard = Node(name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, now)
+                updated = Node(name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, now)
                 self._ring.insert(self._rng.randrange(len(self._ring) + 1), name)
-                self._becomes_alive(heard, message)
-                self._events.append(NodeJoined(heard))
+                self._becomes_alive(updated, message)
+                self._events.append(NodeJoined(updated))
             return
         if address != known.address and not self._may_move(known, message, now):
-            self._note_claim(NamedAddress(name, address), message)
+            self._record_claim(NamedAddress(name, address), message)
             self._events.append(NameClaimed(known, address))
             return
         if name == self._name:
@@ -268,7 +268,7 @@ class Membership:
         self._suspicions[known.name] = suspicion
         self._earliest_expiry = min(self._earliest_expiry, suspicion.deadline)
         suspected = replace(known, incarnation=message.incarnation, state=NodeState.SUSPECT, changed_at=now)
-        self._keep(suspected)
+        self._store(suspected)
         self._events.append(NodeSuspected(suspected, message.accuser))
 
     def on_dead(self, message: Dead, now: float) -> None:
@@ -282,7 +282,7 @@ class Membership:
             # is not broadcast. Its only effect is that an older alive message can no longer bring the member back.
             if (message.incarnation, state) > (known.incarnation, known.state):
                 gone = replace(known, incarnation=message.incarnation, state=state)
-                self._keep(gone)
+                self._store(gone)
                 if state is not known.state:
                     self._events.append(NodeGone(gone, message.accuser))
             return
@@ -322,7 +322,7 @@ class Membership:
                     now,
                 )
                 if row.name == self._name and (claimant := NamedAddress(row.name, Address(row.ip, row.port))) in self._claims:
-                    self._displaced_by.add(claimant)
+                    self._displacing_claimants.add(claimant)
             case RowState.LEFT:
                 self.on_dead(Dead(incarnation=row.incarnation, node=row.name, accuser=row.name), now)
             case RowState.DEAD | RowState.SUSPECT:
@@ -343,10 +343,10 @@ class Membership:
         if now < self._earliest_expiry:
             return
         for name in [name for name, suspicion in self._suspicions.items() if suspicion.deadline <= now]:
-            self.end_suspicion(name, now)
+            self.declare_dead(name, now)
         self._earliest_expiry = min((suspicion.deadline for suspicion in self._suspicions.values()), default=math.inf)
 
-    def end_suspicion(self, name: str, now: float) -> None:
+    def declare_dead(self, name: str, now: float) -> None:
         """Declares a member dead if it is suspected."""
         if name in self._suspicions:
             self._becomes_gone(NodeState.DEAD, Suspect(incarnation=self._nodes[name].incarnation, node=name, accuser=self._name), now)
@@ -364,7 +364,7 @@ class Membership:
         """Broadcasts that this member has left, and stops refuting. Returns the number of the broadcast."""
         self.is_leaving = True
         message = Dead(incarnation=self.local.incarnation, node=self._name, accuser=self._name)
-        self._keep(replace(self.local, state=NodeState.LEFT, changed_at=now))
+        self._store(replace(self.local, state=NodeState.LEFT, changed_at=now))
         self._events.append(NodeGone(self.local, self._name))
         return self._broadcasts.add(encode_message(message), self._name)
 
@@ -390,7 +390,7 @@ class Membership:
 
     # Claims
 
-    def reconsider(self, claimant: NamedAddress, now: float) -> None:
+    def retry_claim(self, claimant: NamedAddress, now: float) -> None:
         """Gives a claimant the name if the rules permit it now."""
         claim, known = self._claims.get(claimant), self._nodes.get(claimant.name)
         if claim is None or claimant.name == self._name:
@@ -398,13 +398,13 @@ class Membership:
         if self._may_move(known, claim, now) if known is not None else len(self._nodes) < limits.MEMBERS:
             self.on_alive(claim, now)
 
-    def grant(self, claimant: NamedAddress, now: float) -> None:
+    def grant_claim(self, claimant: NamedAddress, now: float) -> None:
         """Gives a claimant the name unconditionally. The member that had the name becomes a claimant."""
         claim, known = self._claims[claimant], self._nodes[claimant.name]
         self._replace(known, claimant.address, claim, Versions.parse(claim.versions), now)
-        self._note_claim(NamedAddress(known.name, known.address), alive_message(known))
+        self._record_claim(NamedAddress(known.name, known.address), alive_message(known))
 
-    def disown(self, claimant: NamedAddress) -> None:
+    def declare_previous_run_dead(self, claimant: NamedAddress) -> None:
         """Broadcasts that an earlier run of this member, at another address, is dead. A leave message would remove the node from the
         catalog."""
         if (claim := self._claims.get(claimant)) is not None:
@@ -413,9 +413,9 @@ class Membership:
 
     def drop_claim(self, claimant: NamedAddress) -> None:
         self._claims.pop(claimant, None)
-        self._displaced_by.discard(claimant)
+        self._displacing_claimants.discard(claimant)
 
-    def _note_claim(self, claimant: NamedAddress, message: Alive) -> None:
+    def _record_claim(self, claimant: NamedAddress, message: Alive) -> None:
         former = self._claims.get(claimant)
         if former.incarnation <= message.incarnation if former is not None else len(self._claims) < CLAIMS_MAX:
             self._claims[claimant] = message
@@ -424,12 +424,12 @@ class Membership:
         """Whether a dead message may refer to a claimant instead of the known member; the message has no address. It then counts only as a
         suspicion, which a living member refutes."""
         incarnations = [claim.incarnation for claimant, claim in self._claims.items() if claimant.name == known.name]
-        is_its_leave = message.accuser == message.node and message.incarnation in incarnations
-        return is_its_leave or (bool(incarnations) and message.incarnation > known.incarnation)
+        is_claimant_leaving = message.accuser == message.node and message.incarnation in incarnations
+        return is_claimant_leaving or (bool(incarnations) and message.incarnation > known.incarnation)
 
     # Rules
 
-    def _checked(self, message: Alive, address: Address) -> Versions:
+    def _validate_alive(self, message: Alive, address: Address) -> Versions:
         self._check_incarnation(message.incarnation)
         if not message.node:
             raise WireError(Reason.BAD_NAME, "empty")
@@ -478,31 +478,31 @@ class Membership:
 
     def _renew(self, incarnation: int, meta: bytes) -> None:
         local = replace(self.local, incarnation=min(incarnation, _INCARNATION_MAX), meta=meta)  # peers cannot decode more than 32 bits
-        self._keep(local)
+        self._store(local)
         self._broadcast_alive(local)
 
     def _replace(self, known: Node, address: Address, message: Alive, versions: Versions, now: float) -> None:
         changed_at = known.changed_at if known.state is NodeState.ALIVE else now
-        heard = Node(known.name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
+        updated = Node(known.name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
         # A member that has not heard of the death at the old address would refuse the new address. So that broadcast stays in the queue.
-        self._becomes_alive(heard, message, overtakes=address == known.address or message.incarnation <= known.incarnation)
+        self._becomes_alive(updated, message, supersedes=address == known.address or message.incarnation <= known.incarnation)
         if known.state.is_gone:
-            self._events.append(NodeJoined(heard))
+            self._events.append(NodeJoined(updated))
         else:
-            self._events.append(NodeUpdated(heard, meta_changed=heard.meta != known.meta))
+            self._events.append(NodeUpdated(updated, meta_changed=updated.meta != known.meta))
 
-    def _becomes_alive(self, node: Node, message: Alive, *, overtakes: bool = True) -> None:
+    def _becomes_alive(self, node: Node, message: Alive, *, supersedes: bool = True) -> None:
         if self._claims:
             self.drop_claim(NamedAddress(node.name, node.address))
         self._suspicions.pop(node.name, None)
-        self._keep(node)
-        self._broadcasts.add(encode_message(message), node.name if overtakes else None)
+        self._store(node)
+        self._broadcasts.add(encode_message(message), node.name if supersedes else None)
 
     def _becomes_gone(self, state: NodeState, message: Dead | Suspect, now: float) -> None:
         self._suspicions.pop(message.node, None)
         self._broadcasts.add(encode_message(message), message.node)
         gone = replace(self._nodes[message.node], incarnation=message.incarnation, state=state, changed_at=now)
-        self._keep(gone)
+        self._store(gone)
         self._events.append(NodeGone(gone, message.accuser))
 
     def _broadcast_alive(self, node: Node) -> None:
@@ -510,7 +510,7 @@ class Membership:
 
     # Records
 
-    def _keep(self, node: Node) -> None:
+    def _store(self, node: Node) -> None:
         """Stores a member. Every change goes through here, so that its row is encoded once, not for each push-pull."""
         if (former := self._nodes.get(node.name)) is not None:
             self._uncount(former)

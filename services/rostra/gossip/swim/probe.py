@@ -84,10 +84,10 @@ class Prober(Struct):
     timing: Timing
     rng: random.Random
     next_probe_at: float
-    fellow_servers: Callable[[], Sequence[Address]] = tuple
+    other_servers: Callable[[], Sequence[Address]] = tuple
     """Returns the addresses of the other living servers, if this member is a server."""
     udp: UdpEvidence = field(default_factory=UdpEvidence)
-    unanswered: int = 0
+    consecutive_failures: int = 0
     """How many probes in a row got neither an ack nor a nack. While this number rises, this member is probably partitioned."""
     _ring_position: int = 0
     _sequence: int = 0
@@ -135,7 +135,7 @@ class Prober(Struct):
             return Send(relay.requester, (Ack(sequence=relay.sequence),))
         if (current := self._round) is None or current.sequence != message.sequence:
             raise WireError(Reason.STALE, "ack")
-        self._round, self.unanswered = None, 0
+        self._round, self.consecutive_failures = None, 0
         self.udp.on_udp_response(current.target.name)
         self.awareness.adjust(-1)
         return Acked(current.target, message.payload, now - current.started_at)
@@ -180,9 +180,9 @@ class Prober(Struct):
         helpers = self.membership.choose(
             self.timing.indirect_checks, lambda node: node.state is NodeState.ALIVE and node.name not in (own, target.name)
         )
-        if self.unanswered:
+        if self.consecutive_failures:
             # After a failure of most members, random helpers are dead too. A server's nack shows that this member is not partitioned.
-            servers = set(self.fellow_servers()) - {target.address, *(helper.address for helper in helpers)}
+            servers = set(self.other_servers()) - {target.address, *(helper.address for helper in helpers)}
             helpers += [node for node in self.membership.nodes.values() if node.address in servers] if servers else []
         for helper in helpers:
             nack = helper.versions.pmax >= NACK_PMAX
@@ -202,12 +202,12 @@ class Prober(Struct):
 
     def _conclude(self, current: _Round, now: float) -> None:
         self._round = None
-        self.unanswered = 0 if current.stream_acked or current.nacks else self.unanswered + 1
+        self.consecutive_failures = 0 if current.stream_acked or current.nacks else self.consecutive_failures + 1
         if current.stream_acked:
-            self.udp.only_tcp(current.target)
+            self.udp.on_tcp_only_response(current.target)
             self.awareness.adjust(-1)
             return
-        self.udp.unanswered()
+        self.udp.on_probe_failed()
         # Missing nacks mean that our own packets are lost. If no nack was expected, assume that they are.
         self.awareness.adjust(current.expected_nacks - current.nacks if current.expected_nacks else 1)
         self.membership.accuse(current.target.name, now)

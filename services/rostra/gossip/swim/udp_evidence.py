@@ -50,7 +50,7 @@ class UdpEvidence:
             return True
         return self._since_response >= OWN_PROBES and (self._has_several_targets or self._since_datagram >= OWN_PROBES)
 
-    def datagram(self) -> None:
+    def on_datagram(self) -> None:
         """Records that a datagram has arrived."""
         self._since_datagram = 0
 
@@ -61,16 +61,16 @@ class UdpEvidence:
         self._was_pinged = False
         self._one_way_probes = 0
 
-    def stream_ping(self) -> None:
+    def on_tcp_ping(self) -> None:
         """Records a ping over TCP, which means that its sender got no response over UDP."""
         self._was_pinged = True
 
-    def unanswered(self) -> None:
+    def on_probe_failed(self) -> None:
         """Records a probe that failed over both UDP and TCP."""
         self._one_way_probes += self._was_pinged
         self._was_pinged = False
 
-    def only_tcp(self, node: Node) -> None:
+    def on_tcp_only_response(self, node: Node) -> None:
         """Records a probe that succeeded only over TCP."""
         self._since_response += 1
         self._since_datagram += 1

@@ -37,7 +37,7 @@ class Address(NamedTuple):
     @property
     def is_usable(self) -> bool:
         """Whether a member can listen here. False for port 0, the unspecified address (0.0.0.0), multicast and broadcast."""
-        return self.port > 0 and _is_of_one_host(self.ip)
+        return self.port > 0 and _is_unicast(self.ip)
 
     def __str__(self) -> str:
         return host_port(self.host, self.port)
@@ -45,15 +45,15 @@ class Address(NamedTuple):
 
 @functools.lru_cache(maxsize=16384)
 def _host(ip: bytes) -> str:
-    return str(ipaddress.ip_address(_plain(ip))) if len(ip) in (4, 16) else ip.hex()
+    return str(ipaddress.ip_address(_unmapped(ip))) if len(ip) in (4, 16) else ip.hex()
 
 
-def _is_of_one_host(ip: bytes) -> bool:
-    plain = _plain(ip)
+def _is_unicast(ip: bytes) -> bool:
+    plain = _unmapped(ip)
     if len(plain) == 4:
         return any(plain) and not 224 <= plain[0] < 240 and plain != b"\xff\xff\xff\xff"
     return len(plain) == 16 and any(plain) and plain[0] != 0xFF
 
 
-def _plain(ip: bytes) -> bytes:
+def _unmapped(ip: bytes) -> bytes:
     return ip[12:] if len(ip) == 16 and ip.startswith(_IPV4_IN_IPV6) else ip

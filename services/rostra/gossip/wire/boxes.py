@@ -21,12 +21,12 @@ OVERHEAD_BYTES: Final = 1 + NONCE_BYTES + 16
 _BLOCK_BYTES: Final = 16
 
 
-def seal(key: bytes, plaintext: bytes, associated: bytes, nonce: bytes) -> bytes:
+def encrypt_box(key: bytes, plaintext: bytes, associated: bytes, nonce: bytes) -> bytes:
     """Encrypts to a box of version 1. A nonce must never be used twice with the same key: pass fresh random bytes of the system."""
     return b"\x01" + nonce + _cipher(key).encrypt(nonce, plaintext, associated)
 
 
-def open_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
+def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
     """Decrypts a box of either version with the first of ``keys`` that fits."""
     from cryptography.exceptions import InvalidTag
 

@@ -45,23 +45,23 @@ class Envelope:
     @property
     def packet_overhead(self) -> int:
         """The bytes that label and encryption add to a datagram."""
-        return len(self._label_header) + (boxes.OVERHEAD_BYTES if self._seals else 0)
+        return len(self._label_header) + (boxes.OVERHEAD_BYTES if self._encrypts else 0)
 
     @property
-    def _seals(self) -> bool:
+    def _encrypts(self) -> bool:
         return self.keyring is not None and self._verify_outgoing
 
-    def seal_packet(self, packet: bytes) -> bytes:
+    def wrap_packet(self, packet: bytes) -> bytes:
         if self.keyring is not None and self._verify_outgoing:
-            packet = boxes.seal(self.keyring.primary, packet, self._label, self._entropy(boxes.NONCE_BYTES))
+            packet = boxes.encrypt_box(self.keyring.primary, packet, self._label, self._entropy(boxes.NONCE_BYTES))
         return self._label_header + packet
 
-    def open_packet(self, data: bytes) -> bytes:
+    def unwrap_packet(self, data: bytes) -> bytes:
         data = data[self.label_size(data) or 0 :]
         if self.keyring is None:
             return data
         try:
-            return boxes.open_box(self.keyring.keys, data, self._label)
+            return boxes.decrypt_box(self.keyring.keys, data, self._label)
         except WireError:
             if self._verify_incoming:
                 raise
@@ -88,11 +88,11 @@ class Envelope:
             raise WireError(Reason.WRONG_LABEL, "wrong label")
         return size
 
-    def seal_stream(self, message: bytes, *, dialled: bool) -> bytes:
+    def wrap_stream(self, message: bytes, *, dialled: bool) -> bytes:
         """Returns the bytes that one side writes on a stream. Only the dialling side writes the label; both sides authenticate it."""
         if self.keyring is not None and self._verify_outgoing:
             header = _FRAME_HEADER.pack(MessageType.ENCRYPT, boxes.OVERHEAD_BYTES + len(message))
-            message = header + boxes.seal(self.keyring.primary, message, header + self._label, self._entropy(boxes.NONCE_BYTES))
+            message = header + boxes.encrypt_box(self.keyring.primary, message, header + self._label, self._entropy(boxes.NONCE_BYTES))
         return (self._label_header if dialled else b"") + message
 
     def frame_size(self, header: bytes) -> int:
@@ -104,10 +104,10 @@ class Envelope:
             raise WireError(Reason.OVERSIZED, "frame")
         return size
 
-    def open_frame(self, header: bytes, box: bytes) -> bytes:
+    def decrypt_frame(self, header: bytes, box: bytes) -> bytes:
         if self.keyring is None:
             raise WireError(Reason.ENCRYPTED, "the stream is encrypted and this pool has no keyring")
-        return boxes.open_box(self.keyring.keys, box, header + self._label)
+        return boxes.decrypt_box(self.keyring.keys, box, header + self._label)
 
     def check_plain_stream(self) -> None:
         """Rejects an unencrypted stream if the pool requires encryption."""

@@ -15,7 +15,7 @@ import msgpack
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.errors import Reason, WireError
 
-_REFUSALS: Final = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
+_DECODE_ERRORS: Final = (ValueError, TypeError, OverflowError, RecursionError, msgpack.UnpackException)
 """All errors that the library raises for invalid input. TypeError: an unhashable map key."""
 
 _LIMITS: Final[dict[str, Any]] = {
@@ -49,7 +49,7 @@ def decode(data: bytes) -> object:
         return cast(object, msgpack.unpackb(data, **_LIMITS))
     except msgpack.ExtraData as trailing:
         return cast(object, trailing.unpacked)
-    except _REFUSALS as error:
+    except _DECODE_ERRORS as error:
         raise WireError(Reason.MALFORMED, type(error).__name__) from None
 
 
@@ -73,7 +73,7 @@ class Reader:
     def __init__(self, capacity: int) -> None:
         self._unpacker = msgpack.Unpacker(max_buffer_size=max(capacity, 1), **_LIMITS)
         self._fed = 0
-        self._held = bytearray()  # from the start of the object that is being read
+        self._buffer = bytearray()  # from the start of the object that is being read
         self._raw_from: int | None = None
 
     @classmethod
@@ -86,11 +86,11 @@ class Reader:
     def feed(self, data: bytes) -> None:
         try:
             self._unpacker.feed(data)
-        except _REFUSALS:  # BufferFull is an UnpackException
+        except _DECODE_ERRORS:  # BufferFull is an UnpackException
             raise WireError(Reason.OVERSIZED, "stream") from None
         start = self._unpacker.tell() if self._raw_from is None else self._raw_from
-        del self._held[: start - (self._fed - len(self._held))]
-        self._held += data
+        del self._buffer[: start - (self._fed - len(self._buffer))]
+        self._buffer += data
         self._fed += len(data)
 
     def value(self) -> object:
@@ -105,8 +105,8 @@ class Reader:
             self._raw_from = self._unpacker.tell()
         self._read(self._unpacker.skip)
         start, self._raw_from = self._raw_from, None
-        before = self._fed - len(self._held)
-        return bytes(self._held[start - before : self._unpacker.tell() - before])
+        before = self._fed - len(self._buffer)
+        return bytes(self._buffer[start - before : self._unpacker.tell() - before])
 
     def map_pairs(self, limit: int) -> int:
         """Reads a map header and returns the number of pairs; 0 for nil. For maps that may exceed ``COLLECTION_ITEMS``: read each key and
@@ -132,7 +132,7 @@ class Reader:
             count = read_header()
         except msgpack.OutOfData:
             raise NeedMore from None
-        except _REFUSALS:  # the read position is unchanged: nil counts as an empty collection, any other type is an error
+        except _DECODE_ERRORS:  # the read position is unchanged: nil counts as an empty collection, any other type is an error
             if self.value() is not None:
                 raise WireError(Reason.MALFORMED, "not a collection") from None
             return 0
@@ -146,5 +146,5 @@ class Reader:
             return read()
         except msgpack.OutOfData:
             raise NeedMore from None
-        except _REFUSALS as error:
+        except _DECODE_ERRORS as error:
             raise WireError(Reason.MALFORMED, type(error).__name__) from None

@@ -36,7 +36,7 @@ def decode_packet(data: bytes) -> DecodedPacket:
     decoder = _Decoder()
     try:
         if data[:1] == b"\x0c":  # a checksum is valid only as the outermost layer
-            data = _checked(data)
+            data = _verify_checksum(data)
         decoder.message(data, 0)
     except WireError as error:
         decoder.refused.append(error)
@@ -77,7 +77,7 @@ def _compound(parts: Sequence[bytes]) -> bytes:
     return struct.pack(f">BB{len(parts)}H", MessageType.COMPOUND, len(parts), *map(len, parts)) + b"".join(parts)
 
 
-def _checked(data: bytes) -> bytes:
+def _verify_checksum(data: bytes) -> bytes:
     if len(data) < _CRC_HEADER.size:
         raise WireError(Reason.TRUNCATED, "checksum")
     inner = data[_CRC_HEADER.size :]
@@ -92,7 +92,7 @@ class _Decoder:
     def __init__(self) -> None:
         self.messages: list[PacketMessage] = []
         self.refused: list[WireError] = []
-        self._expandable = limits.PACKET_EXPANDED_BYTES
+        self._decompression_budget = limits.PACKET_EXPANDED_BYTES
 
     def message(self, data: bytes, depth: int) -> None:
         if not data:
@@ -111,8 +111,8 @@ class _Decoder:
         elif kind == MessageType.COMPRESS:
             if len(body) > limits.PACKET_COMPRESSED_BYTES:
                 raise WireError(Reason.OVERSIZED, "compressed content")
-            inner = decompress_body(msgpack.decode_map(body), self._expandable)
-            self._expandable -= len(inner)
+            inner = decompress_body(msgpack.decode_map(body), self._decompression_budget)
+            self._decompression_budget -= len(inner)
             self.message(inner, depth + 1)
         else:
             raise WireError(Reason.UNKNOWN_TYPE, str(kind))

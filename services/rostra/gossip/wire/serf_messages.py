@@ -369,6 +369,6 @@ def _read_past_events(reader: msgpack.Reader, room: int) -> CooperativeTask[Past
     return PastEvents(ltime, tuple(events)) if pairs else None
 
 
-def encode_nobody() -> bytes:
+def encode_empty_conflict_response() -> bytes:
     """Encodes the conflict response of a member that knows no member with the contested name."""
     return bytes((SerfType.CONFLICT_RESPONSE,)) + msgpack.encode(None)

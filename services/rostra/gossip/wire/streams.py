@@ -25,14 +25,14 @@ from rostra.gossip.wire.msgpack import NeedMore, Reader, encode
 from rostra.gossip.wire.packets import compress_message, decompress_body
 from rostra.gossip.wire.records import int64
 
-_COMPRESS_AT_MOST_BYTES: Final = 16 * 1024
+_MAX_COMPRESS_BYTES: Final = 16 * 1024
 """Longer messages are sent uncompressed, because LZW in Python is slow. Real peers compress every stream but accept uncompressed ones."""
 
 
 def encode_stream(message: StreamMessage, *, compress: bool) -> bytes:
     """Encodes ``message`` for a stream, without its envelope."""
     content = _encode(message)
-    if compress and len(content) <= _COMPRESS_AT_MOST_BYTES:
+    if compress and len(content) <= _MAX_COMPRESS_BYTES:
         return compress_message(content)
     return content
 
@@ -88,7 +88,7 @@ class StreamDecoder:
         end = FRAME_HEADER_BYTES + self._frame_size
         if len(self._buffer) < end:
             return None
-        plaintext = self._envelope.open_frame(header, bytes(self._buffer[FRAME_HEADER_BYTES:end]))
+        plaintext = self._envelope.decrypt_frame(header, bytes(self._buffer[FRAME_HEADER_BYTES:end]))
         return decode_stream(plaintext)
 
 

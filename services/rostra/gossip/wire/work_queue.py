@@ -29,7 +29,7 @@ _WAITING_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
 class _Work(NamedTuple):
-    came_at: float
+    added_at: float
     steps: CooperativeTask[object]
     size: int
 
@@ -51,7 +51,7 @@ class WorkQueue:
     @property
     def deadline(self) -> float:
         """The time at which the oldest task was added, so the next turn is due immediately. Infinity if the queue is empty."""
-        return self._waiting[0].came_at if self._waiting else math.inf
+        return self._waiting[0].added_at if self._waiting else math.inf
 
     def add(self, steps: CooperativeTask[object], size: int, now: float) -> None:
         assert self.has_room(size)

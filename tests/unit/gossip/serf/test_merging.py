@@ -48,7 +48,7 @@ class Member:
     def __init__(self) -> None:
         envelope = Envelope(entropy=random.Random(1).randbytes)
         self.core = Core(CoreConfig("alpha", HOME, {}, LAN, compress=False), envelope, random.Random(2), NOW)
-        self.core.take()
+        self.core.take_output()
 
     def turn(self) -> bool:
         """Tick once if work waits."""
@@ -97,9 +97,9 @@ def test_what_is_little_is_done_when_the_call_returns(member: Member) -> None:
 
 def test_between_two_turns_a_ping_is_answered(member: Member) -> None:
     member.core.receive_stream(push_pull(map(row, range(5000))), NOW)
-    member.core.take()
+    member.core.take_output()
     member.core.receive_packet(encode_message(Ping(sequence=7, node="alpha")), HOME, NOW)
-    assert len(member.core.take().packets) == 1
+    assert len(member.core.take_output().packets) == 1
     assert member.turn()
 
 
@@ -107,11 +107,11 @@ def test_between_two_turns_a_ping_is_answered(member: Member) -> None:
 def test_a_join_is_done_when_the_last_row_is_in_and_not_before(member: Member) -> None:
     exchange = member.core.join(HOME, NOW)
     member.core.on_stream_response(exchange, push_pull(map(row, range(2000))), NOW)
-    events = member.core.take().events
+    events = member.core.take_output().events
     assert not any(isinstance(event, ExchangeDone) for event in events)
     assert not member.core.is_settled
     member.finish()
-    events += member.core.take().events
+    events += member.core.take_output().events
     assert isinstance(events[-1], ExchangeDone)
     assert events[-1].error == ""
     assert sum(isinstance(event, MemberChange) for event in events) == 2000
@@ -179,7 +179,7 @@ def test_a_pool_that_speaks_another_version_changes_nothing_however_late_its_row
     member.finish()
     assert list(member.core.membership.nodes) == ["alpha"]
     assert member.core.refused == {Reason.BAD_VERSIONS: 1}
-    assert [event.error != "" for event in member.core.take().events if isinstance(event, ExchangeDone)] == [True]
+    assert [event.error != "" for event in member.core.take_output().events if isinstance(event, ExchangeDone)] == [True]
 
 
 def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
@@ -189,7 +189,7 @@ def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
     member.core.on_stream_response(exchange, remote, NOW)
     assert [response is not None for response in responses] == [True, True, True, False, False, False]
     assert member.core.refused[Reason.QUEUE_FULL] == 4
-    assert [event.error for event in member.core.take().events if isinstance(event, ExchangeDone)] == ["too many push-pulls at once"]
+    assert [event.error for event in member.core.take_output().events if isinstance(event, ExchangeDone)] == ["too many push-pulls at once"]
     member.finish()
     assert member.core.receive_stream(remote, NOW) is not None
 
@@ -198,11 +198,11 @@ def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
 def test_a_member_that_said_goodbye_is_never_failed_though_its_row_comes_many_turns_later(member: Member) -> None:
     member.core.receive_stream(push_pull(map(row, range(1000))), NOW)
     member.finish()
-    member.core.take()
+    member.core.take_output()
     gone = [row(number, RowState.LEFT) for number in range(1000)]
     member.core.receive_stream(push_pull(gone, names=1000, left=tuple(f"m{number}" for number in range(1000))), NOW)
     member.finish()
-    statuses = [event.member.status for event in member.core.take().events if isinstance(event, MemberChange)]
+    statuses = [event.member.status for event in member.core.take_output().events if isinstance(event, MemberChange)]
     assert MemberStatus.FAILED not in statuses
     assert statuses.count(MemberStatus.LEFT) == 1000
 

@@ -34,7 +34,7 @@ from rostra.gossip.wire.serf_messages import (
     UserEvent,
     decode_query_payload,
     decode_serf,
-    encode_nobody,
+    encode_empty_conflict_response,
     encode_serf,
 )
 from rostra.gossip.wire.tags import encode_tags
@@ -267,7 +267,7 @@ class TestNames:
         bench.hear(query("_serf_conflict", payload=b"stranger"))
         ((_, response),) = bench.sent()
         assert isinstance(response, QueryResponse)
-        assert response.payload == encode_nobody()
+        assert response.payload == encode_empty_conflict_response()
         bench.hear(query("_serf_conflict", payload=b"me", query_id=100))
         assert bench.sent() == []
 
@@ -278,7 +278,7 @@ class TestNames:
         bench = Bench(votes=True)
         bench.on_node_event(NameClaimed(bench.membership.local, THIRD), 10.0)
         for responder, where in zip(("asker", "third", "me"), known_at, strict=False):
-            payload = encode_nobody()
+            payload = encode_empty_conflict_response()
             if where is not None:
                 payload = encode_serf(ConflictResponse(name="me", ip=where.ip, port=where.port, tags={}, status=1))
             bench.hear(QueryResponse(ltime=1, query_id=conflict_id(bench), responder=responder, flags=0, payload=payload))

@@ -6,7 +6,7 @@ import ipaddress
 
 import pytest
 
-from rostra.gossip.swim.admission import ANYWHERE, every, from_networks, named_by_datacenter, same_datacenter, servers_only, within
+from rostra.gossip.swim.admission import ANYWHERE, all_of, from_networks, named_by_datacenter, same_datacenter, servers_only, within
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.tags import encode_tags
 
@@ -29,7 +29,7 @@ def test_an_address_that_is_none_is_in_no_network() -> None:
 
 
 def test_all_rules_must_hold_and_the_first_that_does_not_says_why() -> None:
-    rule = every(same_datacenter("dc1"), servers_only(frozenset({"rostra"})), from_networks(within(["10.0.0.0/8"])))
+    rule = all_of(same_datacenter("dc1"), servers_only(frozenset({"rostra"})), from_networks(within(["10.0.0.0/8"])))
     inside, outside = Address(bytes([10, 0, 0, 1]), 1), Address(bytes([11, 0, 0, 1]), 1)
     server = {"dc": "dc1", "role": "rostra"}
     assert rule("x", inside, encode_tags(server)) == ""

@@ -39,7 +39,7 @@ class Bench:
     def gossip(self, now: float = 1.0) -> list[bytes]:
         packets = self.dissemination.gossip(2, now)
         assert all(packet.address == PEER for packet in packets)
-        return [self.envelope.open_packet(packet.data) for packet in packets]
+        return [self.envelope.unwrap_packet(packet.data) for packet in packets]
 
 
 def test_nothing_to_tell_is_nothing_sent() -> None:
@@ -65,7 +65,7 @@ def test_a_datagram_is_filled_up_to_the_budget_and_no_further(keys: bool, label:
     for packet in (bench.dissemination.gossip(2, 1.0)[0], bench.dissemination.packet(PEER, [Nack(sequence=1)], 2)):
         assert len(packet.data) <= 1400 + 5  # the checksum is not counted, as in real peers
         assert len(packet.data) > 1300
-        assert decode_packet(bench.envelope.open_packet(packet.data)).refused == []
+        assert decode_packet(bench.envelope.unwrap_packet(packet.data)).refused == []
 
 
 def test_news_of_members_go_before_intents_queries_and_events() -> None:
@@ -96,11 +96,11 @@ def test_a_member_alone_hardly_wakes_and_probes_the_first_other_at_once() -> Non
         core.tick(now)
         ticks += 1
     assert ticks <= 30
-    core.take()
+    core.take_output()
     meet(core, now)
     assert core.deadline <= now
     core.tick(now)
-    assert PEER in [packet.address for packet in core.take().packets]
+    assert PEER in [packet.address for packet in core.take_output().packets]
 
 
 def test_a_member_without_news_does_not_wake_for_gossip_and_tells_the_first_at_once() -> None:

@@ -255,19 +255,19 @@ class TestForOthers:
 def test_a_member_that_is_cut_off_counts_unanswered_probes_before_it_takes_anybody_for_dead(peers: int) -> None:
     """A leader on etcd relies on this."""
     bench, now = Bench(peers), 0.0
-    while bench.prober.unanswered < ISOLATION_PROBES:
+    while bench.prober.consecutive_failures < ISOLATION_PROBES:
         assert not any(node.state.is_gone for node in bench.membership.nodes.values())
         outputs = bench.prober.tick(now)
         bench.membership.expire(now)
         now += 0.125
     (probe,) = outputs
     bench.prober.on_ack(Ack(sequence=probe.messages[0].sequence), now)
-    assert bench.prober.unanswered == 0
+    assert bench.prober.consecutive_failures == 0
 
 
 def test_a_server_that_survives_a_mass_failure_with_another_server_is_not_isolated() -> None:
     bench, survivor = Bench(100), address(2)
-    bench.prober.fellow_servers = lambda: [survivor]
+    bench.prober.other_servers = lambda: [survivor]
     for step in range(200):
         for output in bench.prober.tick(step / 2):
             if isinstance(output, Send) and output.address == survivor:
@@ -276,4 +276,4 @@ def test_a_server_that_survives_a_mass_failure_with_another_server_is_not_isolat
                     bench.prober.on_nack(Nack(sequence=request.sequence))
                 else:
                     bench.prober.on_ack(Ack(sequence=request.sequence), step / 2)
-        assert bench.prober.unanswered < ISOLATION_PROBES
+        assert bench.prober.consecutive_failures < ISOLATION_PROBES

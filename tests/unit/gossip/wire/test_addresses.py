@@ -143,10 +143,10 @@ def test_an_address_to_which_the_socket_cannot_send_is_an_error_that_is_counted(
 def test_nothing_is_sent_to_an_address_that_is_not_of_one_host(host: str) -> None:
     for message in all_that_name(Address.parse(host, 7946)):
         target = Target(random.Random(1))
-        target.core.take()
+        target.core.take_output()
         target.core.receive_packet(encode_message(message), SOURCE, target.now)
         assert target.core.refused == {Reason.BAD_ADDRESS: 1}
-        assert target.core.take().packets == []
+        assert target.core.take_output().packets == []
         assert len(target.core.membership.nodes) == 1
 
 

@@ -155,27 +155,27 @@ def test_a_msgpack_bomb_costs_little_memory_and_time_wherever_it_is_put(bomb: by
 class TestEncryption:
     def test_what_is_not_encrypted_is_refused_unless_told_otherwise(self) -> None:
         with pytest.raises(WireError):
-            envelope().open_packet(NACK)
-        assert envelope(verify_incoming=False).open_packet(NACK) == NACK
+            envelope().unwrap_packet(NACK)
+        assert envelope(verify_incoming=False).unwrap_packet(NACK) == NACK
 
     def test_another_key_is_refused(self) -> None:
-        sealed = Envelope(entropy=random.Random(2).randbytes, keyring=Keyring([b"k" * 32])).seal_packet(NACK)
+        sealed = Envelope(entropy=random.Random(2).randbytes, keyring=Keyring([b"k" * 32])).wrap_packet(NACK)
         with pytest.raises(WireError) as refusal:
-            envelope().open_packet(sealed)
+            envelope().unwrap_packet(sealed)
         assert refusal.value.reason is Reason.WRONG_KEY
 
     def test_a_changed_byte_anywhere_is_refused(self) -> None:
-        sealed = envelope().seal_packet(NACK)
+        sealed = envelope().wrap_packet(NACK)
         for position in range(1, len(sealed)):
             changed = bytearray(sealed)
             changed[position] ^= 1
             with pytest.raises(WireError):
-                envelope().open_packet(bytes(changed))
+                envelope().unwrap_packet(bytes(changed))
 
     def test_an_encrypted_stream_without_a_keyring_is_refused_with_an_answer_in_clear(self) -> None:
         target = Target(random.Random(1))
         with pytest.raises(WireError) as refusal:
-            StreamDecoder(envelope(keyring=False), dialled=True).feed(envelope().seal_stream(NACK, dialled=True))
+            StreamDecoder(envelope(keyring=False), dialled=True).feed(envelope().wrap_stream(NACK, dialled=True))
         assert refusal.value.reason is Reason.ENCRYPTED
         response = target.core.refuse_stream(refusal.value)
         assert response is not None
@@ -192,17 +192,17 @@ class TestLabel:
     @pytest.mark.parametrize("data", [NACK, b"\xf4\x00", b"\xf4\x05greenX", b"\xf4\x04blu3X"])
     def test_a_pool_with_a_label_takes_no_other(self, data: bytes) -> None:
         with pytest.raises(WireError) as refusal:
-            envelope(keyring=False, label=b"blue").open_packet(data)
+            envelope(keyring=False, label=b"blue").unwrap_packet(data)
         assert refusal.value.reason is Reason.WRONG_LABEL
 
     def test_a_pool_without_one_takes_none(self) -> None:
         with pytest.raises(WireError) as refusal:
-            envelope(keyring=False).open_packet(b"\xf4\x04blue" + NACK)
+            envelope(keyring=False).unwrap_packet(b"\xf4\x04blue" + NACK)
         assert refusal.value.reason is Reason.WRONG_LABEL
 
     def test_a_stream_shows_its_label_byte_by_byte(self) -> None:
         outer = envelope(label=b"blue")
-        data = outer.seal_stream(encode_message(Ping(sequence=1)), dialled=True)
+        data = outer.wrap_stream(encode_message(Ping(sequence=1)), dialled=True)
         decoder = StreamDecoder(outer, dialled=True)
         messages = [decoder.feed(data[index : index + 1]) for index in range(len(data))]
         assert messages[-1] == Ping(sequence=1)
@@ -255,7 +255,7 @@ def test_mutated_packets_and_streams_never_break_a_member() -> None:
     for number in range(PACKETS):
         data = mutate(corpus[number % len(corpus)], corpus, rng)
         target = targets[number % 8 % 3]
-        target.packet(encrypted.envelope.seal_packet(data) if target is encrypted else data)
+        target.packet(encrypted.envelope.wrap_packet(data) if target is encrypted else data)
     streams = [bytes.fromhex(vector["hex"]) for vector in vectors("tcp")]
     for number in range(STREAMS):
         data = mutate(streams[number % len(streams)], streams, rng)
@@ -277,4 +277,4 @@ def opened(vector: dict[str, object]) -> bytes:
     decoded = vector["decoded"]
     assert isinstance(decoded, dict)
     outer = Envelope(entropy=bytes, keyring=ring, label=str(decoded.get("label", "")).encode())
-    return outer.open_packet(bytes.fromhex(str(vector["hex"])))
+    return outer.unwrap_packet(bytes.fromhex(str(vector["hex"])))

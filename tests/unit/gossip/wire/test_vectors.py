@@ -133,7 +133,7 @@ def check_serf(payload: bytes, expected: dict[str, Any]) -> None:
 class TestDatagrams:
     @pytest.mark.ci
     def test_it_decodes_to_what_was_seen(self, vector: dict[str, Any]) -> None:
-        packet = decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
+        packet = decode_packet(envelope(vector).unwrap_packet(bytes.fromhex(vector["hex"])))
         assert packet.refused == []
         expected = flatten(vector["decoded"])
         assert len(packet.messages) == len(expected)
@@ -142,25 +142,25 @@ class TestDatagrams:
 
     @pytest.mark.ci
     def test_its_messages_encode_to_the_very_same_bytes(self, vector: dict[str, Any]) -> None:
-        packet = decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
+        packet = decode_packet(envelope(vector).unwrap_packet(bytes.fromhex(vector["hex"])))
         if vector["origin"] != "captured":
             return  # constructed, with its keys in another order
-        plain_parts = raw_parts(envelope(vector).open_packet(bytes.fromhex(vector["hex"])))
+        plain_parts = raw_parts(envelope(vector).unwrap_packet(bytes.fromhex(vector["hex"])))
         assert [encode_message(message) for message in packet.messages] == plain_parts
 
     @pytest.mark.ci
     def test_it_encodes_to_an_equivalent_packet(self, vector: dict[str, Any]) -> None:
         outer = envelope(vector)
-        packet = decode_packet(outer.open_packet(bytes.fromhex(vector["hex"])))
+        packet = decode_packet(outer.unwrap_packet(bytes.fromhex(vector["hex"])))
         parts = [encode_message(message) for message in packet.messages]
         for compress in (False, True):
             for checksum in (False, True):
-                again = outer.seal_packet(encode_packet(parts, compress=compress, checksum=checksum))
-                assert decode_packet(outer.open_packet(again)) == packet
+                again = outer.wrap_packet(encode_packet(parts, compress=compress, checksum=checksum))
+                assert decode_packet(outer.unwrap_packet(again)) == packet
 
     @pytest.mark.ci
     def test_serf_messages_encode_to_the_very_same_bytes(self, vector: dict[str, Any]) -> None:
-        for message in decode_packet(envelope(vector).open_packet(bytes.fromhex(vector["hex"]))).messages:
+        for message in decode_packet(envelope(vector).unwrap_packet(bytes.fromhex(vector["hex"]))).messages:
             if isinstance(message, User):
                 serf = decode_serf(message.payload)
                 assert encode_serf(serf) == message.payload
@@ -239,7 +239,7 @@ def test_a_stream_decodes_to_what_was_seen_however_it_arrives(vector: dict[str, 
 def test_a_stream_encodes_to_an_equivalent_one(vector: dict[str, Any], compress: bool) -> None:
     message = decode_whole_stream(vector, bytes.fromhex(vector["hex"]), 100_000)
     dialled = vector["decoded"]["type"] == "label"
-    again = envelope(vector).seal_stream(encode_stream(message, compress=compress), dialled=dialled)
+    again = envelope(vector).wrap_stream(encode_stream(message, compress=compress), dialled=dialled)
     assert decode_whole_stream(vector, again, 100_000) == message
     if isinstance(message, PushPull) and message.user_state:
         state = decode_serf_state(message.user_state)

@@ -23,7 +23,7 @@ BEHIND: Final = "it has not fetched the keys yet"
 CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
 
 
-class KeptKeys:
+class ReplicatedKeys:
     """The gossip keys in the Raft log. ``call_catalog`` calls its argument with a channel to a catalog. The LAN and WAN pools have the same
     keys, so ``pool`` only selects which members are counted."""
 
@@ -42,13 +42,13 @@ class KeptKeys:
         """Returns the keys, with the number of members that have them. A member that has not fetched the latest change is counted for no
         key."""
         status = await self._status()
-        members, keys = _living(status, pool), [encode_key(key) for key in status.gossip_keys]
+        members, keys = _alive_members(status, pool), [encode_key(key) for key in status.gossip_keys]
         count = sum(member.has_keys for member in members)
         return KeyringResult(len(members), count, {}, {}, dict.fromkeys(keys, count), dict.fromkeys(keys[:1], count))
 
     async def change_key(self, action: KeyAction, key: bytes, pool: str) -> KeyringResult:
         async with self._changing:
-            members = _living(await self._call_catalog(lambda channel: SecretsClient(channel).change_key(action, key)), pool)
+            members = _alive_members(await self._call_catalog(lambda channel: SecretsClient(channel).change_key(action, key)), pool)
         errors = {member.name: BEHIND for member in members if not member.has_keys}
         return KeyringResult(len(members), len(members) - len(errors), errors, {}, {}, {})
 
@@ -56,7 +56,7 @@ class KeptKeys:
         return await self._call_catalog(lambda channel: SecretsClient(channel).status())
 
 
-def _living(status: SecretsStatus, pool: str) -> Sequence[Follower]:
+def _alive_members(status: SecretsStatus, pool: str) -> Sequence[Follower]:
     if not status.epoch:
         raise NotReady(status.refusal)
     return [each for each in (*status.followers, *status.skipped_clients) if each.is_alive and (each.is_server or pool != WAN)]

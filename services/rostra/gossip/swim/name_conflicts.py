@@ -25,7 +25,7 @@ from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.messages import Ack, Alive, Ping
 from rostra.gossip.wire.tags import decode_tags, same_id
 
-_SURE_ROUNDS: Final = 3
+_CONFIRM_ROUNDS: Final = 3
 """Both processes must respond in this many rounds. A process that has just been replaced may still respond once."""
 _SILENT_ROUNDS: Final = 5
 """A process that misses this many rounds no longer counts as living. After twice as many, its claim is forgotten."""
@@ -41,7 +41,7 @@ class Namesake(Struct, frozen=True):
     lasts: bool
 
 
-class _Watch(Struct):
+class _RivalState(Struct):
     """The ping counts for one rival and its holder. The rival's pings use ``sequence``, and the holder's use the next number."""
 
     sequence: int
@@ -53,11 +53,11 @@ class _Watch(Struct):
     reported: Namesake | None = None
 
     @property
-    def lives(self) -> bool:
+    def is_alive(self) -> bool:
         return self.responses > 0 and self.rounds - self.last_response_round < _SILENT_ROUNDS
 
 
-class Namesakes:
+class NameConflictDetector:
     """Watches the claims of ``membership``. ``servers`` returns the addresses of the living servers. The caller takes the events after
     each ``tick``."""
 
@@ -65,9 +65,9 @@ class Namesakes:
         self._membership = membership
         self._interval_s = interval_s
         self._servers = servers
-        self._relatives: set[NamedAddress] = set()
+        self._duplicates: set[NamedAddress] = set()
         """Members that have another name in the pool, but would be this node in the catalog."""
-        self._watches: dict[NamedAddress, _Watch] = {}
+        self._rival_states: dict[NamedAddress, _RivalState] = {}
         self._by_sequence: dict[int, NamedAddress] = {}
         self._numbers = itertools.count(0, 2)
         self._round_at = 0.0
@@ -75,7 +75,7 @@ class Namesakes:
 
     @property
     def deadline(self) -> float:
-        return self._round_at if self._watches or self._relatives or self._membership.claims else math.inf
+        return self._round_at if self._rival_states or self._duplicates or self._membership.claims else math.inf
 
     def take_events(self) -> list[Namesake]:
         events, self._events = self._events, []
@@ -83,10 +83,10 @@ class Namesakes:
 
     def on_joined(self, node: Node) -> None:
         """Starts to watch a member that has another name in the pool, but would be this node in the catalog."""
-        if len(self._relatives) < CLAIMS_MAX and self._is_relative(node):
-            self._relatives.add(NamedAddress(node.name, node.address))
+        if len(self._duplicates) < CLAIMS_MAX and self._is_duplicate(node):
+            self._duplicates.add(NamedAddress(node.name, node.address))
 
-    def _is_relative(self, node: Node) -> bool:
+    def _is_duplicate(self, node: Node) -> bool:
         local = self._membership.local
         if node.name == local.name:
             return False
@@ -98,14 +98,14 @@ class Namesakes:
         rival = self._by_sequence.get(ack.sequence & ~1)
         if rival is None:
             return False
-        watch = self._watches[rival]
-        if ack.sequence == watch.sequence:
-            watch.responses, watch.last_response_round = watch.responses + 1, watch.rounds
-            self._membership.reconsider(rival, now)
+        state = self._rival_states[rival]
+        if ack.sequence == state.sequence:
+            state.responses, state.last_response_round = state.responses + 1, state.rounds
+            self._membership.retry_claim(rival, now)
             if rival in self._membership.claims and self._was_renamed(rival.name):
-                self._membership.grant(rival, now)
+                self._membership.grant_claim(rival, now)
         else:
-            watch.holder_responses, watch.holder_last_response_round = watch.holder_responses + 1, watch.rounds
+            state.holder_responses, state.holder_last_response_round = state.holder_responses + 1, state.rounds
         return True
 
     def on_ping(self, ping: Ping) -> bool:
@@ -117,7 +117,7 @@ class Namesakes:
         rival = self._by_sequence.get(ping.sequence)
         if rival is None or Address(ping.source_ip, ping.source_port) != self._membership.local.address:
             return False
-        self._membership.disown(rival)
+        self._membership.declare_previous_run_dead(rival)
         return True
 
     def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
@@ -128,10 +128,10 @@ class Namesakes:
             return
         has_id = decode_tags(holder.meta).get("id") == node_id
         for rival, claim in self._membership.claims.items():
-            watch = self._watches.get(rival)
+            state = self._rival_states.get(rival)
             is_better = not has_id or rival.address.host == host != holder.address.host
-            if rival.name == name and is_better and watch is not None and watch.lives and decode_tags(claim.meta).get("id") == node_id:
-                self._membership.grant(rival, now)
+            if rival.name == name and is_better and state is not None and state.is_alive and decode_tags(claim.meta).get("id") == node_id:
+                self._membership.grant_claim(rival, now)
                 return
 
     def tick(self, now: float) -> list[Send]:
@@ -140,17 +140,17 @@ class Namesakes:
             return []
         self._round_at = now + self._interval_s
         membership = self._membership
-        for rival, watch in self._watches.items():
-            if watch.rounds - watch.last_response_round >= 2 * _SILENT_ROUNDS or self._leaves_to_servers(rival, watch):
+        for rival, state in self._rival_states.items():
+            if state.rounds - state.last_response_round >= 2 * _SILENT_ROUNDS or self._should_leave_to_servers(rival, state):
                 membership.drop_claim(rival)
-        self._relatives = {
-            each for each in self._relatives if self._living(each.name) == each and self._is_relative(membership.nodes[each.name])
+        self._duplicates = {
+            each for each in self._duplicates if self._living(each.name) == each and self._is_duplicate(membership.nodes[each.name])
         }
-        rivals = dict.fromkeys((*membership.claims, *sorted(self._relatives)))
-        for rival in [each for each in self._watches if each not in rivals]:
-            watch = self._watches.pop(rival)
-            del self._by_sequence[watch.sequence]
-            self._report_change(watch, None)
+        rivals = dict.fromkeys((*membership.claims, *sorted(self._duplicates)))
+        for rival in [each for each in self._rival_states if each not in rivals]:
+            state = self._rival_states.pop(rival)
+            del self._by_sequence[state.sequence]
+            self._report_change(state, None)
         return [send for rival in rivals for send in self._round(rival)]
 
     def _was_renamed(self, name: str) -> bool:
@@ -164,41 +164,41 @@ class Namesakes:
         metas += [claim.meta for claim in membership.claims.values() if node_id in claim.meta and claim.node != name]
         return any(same_id(former.meta, meta) for meta in metas)
 
-    def _leaves_to_servers(self, rival: NamedAddress, watch: _Watch) -> bool:
+    def _should_leave_to_servers(self, rival: NamedAddress, state: _RivalState) -> bool:
         """Whether this member is a client that has watched another member's conflict for long enough. Only servers keep watching, because
         otherwise all members would eventually ping the rival."""
         local = self._membership.local
-        is_long = watch.reported is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.reported.holder.name != local.name
+        is_long = state.reported is not None and state.rounds > 4 * _SILENT_ROUNDS and state.reported.holder.name != local.name
         return is_long and local.address not in self._servers()
 
     def _round(self, rival: NamedAddress) -> list[Send]:
         local = self._membership.local
-        watch = self._watches.get(rival)
-        if watch is None:
-            watch = self._watches[rival] = _Watch(_FIRST_SEQUENCE + next(self._numbers) % _FIRST_SEQUENCE)
-            self._by_sequence[watch.sequence] = rival
-        is_own = rival.name == local.name or rival in self._relatives
+        state = self._rival_states.get(rival)
+        if state is None:
+            state = self._rival_states[rival] = _RivalState(_FIRST_SEQUENCE + next(self._numbers) % _FIRST_SEQUENCE)
+            self._by_sequence[state.sequence] = rival
+        is_own = rival.name == local.name or rival in self._duplicates
         holder = self._living(local.name if is_own else rival.name)
-        if not watch.lives:
-            watch.responses = watch.holder_responses = 0
+        if not state.is_alive:
+            state.responses = state.holder_responses = 0
         holder_lives = is_own or (
-            watch.holder_responses >= _SURE_ROUNDS and watch.rounds - watch.holder_last_response_round < _SILENT_ROUNDS
+            state.holder_responses >= _CONFIRM_ROUNDS and state.rounds - state.holder_last_response_round < _SILENT_ROUNDS
         )
-        found = Namesake(holder, rival, lasts=True) if holder and holder_lives and watch.responses >= _SURE_ROUNDS else None
-        sends = [self._ping(rival, watch.sequence)]
+        found = Namesake(holder, rival, lasts=True) if holder and holder_lives and state.responses >= _CONFIRM_ROUNDS else None
+        sends = [self._ping(rival, state.sequence)]
         if holder is not None and not is_own:
-            sends.append(self._ping(holder, watch.sequence + 1))
-            if found is not None and watch.reported is None:  # for a claimant of an older version
-                sends += self._spread(self._membership.claims[rival], holder.address)
-            if found is not None and watch.rounds % _SILENT_ROUNDS == 0:  # both may be one process, see ``on_ping``
+            sends.append(self._ping(holder, state.sequence + 1))
+            if found is not None and state.reported is None:  # for a claimant of an older version
+                sends += self._forward_claim(self._membership.claims[rival], holder.address)
+            if found is not None and state.rounds % _SILENT_ROUNDS == 0:  # both may be one process, see ``on_ping``
                 sends.append(Send(rival.address, (alive_message(self._membership.nodes[rival.name]),)))
-        if rival.name == local.name and watch.rounds % _SILENT_ROUNDS == 0 and not self._membership.is_leaving:
-            sends += self._spread(alive_message(local), rival.address)
-        self._report_change(watch, found)
-        watch.rounds += 1
+        if rival.name == local.name and state.rounds % _SILENT_ROUNDS == 0 and not self._membership.is_leaving:
+            sends += self._forward_claim(alive_message(local), rival.address)
+        self._report_change(state, found)
+        state.rounds += 1
         return sends
 
-    def _spread(self, claim: Alive, other: Address) -> list[Send]:
+    def _forward_claim(self, claim: Alive, other: Address) -> list[Send]:
         """Sends a claim to the other process and to the servers. A refused claim is not gossiped on, so in a large pool they would not hear
         of it."""
         return [Send(address, (claim,)) for address in (other, *self._servers()) if address != self._membership.local.address]
@@ -207,13 +207,13 @@ class Namesakes:
         node = self._membership.nodes.get(name)
         return None if node is None or node.state.is_gone else NamedAddress(name, node.address)
 
-    def _report_change(self, watch: _Watch, found: Namesake | None) -> None:
-        if found != watch.reported:
-            if watch.reported is not None:
-                self._events.append(Namesake(watch.reported.holder, watch.reported.rival, lasts=False))
+    def _report_change(self, state: _RivalState, found: Namesake | None) -> None:
+        if found != state.reported:
+            if state.reported is not None:
+                self._events.append(Namesake(state.reported.holder, state.reported.rival, lasts=False))
             if found is not None:
                 self._events.append(found)
-            watch.reported = found
+            state.reported = found
 
     def _ping(self, target: NamedAddress, sequence: int) -> Send:
         local = self._membership.local

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry import troubles
-from rostra.gossip.belonging import Belonging, MemberProfile
+from rostra.gossip.cluster_tracker import ClusterTracker, MemberProfile
 
 ALIVE, FAILED = MemberStatus.ALIVE, MemberStatus.FAILED
 CLIENT, SERVER = MemberProfile("dc1", is_server=False), MemberProfile("dc1", is_server=True)
@@ -27,13 +27,13 @@ def server(name: str, cluster: str | None, status: MemberStatus = ALIVE, datacen
     return Member(name, "10.0.0.1", 8301, tags, status, incarnation=1)
 
 
-def member(place: MemberProfile = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> Belonging:
-    return Belonging("me", place, cluster, has_addresses=has_addresses)
+def member(place: MemberProfile = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> ClusterTracker:
+    return ClusterTracker("me", place, cluster, has_addresses=has_addresses)
 
 
-def tell(belonging: Belonging, *members: Member) -> None:
-    if sum(map(belonging.take, members)):
-        belonging.settle()
+def tell(belonging: ClusterTracker, *members: Member) -> None:
+    if sum(map(belonging.on_member_change, members)):
+        belonging.reconcile()
 
 
 def reported() -> list[tuple[str, str]]:
@@ -52,7 +52,7 @@ def test_a_new_client_takes_the_cluster_with_the_most_servers() -> None:
 def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
     client = member()
     tell(client, server("old", None), server("stranger", "b"))
-    client.settle(is_led=True)
+    client.reconcile(join_succeeded=True)
     assert (client.cluster, client.lacks_servers) == ("", False)
 
 
@@ -60,7 +60,7 @@ def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
 def test_a_client_stays_while_a_server_may_be_its_own(tag: str | None) -> None:
     client = member(cluster="a")
     tell(client, server("s1", tag), server("x", "b"), server("y", "b"))
-    client.settle(is_led=True)
+    client.reconcile(join_succeeded=True)
     assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
 
 
@@ -68,9 +68,9 @@ def test_without_a_server_of_its_own_a_client_follows_only_where_it_is_led(caplo
     client = member(cluster="a")
     tell(client, server("x", "b"))
     assert (client.cluster, client.lacks_servers, reported()) == ("a", True, [])
-    client.settle(is_led=False)
+    client.reconcile(join_succeeded=False)
     assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
-    client.settle(is_led=True)
+    client.reconcile(join_succeeded=True)
     assert (client.cluster, client.lacks_servers, reported()) == ("b", False, [])
     assert "this node now belongs to another cluster" in caplog.text
 
@@ -91,7 +91,7 @@ def test_a_server_is_of_the_cluster_that_its_catalog_names_and_never_follows() -
     tell(own, server("me", ""), server("s2", "b"), server("old", None))
     assert (own.tags, reported()) == ({"cluster": ""}, [])
     tell(own, server("me", "a"), server("old", None, FAILED))
-    own.settle(is_led=True)
+    own.reconcile(join_succeeded=True)
     assert (own.cluster, own.lacks_servers, reported()) == ("a", True, [("other_cluster", "s2")])
 
 
@@ -111,7 +111,7 @@ def test_clients_without_servers_follow_a_server_that_was_told_to_join_them() ->
 
 
 def test_the_only_server_lacks_none_and_in_the_wan_pool_only_other_datacenters_count() -> None:
-    assert not member(MemberProfile("dc1", is_server=True, is_enough=True)).lacks_servers
+    assert not member(MemberProfile("dc1", is_server=True, is_sole_server=True)).lacks_servers
     wan = member(MemberProfile("dc1", is_server=True, is_wan=True))
     tell(wan, server("s2.dc1", None))
     assert wan.lacks_servers

@@ -10,7 +10,7 @@ import pytest
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.membership import Membership, NamedAddress, Node, NodeState, alive_message
-from rostra.gossip.swim.namesakes import Namesake, Namesakes
+from rostra.gossip.swim.name_conflicts import NameConflictDetector, Namesake
 from rostra.gossip.swim.probe import Send
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.address import Address
@@ -34,7 +34,7 @@ class Bench:
         self.membership = Membership(
             node("me", HOME, "own"), timing=LAN, awareness=Awareness(8), broadcasts=self.queue, rng=random.Random(1)
         )
-        self.namesakes = Namesakes(self.membership, 1.0, lambda: [SERVER])
+        self.namesakes = NameConflictDetector(self.membership, 1.0, lambda: [SERVER])
         for other in others:
             self.membership.on_alive(alive_message(other), self.now)
 

@@ -28,18 +28,18 @@ server."""
 
 
 class MemberProfile(Struct, frozen=True):
-    """The properties of this member that decide which servers it needs. ``is_enough`` is true for a server that needs no other server. In
-    the WAN pool, only the servers of other datacenters count."""
+    """The properties of this member that decide which servers it needs. ``is_sole_server`` is true for a server that needs no other server.
+    In the WAN pool, only the servers of other datacenters count."""
 
     datacenter: str
     is_server: bool
-    is_enough: bool = False
+    is_sole_server: bool = False
     is_wan: bool = False
     is_pinned: bool = False
     """Whether this is a server that keeps its first cluster ID until it leaves."""
 
 
-class Belonging:
+class ClusterTracker:
     """Tracks the alive servers and their clusters. ``cluster`` is this member's cluster ID, or empty if it is unknown. ``has_addresses``
     says whether join addresses are configured."""
 
@@ -67,7 +67,7 @@ class Belonging:
     @property
     def lacks_servers(self) -> bool:
         """Whether this member needs a server, and no alive server can belong to its cluster."""
-        return not self.profile.is_enough and not self.possible_servers
+        return not self.profile.is_sole_server and not self.possible_servers
 
     @property
     def possible_servers(self) -> set[str]:
@@ -79,16 +79,16 @@ class Belonging:
         """The names of the alive servers of other clusters."""
         return self._servers.keys() - self.possible_servers
 
-    def suspect(self, name: str) -> bool:
-        """Records that a member is suspected. Returns True if it is an alive server; the caller must then call ``settle``."""
+    def on_suspected(self, name: str) -> bool:
+        """Records that a member is suspected. Returns True if it is an alive server; the caller must then call ``reconcile``."""
         if name not in self._servers:
             return False
         self._changed.set()
         return True
 
-    def take(self, member: Member) -> bool:
-        """Records a change of a member. Returns True if the caller must call ``settle``, after any other changes that arrived at the same
-        time."""
+    def on_member_change(self, member: Member) -> bool:
+        """Records a change of a member. Returns True if the caller must call ``reconcile``, after any other changes that arrived at the
+        same time."""
         before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
         datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
         if member.name == self._name:
@@ -109,7 +109,7 @@ class Belonging:
         self._changed.set()
         return True
 
-    async def changes_within(self, seconds: float | None) -> bool:
+    async def wait_for_change(self, seconds: float | None) -> bool:
         """Waits until the servers have changed since the last call. Returns False on timeout."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
@@ -118,19 +118,19 @@ class Belonging:
         self._changed.clear()
         return has_changed
 
-    def settle(self, *, is_led: bool | None = None, is_restored: bool = False) -> None:
+    def reconcile(self, *, join_succeeded: bool | None = None, is_restored: bool = False) -> None:
         """Chooses a client's cluster, and reports a pool that has servers of two clusters.
 
-        After an explicit or configured join, ``is_led`` says whether any of its addresses responded; otherwise it is None. ``is_restored``
-        means that other servers have just restored this member's cluster from a backup.
+        After an explicit or configured join, ``join_succeeded`` says whether any of its addresses responded; otherwise it is None.
+        ``is_restored`` means that other servers have just restored this member's cluster from a backup.
         """
         found = Counter(tag for tag in self._servers.values() if tag)
         if found and not self.profile.is_server:
-            self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led), is_restored=is_restored)
+            self._choose(min(found, key=lambda tag: (-found[tag], tag)), join_succeeded=bool(join_succeeded), is_restored=is_restored)
         self._own_servers |= {name for name, tag in self._servers.items() if tag and tag == self.cluster}
         if not self.lacks_servers:
             self._has_tried = not self._has_addresses
-        elif is_led is not None:
+        elif join_succeeded is not None:
             self._has_tried = True
         self._report()
 
@@ -144,12 +144,12 @@ class Belonging:
         if None not in served and (orphans := Counter(tag for tag in tags if tag not in served)):
             self._succeeds = orphans.most_common(1)[0][0]
 
-    def _choose(self, largest: str, *, is_led: bool, is_restored: bool) -> None:
+    def _choose(self, largest: str, *, join_succeeded: bool, is_restored: bool) -> None:
         if not self.cluster:
             if None not in self._servers.values():  # older servers may be the cluster of this member
                 self.cluster = largest
-        elif self.lacks_servers and (is_led or is_restored or self._own_servers & self._servers.keys()):
-            why = "the addresses to join lead to it" if is_led else "its server has replaced those of the former one"
+        elif self.lacks_servers and (join_succeeded or is_restored or self._own_servers & self._servers.keys()):
+            why = "the addresses to join lead to it" if join_succeeded else "its server has replaced those of the former one"
             _log.warning("this node now belongs to another cluster", extra={"was": self.cluster, "is": largest, "reason": why})
             self.cluster, self._own_servers = largest, set()
 
@@ -157,19 +157,19 @@ class Belonging:
         if self.profile.is_wan:
             return
         own = self.cluster or next((tag for tag in self._servers.values() if tag), "")
-        strangers = sorted(name for name, tag in self._servers.items() if tag and tag != own)
+        foreign = sorted(name for name, tag in self._servers.items() if tag and tag != own)
         is_alone = self.lacks_servers and not self.profile.is_server
-        if not strangers or (is_alone and not self._has_tried):
+        if not foreign or (is_alone and not self._has_tried):
             troubles.clear("other_cluster", source=self)
             return
-        details = f"Server {strangers[0]} is of cluster {self._servers[strangers[0]]}, this node is of cluster {own}."
+        details = f"Server {foreign[0]} is of cluster {self._servers[foreign[0]]}, this node is of cluster {own}."
         if is_alone:
             details += (
                 " No server of its own is alive. To move this node to that cluster, run rostra join on that server, with the address of "
                 "this node."
             )
-        troubles.report("other_cluster", details, about=strangers[0], source=self)
+        troubles.report("other_cluster", details, about=foreign[0], source=self)
 
-    def end(self) -> None:
+    def close(self) -> None:
         """Clears the reported problem, because the pool has stopped."""
         troubles.clear("other_cluster", source=self)

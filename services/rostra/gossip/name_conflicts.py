@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 from rostra.common.telemetry import troubles
-from rostra.gossip.swim.namesakes import Namesake
+from rostra.gossip.swim.name_conflicts import Namesake
 
 
 def report_namesake(event: Namesake, own_name: str, own_tags: Mapping[str, str]) -> None:
