@@ -16,7 +16,7 @@ Its entry point is ``rostra.agent.compose.local``.
 ``spellings``      IDs that differ only in case: two services here, one entry in the catalog
 ``runs``           runs the checks, each in a task of its own
 ``schedule``       when each check runs next
-``hurry``          which checks run ahead of their schedule
+``early_runs``          which checks run ahead of their schedule
 ``checks``         one module for each kind of check
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
@@ -27,7 +27,7 @@ Its entry point is ``rostra.agent.compose.local``.
 ``tags``           when the catalog's tags win over those of a registration
 ``node_refusal``   what the agent reports while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now
-``callers``        requests that wait until the catalog has their change
+``sync_waiters``        requests that wait until the catalog has their change
 ``watches``        runs the handlers of the configuration's watches
 ``events``         receives user events from gossip, and passes them to their readers
 ``orders``         maintenance mode that was requested through another agent

@@ -41,51 +41,51 @@ class Changes:
         self._state = state
         self._store = store
         self._applied = applied
-        self._kept: dict[str, Registered] = {}
+        self._stored: dict[str, Registered] = {}
         self._unstored: Set[str] = frozenset()
         """The keys whose changes are in effect, but not on disk."""
         self._waiting: list[_Waiting] = []
-        self._news = asyncio.Event()
-        self._batch = asyncio.Lock()
+        self._has_work = asyncio.Event()
+        self._batch_lock = asyncio.Lock()
         """Held from the trial run of a batch on the copy until it has taken effect. No registration may change in between."""
         self._thread = DiskThreads(1, "local store")
 
-    def open(self, make: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
-        """Reads the stored registrations. ``make`` puts into the state those that are still wanted; the others are removed from disk."""
-        self._kept = self._store.open()
-        make(self._state, dict(self._kept), asyncio.get_running_loop().time())
-        difference = self._difference([*self._kept, *self._state.registered()], self._state)
+    def open(self, restore: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
+        """Reads the stored registrations. ``apply`` puts into the state those that are still wanted; the others are removed from disk."""
+        self._stored = self._store.open()
+        restore(self._state, dict(self._stored), asyncio.get_running_loop().time())
+        difference = self._difference([*self._stored, *self._state.registered()], self._state)
         try:
             if difference:
                 self._store.write(difference)
         except RostraError as error:
             self._defer(difference.keys(), error)
         else:
-            self._note(difference)
+            self._mark_stored(difference)
         self._applied()
 
-    async def make(self, change: Change) -> Set[str]:
+    async def apply(self, change: Change) -> Set[str]:
         """Applies a change and returns the changed keys once it is durable. Raises what ``change`` raises, ``Busy`` if too many changes
         wait, or ``RostraError`` if the disk fails and the change cannot be deferred."""
-        if not self._store.keeps:
+        if not self._store.is_persistent:
             change(self._state, asyncio.get_running_loop().time())
             return self._applied()
         if len(self._waiting) >= MAX_WAITING:
             raise Busy(f"{MAX_WAITING} changes of this node wait for the disk")
         done: asyncio.Future[Set[str]] = asyncio.get_running_loop().create_future()
         self._waiting.append((change, done))
-        self._news.set()
+        self._has_work.set()
         return await done
 
     async def reap(self) -> list[str]:
         """Removes the services that were critical for too long, and returns their IDs. The disk is updated afterwards, because a service
         could recover during the write."""
-        async with self._batch:
+        async with self._batch_lock:
             reaped = self._state.reap(asyncio.get_running_loop().time())
             keys = self._applied()
-            if reaped and self._store.keeps:
+            if reaped and self._store.is_persistent:
                 self._unstored = {*self._unstored, *keys}
-                self._news.set()
+                self._has_work.set()
         return reaped
 
     async def run(self) -> None:
@@ -93,11 +93,11 @@ class Changes:
         while True:
             with suppress(TimeoutError):
                 async with asyncio.timeout(RETRY_S if self._unstored else None):
-                    await self._news.wait()
-            self._news.clear()
+                    await self._has_work.wait()
+            self._has_work.clear()
             batch, self._waiting = self._waiting, []
-            async with self._batch:
-                await self._make_all([(change, done) for change, done in batch if not done.cancelled()])
+            async with self._batch_lock:
+                await self._apply_batch([(change, done) for change, done in batch if not done.cancelled()])
 
     def close(self) -> None:
         """Waits for the write in progress, unless the disk is stalled. Changes that still wait are lost with the process."""
@@ -107,36 +107,36 @@ class Changes:
             self._thread.submit(self._store.close).result(CLOSE_S)
         self._thread.shutdown()
 
-    async def _make_all(self, batch: list[_Waiting]) -> None:
+    async def _apply_batch(self, batch: list[_Waiting]) -> None:
         loop = asyncio.get_running_loop()
-        rehearsal = self._state.copy()
+        trial_state = self._state.copy()
         accepted = []
         for change, done in batch:
             try:
-                change(rehearsal, loop.time())
+                change(trial_state, loop.time())
             except Exception as error:
-                _settle(done, error)
+                _resolve(done, error)
             else:
-                accepted.append((change, done, {key: rehearsal.registration(key) for key in rehearsal.take_changes()}))
-        difference = self._difference(set(self._unstored).union(*(records for _, _, records in accepted)), rehearsal)
+                accepted.append((change, done, {key: trial_state.registration(key) for key in trial_state.take_changes()}))
+        difference = self._difference(set(self._unstored).union(*(records for _, _, records in accepted)), trial_state)
         if difference:
             try:
                 await loop.run_in_executor(self._thread, self._store.write, difference)
             except Exception as error:
                 for change, done, records in accepted:
-                    _settle(done, self._make_without_disk(change, records, error))
+                    _resolve(done, self._apply_without_disk(change, records, error))
                 self._defer(self._unstored, error)
                 return
         for change, done, records in accepted:
             change(self._state, loop.time())
-            _settle(done, set(records))
-        self._note(difference)
+            _resolve(done, set(records))
+        self._mark_stored(difference)
         self._applied()
 
-    def _make_without_disk(self, change: Change, records: Mapping[str, Registered | None], failure: Exception) -> Set[str] | Exception:
+    def _apply_without_disk(self, change: Change, records: Mapping[str, Registered | None], failure: Exception) -> Set[str] | Exception:
         """Applies a change after a failed write, unless it adds or alters a registration. Returns the changed keys, or the error."""
         for key, record in records.items():
-            if record is not None and not _is_maintenance(record) and record not in (self._kept.get(key), self._state.registration(key)):
+            if record is not None and not _is_maintenance(record) and record not in (self._stored.get(key), self._state.registration(key)):
                 return failure
         try:
             change(self._state, asyncio.get_running_loop().time())
@@ -155,24 +155,24 @@ class Changes:
     def _difference(self, keys: Iterable[str], state: LocalState) -> dict[str, Registered | None]:
         """Returns the records of these keys that differ from the disk; None for a record to remove."""
         wanted = {key: state.registration(key) for key in keys}
-        return {key: record for key, record in wanted.items() if self._kept.get(key) != record}
+        return {key: record for key, record in wanted.items() if self._stored.get(key) != record}
 
-    def _note(self, difference: Mapping[str, Registered | None]) -> None:
+    def _mark_stored(self, difference: Mapping[str, Registered | None]) -> None:
         """Remembers what is on disk now. Every write includes the deferred changes."""
         self._unstored = frozenset()
         troubles.clear("unstored")
         for key, record in difference.items():
             if record is None:
-                self._kept.pop(key, None)
+                self._stored.pop(key, None)
             else:
-                self._kept[key] = record
+                self._stored[key] = record
 
 
 def _is_maintenance(record: Registered) -> bool:
     return isinstance(record.entry, Check) and record.entry.type == MAINTENANCE
 
 
-def _settle(done: asyncio.Future[Set[str]], outcome: Set[str] | Exception) -> None:
+def _resolve(done: asyncio.Future[Set[str]], outcome: Set[str] | Exception) -> None:
     if done.done():
         return  # the caller was cancelled
     if isinstance(outcome, Exception):

@@ -67,12 +67,12 @@ class LocalState:
         self._services: dict[str, ServiceState] = {}
         self._on_service_change = on_service_change
         self._checks: dict[str, CheckState] = {}
-        self._of_service: dict[str, tuple[str, ...]] = {}
+        self._check_ids_by_service: dict[str, tuple[str, ...]] = {}
         self._aliases: dict[str, None] = {}
-        self._timed: dict[str, None] = {}
+        self._ttl_checks: dict[str, None] = {}
         self._spellings = Spellings()
-        self._no_ttl_before = math.inf
-        self._has_awaited = False
+        self._earliest_ttl_expiry = math.inf
+        self._may_await_results = False
         self._defined_services: set[str] = set()
         self._defined_checks: set[str] = set()
         self._inherited: set[str] = set()
@@ -80,13 +80,13 @@ class LocalState:
         removed."""
         self._origins: dict[str, Origin] = {}
         """The origin of each entry that a source other than the files defines, by key."""
-        self._keys_of: dict[Origin, tuple[str, ...]] = {}
+        self._keys_by_origin: dict[Origin, tuple[str, ...]] = {}
         self._awaited_sources: frozenset[str] = frozenset()
         self._overdue_sources: frozenset[str] = frozenset()
         """Sources whose first list is so late that their former services leave the catalog."""
-        self._early_checks: dict[str, Registered] = {}
+        self._unclaimed_checks: dict[str, Registered] = {}
         """Stored checks, such as maintenance, whose service an awaited source may still define, by key."""
-        self._early_statuses: dict[str, tuple[HealthStatus, str, float]] = {}
+        self._unclaimed_statuses: dict[str, tuple[HealthStatus, str, float]] = {}
         """Status, output and expiry time of stored heartbeats and results whose check an awaited source may still define, by ID."""
         self._output_max_size = output_max_size
         self._changes: set[str] = set()
@@ -101,17 +101,17 @@ class LocalState:
         other = copy.copy(self)
         other._services = dict(self._services)
         other._checks = dict(self._checks)
-        other._of_service = dict(self._of_service)
+        other._check_ids_by_service = dict(self._check_ids_by_service)
         other._aliases = dict(self._aliases)
-        other._timed = dict(self._timed)
+        other._ttl_checks = dict(self._ttl_checks)
         other._spellings = self._spellings.copy()
         other._defined_services = set(self._defined_services)
         other._defined_checks = set(self._defined_checks)
         other._inherited = set(self._inherited)
         other._origins = dict(self._origins)
-        other._keys_of = dict(self._keys_of)
-        other._early_checks = dict(self._early_checks)
-        other._early_statuses = dict(self._early_statuses)
+        other._keys_by_origin = dict(self._keys_by_origin)
+        other._unclaimed_checks = dict(self._unclaimed_checks)
+        other._unclaimed_statuses = dict(self._unclaimed_statuses)
         other._changes = set()
         other._tokens = dict(self._tokens)
         other._first_outputs = dict(self._first_outputs)
@@ -163,7 +163,7 @@ class LocalState:
         checks = (self._checks[each].check for each in self._spellings.latest_first(key))
         return next((check for check in checks if not check.service_id or self._is_in_catalog(check.service_id)), None)
 
-    def namesakes(self, service_id: str) -> list[str]:
+    def case_variants(self, service_id: str) -> list[str]:
         """Returns the IDs of other services of this node that differ from ``service_id`` only in case."""
         key = node_service_key(service_id)
         own = self._own_entries.get(catalog_key(key))
@@ -188,7 +188,7 @@ class LocalState:
             return entry.id in self._defined_services or node_service_key(entry.id) in self._origins
         return entry.check_id in self._defined_checks or node_check_key(entry.check_id) in self._origins
 
-    def is_of_source(self, key: str) -> bool:
+    def is_from_source(self, key: str) -> bool:
         """Whether a source other than the files defines the entry."""
         return key in self._origins
 
@@ -198,11 +198,11 @@ class LocalState:
 
     def has_origin(self, origin: Origin) -> bool:
         """Whether any entry is from this origin."""
-        return origin in self._keys_of
+        return origin in self._keys_by_origin
 
-    def may_be_defined(self, there: Service) -> bool:
+    def may_be_defined(self, remote: Service) -> bool:
         """Whether a service in the catalog is from a source that is still awaited, and not overdue."""
-        return there.meta.get(EXTERNAL_SOURCE) in self._awaited_sources - self._overdue_sources
+        return remote.meta.get(EXTERNAL_SOURCE) in self._awaited_sources - self._overdue_sources
 
     def count(self) -> tuple[int, int]:
         """Returns the numbers of services and checks."""
@@ -210,7 +210,7 @@ class LocalState:
 
     def checks_of(self, service_id: str) -> list[Check]:
         """Returns the checks of a service, or of the node if ``service_id`` is empty."""
-        return [self._checks[check_id].check for check_id in self._of_service.get(service_id, ())]
+        return [self._checks[check_id].check for check_id in self._check_ids_by_service.get(service_id, ())]
 
     def checks_concerning(self, service_ids: Iterable[str]) -> list[Check]:
         """Returns the checks of all these services, sorted by ID. An empty ID stands for the node."""
@@ -219,7 +219,7 @@ class LocalState:
 
     def registered(self) -> dict[str, Registered]:
         """Returns the registrations that must survive a restart, by key: all except those that a source defines."""
-        keys = (*map(node_service_key, self._services), *map(node_check_key, self._checks), *self._early_checks)
+        keys = (*map(node_service_key, self._services), *map(node_check_key, self._checks), *self._unclaimed_checks)
         return {key: found for key in keys if (found := self.registration(key)) is not None}
 
     def registration(self, key: str) -> Registered | None:
@@ -227,7 +227,7 @@ class LocalState:
         kind, _, name = key.partition(SEPARATOR)
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
         if record is None:
-            return self._early_checks.get(key)
+            return self._unclaimed_checks.get(key)
         if kind == "service":
             is_inherited = self._has_inherited_script(name)
         else:
@@ -241,10 +241,10 @@ class LocalState:
         return record.ttl_deadline - now if record is not None and record.ttl_deadline is not None else None
 
     def has_first_output(self, check_id: str) -> bool:
-        """Whether the check has had an output since its registration, and ``note_sent`` was not called since."""
+        """Whether the check has had an output since its registration, and ``mark_sent`` was not called since."""
         return self._first_outputs.get(check_id, False)
 
-    def note_sent(self, *entries: object) -> None:
+    def mark_sent(self, *entries: object) -> None:
         """Records that the catalog has these entries as they are now, or that they are on their way."""
         for entry in entries:
             if isinstance(entry, Check) and self.has_first_output(entry.check_id):
@@ -254,7 +254,7 @@ class LocalState:
     def deadline(self) -> float | None:
         """Lower bound for the next expiry of a TTL. It may be too early: it is read after every heartbeat, and an exact value would need a
         scan of all checks."""
-        return self._no_ttl_before if self._no_ttl_before < math.inf else None
+        return self._earliest_ttl_expiry if self._earliest_ttl_expiry < math.inf else None
 
     def take_changes(self) -> set[str]:
         """Returns the keys (``node_service_key``, ``node_check_key``) of all that was added, changed or removed since the last call."""
@@ -268,25 +268,25 @@ class LocalState:
     ) -> None:
         """Adds or replaces a service with its checks. ``replace_checks`` removes the service's checks that are not in ``checks``. ``token``
         replaces that of an earlier registration."""
-        service, named = self._accepted(service, checks)
+        service, named = self._validate(service, checks)
         self._refuse_if_from_source(*_keys(service, named))
         if replace_checks:
-            kept = {check.check_id for check in named}
-            for check_id in self._of_service.get(service.id, ()):
-                if check_id not in kept:
+            listed = {check.check_id for check in named}
+            for check_id in self._check_ids_by_service.get(service.id, ()):
+                if check_id not in listed:
                     self._drop_check(check_id)
         was_defined = service.id in self._defined_services
-        self._hold_service(service, token)
-        for check_id in self._of_service.get(service.id, ()):  # also restarts the removal timers of separately registered checks
+        self._put_service(service, token)
+        for check_id in self._check_ids_by_service.get(service.id, ()):  # also restarts the removal timers of separately registered checks
             if self._checks[check_id].critical_since is not None:
                 self._checks[check_id] = replace(self._checks[check_id], critical_since=now)
         for check in named:
-            self._hold(check, now, token)
+            self._put_check(check, now, token)
         if was_defined:
-            remaining = self._defined_checks.intersection(self._of_service.get(service.id, ()))
+            remaining = self._defined_checks.intersection(self._check_ids_by_service.get(service.id, ()))
             self._inherited |= remaining
             self._changes.update(map(node_check_key, remaining))
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
     def deregister_service(self, service_id: str, now: float) -> None:
         """Removes a service with its checks. Raises ``NotFound``."""
@@ -294,7 +294,7 @@ class LocalState:
             raise rules.unknown_service(service_id)
         self._refuse_if_from_source(node_service_key(service_id))
         self._drop_service(service_id)
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
     def register_check(self, check: Check, now: float, token: str = "") -> None:
         """Adds or replaces a check of the node, or of one of its services."""
@@ -302,8 +302,8 @@ class LocalState:
         if check.service_id and check.service_id not in self._services:
             raise rules.missing_service(check)
         self._refuse_if_from_source(node_check_key(check.check_id))
-        self._hold(check, now, token)
-        self._follow_aliases(now)
+        self._put_check(check, now, token)
+        self._update_aliases(now)
 
     def deregister_check(self, check_id: str, now: float) -> None:
         """Removes a check. Raises ``NotFound``."""
@@ -311,7 +311,7 @@ class LocalState:
             raise rules.unknown_check(check_id)
         self._refuse_if_from_source(node_check_key(check_id))
         self._drop_check(check_id)
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
     def set_maintenance(self, service_id: str, *, enable: bool, reason: str, token: str = "", now: float) -> None:
         """Enables or disables maintenance of a service, or of the node if ``service_id`` is empty. Maintenance is a critical check.
@@ -322,10 +322,10 @@ class LocalState:
         if enable:
             check = rules.maintenance_check(service_id, reason)
             check_service_and_checks(self.node.name, None, [check])
-            self._hold(check, now, "" if self._tokens.get(node_service_key(service_id)) else token)
+            self._put_check(check, now, "" if self._tokens.get(node_service_key(service_id)) else token)
         elif check_id in self._checks:
             self._drop_check(check_id)
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
     def define(self, definitions: Definitions, now: float, origin: Origin | None = None) -> None:
         """Applies the definitions of ``origin``, or of the configuration files, and removes what only their previous definitions had.
@@ -348,18 +348,18 @@ class LocalState:
         ``restore``."""
         self._awaited_sources |= {source}
 
-    def note_overdue(self, source: str) -> bool:
+    def mark_overdue(self, source: str) -> bool:
         """Lets the services of an awaited source be removed from the catalog, but keeps their stored checks. Returns False if the source
         was already overdue."""
-        is_news = source not in self._overdue_sources
+        is_new = source not in self._overdue_sources
         self._overdue_sources |= {source}
-        return is_news
+        return is_new
 
     def stop_awaiting(self, source: str) -> None:
         self._awaited_sources -= {source}
         if not self._awaited_sources:
-            self._changes.update(self._early_checks)
-            self._early_checks, self._early_statuses = {}, {}
+            self._changes.update(self._unclaimed_checks)
+            self._unclaimed_checks, self._unclaimed_statuses = {}, {}
 
     def restore(
         self, services: Iterable[Service], checks: Iterable[Check], now: float, tokens: Mapping[str, str] = NO_TOKENS
@@ -388,8 +388,8 @@ class LocalState:
                 if has_owner:
                     self._restore_check(check, now, tokens.get(key, ""))
                 else:
-                    self._early_checks[key] = Registered(check, tokens.get(key, ""))
-        self._follow_aliases(now)
+                    self._unclaimed_checks[key] = Registered(check, tokens.get(key, ""))
+        self._update_aliases(now)
         return refused
 
     # Status of checks
@@ -398,29 +398,29 @@ class LocalState:
         """Records a heartbeat. Raises ``NotFound`` if the check does not exist or has no TTL."""
         check = rules.ttl_check(self.check(check_id), check_id)
         output = rules.truncated_output(output, self.output_max_size(check))
-        self._live_until(check_id, now + check.definition.ttl_s)
+        self._set_ttl_deadline(check_id, now + check.definition.ttl_s)
         self._set(check_id, status, output, now)
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
     def restore_status(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
         """Restores the status from before a restart, if the check appears within ``left_s`` seconds. A TTL starts again, because the
         stopped agent may have missed a heartbeat. The status of another check holds until its results reach a threshold."""
         record = self._checks.get(check_id)
         if record is None and self._awaited_sources:
-            self._early_statuses[check_id] = status, output, now + left_s
+            self._unclaimed_statuses[check_id] = status, output, now + left_s
         elif record is not None and record.check.type not in (MAINTENANCE, STATED):
             if ttl_s := record.check.definition.ttl_s:
-                self._live_until(check_id, now + ttl_s)
+                self._set_ttl_deadline(check_id, now + ttl_s)
             else:
                 self._checks[check_id] = replace(record, successes=0)
             self._set(check_id, status, output, now)
             self._first_outputs[check_id] = False  # the first output is that of the next heartbeat or run
-            self._follow_aliases(now)
+            self._update_aliases(now)
 
     def await_results(self) -> None:
         """Makes checks keep the status that the catalog has, until their own first result. TTL and maintenance checks are excluded. A
         critical status before that result would invalidate the sessions that are bound to the check."""
-        self._has_awaited = True
+        self._may_await_results = True
         for check_id, record in self._checks.items():
             if not record.check.definition.ttl_s and record.check.type != MAINTENANCE:
                 self._checks[check_id] = replace(record, awaits_result=True)
@@ -428,17 +428,17 @@ class LocalState:
     def awaits_result(self, entry: Service | Check) -> bool:
         """Whether the entry awaits a first check result. A service and all its checks do so as long as any one of those checks does."""
         service_id = entry.id if isinstance(entry, Service) else entry.service_id
-        check_ids = (entry.check_id,) if isinstance(entry, Check) and not service_id else self._of_service.get(service_id, ())
-        return self._has_awaited and any(self._checks[each].awaits_result for each in check_ids)
+        check_ids = (entry.check_id,) if isinstance(entry, Check) and not service_id else self._check_ids_by_service.get(service_id, ())
+        return self._may_await_results and any(self._checks[each].awaits_result for each in check_ids)
 
-    def adopt_status(self, there: Check, now: float) -> None:
+    def adopt_status(self, remote: Check, now: float) -> None:
         """Takes status and output from the catalog's entry, if the check awaits its first result."""
-        record = self._checks.get(there.check_id)
-        if record is not None and record.awaits_result and self._set(there.check_id, there.status, there.output, now):
-            self._first_outputs[there.check_id] = False  # the first output is that of its first run
-            self._follow_aliases(now)
+        record = self._checks.get(remote.check_id)
+        if record is not None and record.awaits_result and self._set(remote.check_id, remote.status, remote.output, now):
+            self._first_outputs[remote.check_id] = False  # the first output is that of its first run
+            self._update_aliases(now)
 
-    def observe(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
+    def record_result(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
         """Records the result of one run. The status of the check changes when a threshold is reached. Ignores a check that was removed
         during the run."""
         record = self._checks.get(check_id)
@@ -447,13 +447,13 @@ class LocalState:
         self._checks[check_id], new_status = after_run(record, status)
         if new_status is not None:
             self._set_result(check_id, new_status, output, now)
-            self._follow_aliases(now)
+            self._update_aliases(now)
 
-    def follow(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
+    def set_alias_status(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
         """Sets the status of an alias whose target is on another node."""
         if check_id in self._checks:
             self._set_result(check_id, status, output, now)
-            self._follow_aliases(now)
+            self._update_aliases(now)
 
     def override_tags(self, service_id: str, tags: tuple[str, ...]) -> None:
         """Adopts tags that another client set in the catalog, if the service allows this (``enable_tag_override``)."""
@@ -461,19 +461,19 @@ class LocalState:
         if record is not None and record.service.enable_tag_override and record.service.tags != tags:
             self._on_service_change()
             self._services[service_id] = replace(record, service=replace(record.service, tags=tags))
-            for check_id in self._of_service.get(service_id, ()):
+            for check_id in self._check_ids_by_service.get(service_id, ()):
                 self._amend(check_id, service_tags=tags)
 
     def tick(self, now: float) -> None:
         """Makes TTL checks critical whose heartbeat is overdue."""
-        for check_id in self._timed:
+        for check_id in self._ttl_checks:
             record = self._checks[check_id]
             if record.ttl_deadline is not None and record.ttl_deadline <= now:
                 self._checks[check_id] = replace(record, ttl_deadline=None)
                 self._set(check_id, HealthStatus.CRITICAL, rules.expired_output(record.check.output), now)
-        deadlines = (self._checks[check_id].ttl_deadline for check_id in self._timed)
-        self._no_ttl_before = min((deadline for deadline in deadlines if deadline is not None), default=math.inf)
-        self._follow_aliases(now)
+        deadlines = (self._checks[check_id].ttl_deadline for check_id in self._ttl_checks)
+        self._earliest_ttl_expiry = min((deadline for deadline in deadlines if deadline is not None), default=math.inf)
+        self._update_aliases(now)
 
     def overdue(self, now: float) -> list[str]:
         """Returns the IDs of services with a check that has been critical for longer than ``deregister_critical_service_after``."""
@@ -492,7 +492,7 @@ class LocalState:
         overdue = self.overdue(now)
         for service_id in overdue:
             self._drop_service(service_id)
-        self._follow_aliases(now)
+        self._update_aliases(now)
         return overdue
 
     def output_max_size(self, check: Check) -> int:
@@ -500,33 +500,33 @@ class LocalState:
 
     # Internals
 
-    def _accepted(self, service: Service, checks: Sequence[Check]) -> tuple[Service, list[Check]]:
+    def _validate(self, service: Service, checks: Sequence[Check]) -> tuple[Service, list[Check]]:
         """Returns the service and its checks with their defaults. Raises ``BadRequest``."""
         if service.name and service.id in self._own:
             raise BadRequest(f"service ID {service.id!r} belongs to the agent itself", field="ID")
         return rules.accepted_service(self.node.name, service, checks)
 
-    def _holders(self, key: str) -> list[Origin | None]:
+    def _origins_for_key(self, key: str) -> list[Origin | None]:
         """Returns the origin of each entry that has this key, ignoring case. The origin is None for an entry from a file or a request."""
         kind = key.partition(SEPARATOR)[0]
         return [self._origins.get(f"{kind}{SEPARATOR}{each}") for each in self._spellings.latest_first(key)]
 
     def _refuse_if_from_source(self, *keys: str) -> None:
         for key in keys if self._origins else ():
-            for origin in filter(None, self._holders(key)):
+            for origin in filter(None, self._origins_for_key(key)):
                 raise BadRequest(
-                    f"{_named(key)} belongs to {origin.name}, and changes only with it; you can still enable maintenance mode",
+                    f"{_describe_key(key)} belongs to {origin.name}, and changes only with it; you can still enable maintenance mode",
                     field=_id_field(key),
                 )
 
     def _define_origin(self, definitions: Definitions, now: float, origin: Origin) -> None:
         assert not definitions.checks
-        services = [self._accepted(service, checks) for service, checks in definitions.services]
+        services = [self._validate(service, checks) for service, checks in definitions.services]
         refuse_reserved_ids([check for _, checks in services for check in checks])
         keys = tuple(key for service, checks in services for key in _keys(service, checks))
         self._refuse_taken(keys, origin)
         # Nothing below raises, so the state needs no copy.
-        for key in set(self._keys_of.pop(origin, ())).difference(keys):
+        for key in set(self._keys_by_origin.pop(origin, ())).difference(keys):
             del self._origins[key]
             kind, _, name = key.partition(SEPARATOR)
             if kind == "service":
@@ -534,52 +534,52 @@ class LocalState:
             elif name in self._checks:
                 self._drop_check(name)
         if keys:
-            self._keys_of[origin] = keys
+            self._keys_by_origin[origin] = keys
             self._origins.update(dict.fromkeys(keys, origin))
         for service, checks in services:
             before = self._services.get(service.id)
             if before is None or before.registered != service:
-                self._hold_service(service, definitions.tokens.get(node_service_key(service.id), ""))
+                self._put_service(service, definitions.tokens.get(node_service_key(service.id), ""))
             for check in checks:
                 if check.check_id not in self._checks or self._checks[check.check_id].registered != check:
-                    self._hold(check, now, definitions.tokens.get(node_check_key(check.check_id), ""))
+                    self._put_check(check, now, definitions.tokens.get(node_check_key(check.check_id), ""))
                     if check.type == STATED:
                         self._set(check.check_id, check.status, check.output[: self.output_max_size(check)], now)
             if before is None:
-                self._take_early(service.id, now)
-        self._follow_aliases(now)
+                self._claim_stored_state(service.id, now)
+        self._update_aliases(now)
 
     def _refuse_taken(self, keys: Sequence[str], origin: Origin) -> None:
         seen = set()
         for key in keys:
             if catalog_key(key) in seen:
-                raise BadRequest(f"{_named(key)} is used twice", field=_id_field(key))
+                raise BadRequest(f"{_describe_key(key)} is used twice", field=_id_field(key))
             seen.add(catalog_key(key))
             if catalog_key(key) in self._own_entries:
-                raise BadRequest(f"{_named(key)} belongs to the agent itself", field=_id_field(key))
-            for other in self._holders(key):
+                raise BadRequest(f"{_describe_key(key)} belongs to the agent itself", field=_id_field(key))
+            for other in self._origins_for_key(key):
                 if other != origin:
-                    raise Conflict(f"{_named(key)} belongs to {other.name if other else 'a configuration file or a request'}")
+                    raise Conflict(f"{_describe_key(key)} belongs to {other.name if other else 'a configuration file or a request'}")
 
-    def _take_early(self, service_id: str, now: float) -> None:
+    def _claim_stored_state(self, service_id: str, now: float) -> None:
         """Gives a service of a source the checks and statuses that it had before the start."""
-        for key, early in list(self._early_checks.items()):
+        for key, early in list(self._unclaimed_checks.items()):
             if isinstance(early.entry, Check) and early.entry.service_id == service_id:
-                del self._early_checks[key]
+                del self._unclaimed_checks[key]
                 if early.entry.check_id not in self._checks:
                     self._restore_check(early.entry, now, early.token)
-        for check_id in self._of_service.get(service_id, ()):
-            if (kept := self._early_statuses.pop(check_id, None)) is not None and kept[2] > now:
-                self.restore_status(check_id, kept[0], kept[1], kept[2] - now, now)
+        for check_id in self._check_ids_by_service.get(service_id, ()):
+            if (stored := self._unclaimed_statuses.pop(check_id, None)) is not None and stored[2] > now:
+                self.restore_status(check_id, stored[0], stored[1], stored[2] - now, now)
 
     def _restore_check(self, check: Check, now: float, token: str) -> None:
-        self._hold(check, now, token)
+        self._put_check(check, now, token)
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
     def _has_inherited_script(self, service_id: str) -> bool:
         """Whether the service has inherited a script check from a file. It is then removed with that file, because a script must not
         outlive its file, and an instance must not outlive its check."""
-        inherited = self._inherited.intersection(self._of_service.get(service_id, ()))
+        inherited = self._inherited.intersection(self._check_ids_by_service.get(service_id, ()))
         return any(rules.is_script(self._checks[check_id].check) for check_id in inherited)
 
     def _define_files(self, definitions: Definitions, now: float) -> None:
@@ -587,7 +587,7 @@ class LocalState:
         checks = [replace(check, check_id=check.check_id or check.name) for check in definitions.checks]
         check_ids = {check.check_id for check in checks} | {check.check_id for _, named in services.values() for check in named}
         for key in (*map(node_service_key, services), *map(node_check_key, check_ids)):
-            for origin in filter(None, self._holders(key)):
+            for origin in filter(None, self._origins_for_key(key)):
                 self._define_origin(Definitions(), now, origin)
         owners = {self._checks[check_id].check.service_id for check_id in self._inherited}
         self._defined_services.update(filter(self._has_inherited_script, owners - {check.service_id for check in checks}))
@@ -605,28 +605,28 @@ class LocalState:
             self._refuse_if_from_source(node_service_key(check.service_id))  # the next start would fail: the service comes later
             self.register_check(check, now)
         for key, token in definitions.tokens.items():
-            self._keep_token(key, token)
+            self._set_token(key, token)
         self._defined_services, self._defined_checks, self._inherited = set(services), check_ids, set()
-        self._follow_aliases(now)
+        self._update_aliases(now)
 
-    def _keep_token(self, key: str, token: str) -> None:
+    def _set_token(self, key: str, token: str) -> None:
         if token:
             self._tokens[key] = token
         else:
             self._tokens.pop(key, None)
 
-    def _hold_service(self, service: Service, token: str) -> None:
+    def _put_service(self, service: Service, token: str) -> None:
         self._on_service_change()
         self._services[service.id] = ServiceState(service, service)
         self._defined_services.discard(service.id)
-        self._keep_token(node_service_key(service.id), token)
+        self._set_token(node_service_key(service.id), token)
         self._spellings.add(node_service_key(service.id), service.id)
         self._changes.add(node_service_key(service.id))
-        self._reconsider_namesakes(service.id)
-        for check_id in self._of_service.get(service.id, ()):
+        self._mark_case_variants_changed(service.id)
+        for check_id in self._check_ids_by_service.get(service.id, ()):
             self._amend(check_id, service_name=service.name, service_tags=service.tags)
 
-    def _hold(self, check: Check, now: float, token: str = "") -> None:
+    def _put_check(self, check: Check, now: float, token: str = "") -> None:
         """Adds or replaces a check. An existing check keeps its status and its counters, so that a repeated registration does not make it
         flap. Its removal timer starts again."""
         before = self._checks.get(check.check_id)
@@ -644,51 +644,51 @@ class LocalState:
         else:
             self._checks[check.check_id] = replace(before, check=current, registered=check, ttl_deadline=None, critical_since=None)
         if ttl_s:
-            self._timed[check.check_id] = None
-            self._live_until(check.check_id, now + ttl_s)
-        self._of_service[check.service_id] = (*self._of_service.get(check.service_id, ()), check.check_id)
+            self._ttl_checks[check.check_id] = None
+            self._set_ttl_deadline(check.check_id, now + ttl_s)
+        self._check_ids_by_service[check.service_id] = (*self._check_ids_by_service.get(check.service_id, ()), check.check_id)
         self._spellings.add(node_check_key(check.check_id), check.check_id)
         if check.definition.alias_service or check.definition.alias_node:
             self._aliases[check.check_id] = None
         self._defined_checks.discard(check.check_id)
-        self._keep_token(node_check_key(check.check_id), token)
+        self._set_token(node_check_key(check.check_id), token)
         self._first_outputs[check.check_id] = False
         self._changes.add(node_check_key(check.check_id))
 
     def _drop_check(self, check_id: str) -> None:
         record = self._checks.pop(check_id)
-        siblings = tuple(each for each in self._of_service.pop(record.check.service_id) if each != check_id)
+        siblings = tuple(each for each in self._check_ids_by_service.pop(record.check.service_id) if each != check_id)
         if siblings:
-            self._of_service[record.check.service_id] = siblings
+            self._check_ids_by_service[record.check.service_id] = siblings
         if check_id in self._inherited:
             self._inherited.remove(check_id)
             self._changes.add(node_service_key(record.check.service_id))  # it may no longer depend on a script
         self._aliases.pop(check_id, None)
-        self._timed.pop(check_id, None)
+        self._ttl_checks.pop(check_id, None)
         self._first_outputs.pop(check_id, None)
         self._spellings.remove(node_check_key(check_id), check_id)
         self._tokens.pop(node_check_key(check_id), None)
         self._changes.add(node_check_key(check_id))
 
     def _drop_service(self, service_id: str) -> None:
-        for check_id in self._of_service.get(service_id, ()):
+        for check_id in self._check_ids_by_service.get(service_id, ()):
             self._drop_check(check_id)
         self._on_service_change()
         del self._services[service_id]
         self._spellings.remove(node_service_key(service_id), service_id)
         self._tokens.pop(node_service_key(service_id), None)
         self._changes.add(node_service_key(service_id))
-        self._reconsider_namesakes(service_id)
+        self._mark_case_variants_changed(service_id)
 
     def _is_in_catalog(self, service_id: str) -> bool:
         """Whether the catalog should have this service, and not another one whose ID differs only in case."""
         service = self.entry(node_service_key(service_id))
         return isinstance(service, Service) and service.id == service_id
 
-    def _reconsider_namesakes(self, service_id: str) -> None:
+    def _mark_case_variants_changed(self, service_id: str) -> None:
         """Marks the checks of the other services with this ID in another case as changed: the catalog may need a different one now."""
-        for other in self.namesakes(service_id):
-            self._changes.update(map(node_check_key, self._of_service.get(other, ())))
+        for other in self.case_variants(service_id):
+            self._changes.update(map(node_check_key, self._check_ids_by_service.get(other, ())))
 
     def _amend(self, check_id: str, **fields: Any) -> None:
         record = self._checks[check_id]
@@ -697,16 +697,16 @@ class LocalState:
             self._checks[check_id] = replace(record, check=amended)
             self._changes.add(node_check_key(check_id))
 
-    def _live_until(self, check_id: str, deadline: float) -> None:
+    def _set_ttl_deadline(self, check_id: str, deadline: float) -> None:
         self._checks[check_id] = replace(self._checks[check_id], ttl_deadline=deadline)
-        self._no_ttl_before = min(self._no_ttl_before, deadline)
+        self._earliest_ttl_expiry = min(self._earliest_ttl_expiry, deadline)
 
     def _set_result(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
         if (record := self._checks[check_id]).awaits_result:
             self._checks[check_id] = replace(record, awaits_result=False)
             self._changes.add(node_check_key(check_id))
             if service_id := record.check.service_id:  # the service and its other checks may have been withheld from the catalog
-                self._changes |= {node_service_key(service_id), *map(node_check_key, self._of_service[service_id])}
+                self._changes |= {node_service_key(service_id), *map(node_check_key, self._check_ids_by_service[service_id])}
         self._set(check_id, status, output[:MAX_RESULT_LENGTH], now)
 
     def _set(self, check_id: str, status: HealthStatus, output: str, now: float) -> bool:
@@ -722,7 +722,7 @@ class LocalState:
         self._changes.add(node_check_key(check_id))
         return True
 
-    def _follow_aliases(self, now: float) -> None:
+    def _update_aliases(self, now: float) -> None:
         """Updates aliases with a target on this node, and aliases of aliases. Node-level aliases do not count as checks of the node here:
         two of them would keep each other critical forever."""
         for _ in self._aliases:
@@ -754,6 +754,6 @@ def _id_field(key: str) -> str:
     return "CheckID" if key.partition(SEPARATOR)[0] == "check" else "ID"
 
 
-def _named(key: str) -> str:
+def _describe_key(key: str) -> str:
     kind, _, name = key.partition(SEPARATOR)
     return f"{kind} ID {name!r}"

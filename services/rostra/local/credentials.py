@@ -55,29 +55,29 @@ class CredentialRules:
 
     def for_node(self) -> Credentials:
         """Returns the tokens for writing the node itself, and for reading its entries in the catalog."""
-        return _first_to_last(self._tokens.for_agent) if self._tokens is not None else ANONYMOUS
+        return _in_order(self._tokens.for_agent) if self._tokens is not None else ANONYMOUS
 
-    def for_registration(self, own: str, *, is_defined: bool) -> Credentials:
-        """Returns the tokens for a registration. ``own`` is the token that created it, or empty. ``is_defined`` means that it comes from a
-        file or another source, such as Docker."""
+    def for_registration(self, entry_token: str, *, is_defined: bool) -> Credentials:
+        """Returns the tokens for a registration. ``entry_token`` is the token that created it, or empty. ``is_defined`` means that it comes
+        from a file or another source, such as Docker."""
         tokens = self._tokens
         if tokens is None:
-            return _first_to_last(own, "", is_bound=bool(own))
-        first = own or (tokens.for_definitions if is_defined else tokens.for_requests)
-        return _first_to_last(first, tokens.for_agent, tokens.for_requests, is_bound=bool(own))
+            return _in_order(entry_token, "", is_bound=bool(entry_token))
+        first = entry_token or (tokens.for_definitions if is_defined else tokens.for_requests)
+        return _in_order(first, tokens.for_agent, tokens.for_requests, is_bound=bool(entry_token))
 
-    def for_check(self, own: str, of_service: str, *, is_defined: bool) -> Credentials:
+    def for_check(self, entry_token: str, service_token: str, *, is_defined: bool) -> Credentials:
         """Returns the tokens for a check that is written without its service. Falling back is safe, because the agent has authorized each
         request that created or changed the check."""
-        first = self.for_registration(own, is_defined=is_defined).secrets[0]
-        return _first_to_last(first, *self.for_removal(of_service).secrets)
+        first = self.for_registration(entry_token, is_defined=is_defined).secrets[0]
+        return _in_order(first, *self.for_removal(service_token).secrets)
 
-    def for_removal(self, own: str) -> Credentials:
+    def for_removal(self, entry_token: str) -> Credentials:
         tokens = self._tokens
-        return _first_to_last(own, tokens.for_agent, tokens.for_requests) if tokens is not None else _first_to_last(own, "")
+        return _in_order(entry_token, tokens.for_agent, tokens.for_requests) if tokens is not None else _in_order(entry_token, "")
 
 
-def _first_to_last(*secrets: str, is_bound: bool = False) -> Credentials:
+def _in_order(*secrets: str, is_bound: bool = False) -> Credentials:
     """Returns the distinct secrets in order. Empty ones are skipped, except the last: without a default token, the anonymous token is tried
     last."""
     distinct = dict.fromkeys((*filter(None, secrets), secrets[-1]))

@@ -35,14 +35,14 @@ def definitions_from(services: Sequence[Mapping[str, Any]], checks: Sequence[Map
     than one that silently omits a check."""
     tokens: dict[str, str] = {}
     found = Definitions([service_from_definition(each) for each in services], [check_from_definition(each) for each in checks], tokens)
-    for definition, (service, of_service) in zip(services, found.services, strict=True):
+    for definition, (service, service_checks) in zip(services, found.services, strict=True):
         token = tokens[node_service_key(service.id)] = definition.get("token", "")
-        for written, check in zip(definition.get("checks", ()), name_checks(service, of_service), strict=True):
-            tokens[node_check_key(check.check_id)] = written.get("token") or token
+        for check_definition, check in zip(definition.get("checks", ()), name_checks(service, service_checks), strict=True):
+            tokens[node_check_key(check.check_id)] = check_definition.get("token") or token
     tokens |= {
         node_check_key(check.check_id or check.name): each.get("token", "") for each, check in zip(checks, found.checks, strict=True)
     }
-    for check in (*found.checks, *(check for _, of_service in found.services for check in of_service)):
+    for check in (*found.checks, *(check for _, service_checks in found.services for check in service_checks)):
         if is_script(check) and not with_scripts:
             what = check.name or check.check_id or " ".join(check.definition.args)
             raise BadRequest(

@@ -22,11 +22,11 @@ from rostra.common.net.client_tls import OwnTls
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.dialing import Dialer
-from rostra.local.checks.kept_results import KeptResults
 from rostra.local.checks.outcome import Outcome
+from rostra.local.checks.stored_results import StoredResults
 from rostra.local.core import Definitions, LocalState
 from rostra.local.credentials import CredentialRules, OwnTokens
-from rostra.local.hurry import HurriedSchedule
+from rostra.local.early_runs import EarlyRunSchedule
 from rostra.local.push import Push
 from rostra.local.records import Registered
 from rostra.local.runs import CheckRuns
@@ -68,7 +68,7 @@ class LocalDriver:
         tls_for_checks: OwnTls | None = None,
         population: Callable[[], int] = lambda: 0,
         tag_file: TagFile | None = None,
-        results: KeptResults | None = None,
+        results: StoredResults | None = None,
         writes: WriteBehindQueue | None = None,
         before_sync: Callable[[], Awaitable[None]] | None = None,
         before_repair: Callable[[], Awaitable[None]] | None = None,
@@ -76,10 +76,10 @@ class LocalDriver:
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
-        self._results = results or KeptResults(None)
+        self._results = results or StoredResults(None)
         self._writes = writes or WriteBehindQueue()
         self._wall = wall
-        self._changes = Changes(state, store, self._changed)
+        self._changes = Changes(state, store, self._propagate_changes)
         self._push = Push(
             state,
             reader,
@@ -94,20 +94,20 @@ class LocalDriver:
             has_left=has_left,
         )
         self._credentials = CredentialRules(tokens)
-        self._schedule = HurriedSchedule(rng)
+        self._schedule = EarlyRunSchedule(rng)
         self._runs = CheckRuns(
             state.node.name,
             reader,
             rng,
-            observed=self._observed,
-            followed=self._followed,
+            on_result=self._on_check_result,
+            on_alias_result=self._on_alias_result,
             token_of=self._token_of_check,
             dialer=Dialer(tls_for_checks),
             schedule=self._schedule,
         )
-        self._timed = asyncio.Event()
-        self._seen: dict[str, HealthStatus] = {}
-        self._namesakes: set[str] = set()
+        self._deadline_changed = asyncio.Event()
+        self._last_statuses: dict[str, HealthStatus] = {}
+        self._warned_case_variants: set[str] = set()
         self._waiting: dict[str, set[asyncio.Future[None]]] = {}
 
     @property
@@ -141,12 +141,12 @@ class LocalDriver:
         """Loads the definitions of the files, and the stored registrations that no file defines. Stored script checks are left out unless
         ``with_scripts``. ``is_moving`` means that the node is being migrated from Consul. Raises ``RostraError``."""
 
-        def take(state: LocalState, kept: dict[str, Registered], now: float) -> None:
+        def restore(state: LocalState, stored: dict[str, Registered], now: float) -> None:
             # A check in a file may belong to a stored service, which must exist first.
             needed = {check.service_id for check in definitions.checks}
             services = [
                 record.entry
-                for record in kept.values()
+                for record in stored.values()
                 if isinstance(record.entry, Service) and (not record.is_inherited or record.entry.id in needed)
             ]
             state.restore([service for service in services if service.id in needed], (), now)
@@ -154,52 +154,52 @@ class LocalDriver:
             defined = {service.id for service, _ in definitions.services}
             checks = [
                 record.entry
-                for record in kept.values()
+                for record in stored.values()
                 if isinstance(record.entry, Check) and not (record.is_inherited and record.entry.service_id in defined)
             ]
             for check in checks:
                 if is_script(check) and not with_scripts:
                     log.warning("check is not restored: scripts are disabled on this agent", extra={"check": check.check_id})
             wanted = [check for check in checks if with_scripts or not is_script(check)]
-            tokens = {key: record.token for key, record in kept.items()}
+            tokens = {key: record.token for key, record in stored.items()}
             for error in state.restore(services, wanted, now, tokens):
                 log.warning("registration is not restored", extra={"reason": error})
             for check_id, status, output, left_s in (*self._ttl_states.load(self._wall()), *self._results.load(self._wall())):
                 state.restore_status(check_id, status, output, left_s, now)
 
-        self._changes.open(take)
+        self._changes.open(restore)
         self._push.load()
         if is_moving:
             self.state.await_results()  # Applications are paused, so an early run could fail and invalidate their sessions.
         else:
-            self._hurry_unknown_checks()
+            self._run_unknown_checks_early()
 
     async def change(self, make: Change) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it
         raises, nothing has changed."""
-        await self._push.wait_until_synced(await self._changes.make(make), verifies=True)
+        await self._push.wait_until_synced(await self._changes.apply(make), verifies=True)
         await self._writes.settle()
 
-    async def change_here(self, make: Change) -> None:
+    async def change_locally(self, make: Change) -> None:
         """Like ``change``, but does not wait for the catalog."""
-        await self._changes.make(make)
+        await self._changes.apply(make)
 
-    def note_overdue(self, source: str) -> None:
+    def mark_overdue(self, source: str) -> None:
         """Removes from the catalog the old services of a source, such as Docker, that has not listed its services in time. Their
         maintenance mode is kept for their return."""
-        if self.state.note_overdue(source):
+        if self.state.mark_overdue(source):
             self._push.compare_soon()
 
     async def stop_awaiting(self, source: str) -> None:
         """Removes the services from before the start that the source has not listed again, here and in the catalog. Raises as ``change``
         does."""
-        await self._changes.make(lambda state, now: state.stop_awaiting(source))
+        await self._changes.apply(lambda state, now: state.stop_awaiting(source))
         self._push.compare_soon()
 
     def update_node(self, node: Node) -> None:
         """Replaces the node's record, and sends it to the catalog. Its name and ID must stay the same."""
         self.state.node = node
-        self._push.note((NODE_ENTRY_KEY,))
+        self._push.queue((NODE_ENTRY_KEY,))
 
     def resend_check(self, check_id: str) -> None:
         """Sends a check again that another writer has changed in the catalog."""
@@ -208,7 +208,7 @@ class LocalDriver:
     def permissions_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens or their permissions have changed."""
         self._push.permissions_changed()
-        self._runs.follow_tokens(self.state.checks())
+        self._runs.refresh_alias_tokens(self.state.checks())
 
     async def service_changed(self, service_id: str) -> None:
         """Returns at the next change of the service: added, changed or removed."""
@@ -231,8 +231,8 @@ class LocalDriver:
         assert check is not None
         assert left_s is not None
         self._results.forget(check_id)  # it may have been of another type
-        self._ttl_states.keep(check_id, check.status, check.output, self._wall() + left_s)
-        await self._push.wait_until_synced(self._changed())
+        self._ttl_states.save(check_id, check.status, check.output, self._wall() + left_s)
+        await self._push.wait_until_synced(self._propagate_changes())
         await self._writes.settle()
         return left_s
 
@@ -242,7 +242,7 @@ class LocalDriver:
             group.create_task(self._changes.run(), name="local: changes")
             group.create_task(self._runs.run(), name="local: checks")
             group.create_task(self._push.run(), name="local: push")
-            group.create_task(self._keep_time(), name="local: TTLs")
+            group.create_task(self._expire_ttls(), name="local: TTLs")
             group.create_task(self._reap(), name="local: reaper")
 
     def close(self, *, has_left: bool = False) -> None:
@@ -254,36 +254,36 @@ class LocalDriver:
             self._results.store(self.state.checks().values(), self._wall())
         self._changes.close()
 
-    def _hurry_unknown_checks(self) -> None:
+    def _run_unknown_checks_early(self) -> None:
         """Requests an early run of each check that is critical only for lack of a result, as after a crash or a leave."""
         now = asyncio.get_running_loop().time()
         for check_id, check in self.state.checks().items():
             if check.status is HealthStatus.CRITICAL and not check.output:
-                self._schedule.hurry(check_id, now, is_urgent=False)
+                self._schedule.request_early_run(check_id, now, is_urgent=False)
 
     def _token_of_check(self, check_id: str) -> str:
         check = self.state.check(check_id)
         own = self.state.token(check) if check is not None else ""
         return self._credentials.for_registration(own, is_defined=check is not None and self.state.is_defined(check)).secrets[0]
 
-    def _observed(self, check_id: str, outcome: Outcome) -> None:
+    def _on_check_result(self, check_id: str, outcome: Outcome) -> None:
         if outcome.status is HealthStatus.CRITICAL and self._schedule.ran_early(check_id):
             return  # After a reboot, the application may still be starting. The failure must not count towards thresholds or removal.
         self._forget_stored_status(check_id)
-        self.state.observe(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
-        self._changed()
+        self.state.record_result(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
+        self._propagate_changes()
 
-    def _followed(self, check_id: str, outcome: Outcome) -> None:
+    def _on_alias_result(self, check_id: str, outcome: Outcome) -> None:
         self._forget_stored_status(check_id)
-        self.state.follow(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
-        self._changed()
+        self.state.set_alias_status(check_id, outcome.status, outcome.output, asyncio.get_running_loop().time())
+        self._propagate_changes()
 
     def _forget_stored_status(self, check_id: str) -> None:
         if not self._results.has_observed(check_id):  # it may have been a TTL check
             self._ttl_states.forget(check_id)
-        self._results.observed(check_id)
+        self._results.mark_observed(check_id)
 
-    def _changed(self) -> Set[str]:
+    def _propagate_changes(self) -> Set[str]:
         """Passes all changes since the last call to the check runs, the push and the waiting callers. Returns their keys."""
         keys = self.state.take_changes()
         if not keys:
@@ -294,18 +294,18 @@ class LocalDriver:
                 check = self.state.check(name)
                 self._log_status_change(name, check)
                 output_max_size = self.state.output_max_size(check) if check is not None else 0
-                self._runs.follow(name, check, output_max_size, is_of_source=self.state.is_of_source(key))
+                self._runs.update(name, check, output_max_size, is_from_source=self.state.is_from_source(key))
                 if check is None:
                     self._ttl_states.forget(name)
                     self._results.forget(name)
             if kind == "service":
                 self._warn_of_hidden_service(name)
-                self._runs.follow_tokens(check.check_id for check in self.state.checks_of(name))
+                self._runs.refresh_alias_tokens(check.check_id for check in self.state.checks_of(name))
                 for future in self._waiting.pop(name, ()):
                     if not future.done():
                         future.set_result(None)
-        self._push.note(keys)
-        self._timed.set()
+        self._push.queue(keys)
+        self._deadline_changed.set()
         services, checks = self.state.count()
         _ENTRIES.labels("services").set(services)
         _ENTRIES.labels("checks").set(checks)
@@ -315,19 +315,19 @@ class LocalDriver:
         """Warns once of a service that DNS cannot serve, or that the catalog hides because another ID differs only in case."""
         service = self.state.service(service_id)
         warn_about_dns_names(service)
-        namesakes = self.state.namesakes(service_id) if service is not None else []
-        if namesakes and service_id not in self._namesakes:
-            about = {"service": as_text(service_id), "other": as_text(namesakes[0])}
+        variants = self.state.case_variants(service_id) if service is not None else []
+        if variants and service_id not in self._warned_case_variants:
+            about = {"service": as_text(service_id), "other": as_text(variants[0])}
             log.warning("service IDs differ only in upper and lower case: the catalog shows only the one registered last", extra=about)
-        for each in (service_id, *namesakes):
-            self._namesakes.add(each) if namesakes else self._namesakes.discard(each)
+        for each in (service_id, *variants):
+            self._warned_case_variants.add(each) if variants else self._warned_case_variants.discard(each)
 
     def _log_status_change(self, check_id: str, check: Check | None) -> None:
         """Logs each change of a check's status, not each run."""
-        before = self._seen.pop(check_id, None)
+        before = self._last_statuses.pop(check_id, None)
         if check is None:
             return
-        self._seen[check_id] = check.status
+        self._last_statuses[check_id] = check.status
         if before is None or before is check.status:
             return
         level = logging.INFO if check.status is HealthStatus.PASSING else logging.WARNING
@@ -335,15 +335,15 @@ class LocalDriver:
         about = {"check": check_id, "service": check.service_id, "was": before.value, "output": output}
         log.log(level, "check is now %s", check.status.value, extra={key: value for key, value in about.items() if value})
 
-    async def _keep_time(self) -> None:
+    async def _expire_ttls(self) -> None:
         while True:
-            self._timed.clear()
+            self._deadline_changed.clear()
             try:
                 async with asyncio.timeout_at(self.state.deadline):
-                    await self._timed.wait()
+                    await self._deadline_changed.wait()
             except TimeoutError:
                 self.state.tick(asyncio.get_running_loop().time())
-                self._changed()
+                self._propagate_changes()
 
     async def _reap(self) -> None:
         while True:

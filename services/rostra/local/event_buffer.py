@@ -8,7 +8,7 @@ from typing import Final
 
 from rostra.common.model.events import Event
 
-REMEMBERED: Final = 256
+MAX_EVENTS: Final = 256
 """As many as in Consul."""
 
 
@@ -17,7 +17,7 @@ class EventBuffer:
     to which it has read."""
 
     def __init__(self) -> None:
-        self._events: deque[Event] = deque(maxlen=REMEMBERED)
+        self._events: deque[Event] = deque(maxlen=MAX_EVENTS)
         self.end = 0
 
     @property

@@ -21,12 +21,12 @@ class EventServicer(event_pb2_grpc.EventServiceServicer):
         self._callers = callers
 
     async def WatchEvents(self, request: event_pb2.WatchEventsRequest, context: Any) -> AsyncIterator[event_pb2.WatchEventsResponse]:
-        hid: bool | None = None  # the value in the last message
+        last_may_hide: bool | None = None  # the value in the last message
         async for arrived in self._log.follow(request.name, request.after_id):
             guard = Guard(await present_caller(self._callers))
             events, hides = guard.visible_events(arrived.events), guard.may_hide(Resource.EVENT, request.name)
-            if events or arrived.lost or hides != hid:
+            if events or arrived.lost or hides != last_may_hide:
                 yield event_pb2.WatchEventsResponse(
                     events=map(event_to_proto, events), lost=arrived.lost, resumed=arrived.resumed, may_hide=hides
                 )
-                hid = hides
+                last_may_hide = hides

@@ -39,7 +39,7 @@ class Gossip(Protocol):
     def watch_user_events(self) -> AsyncGenerator[UserEvent, None]: ...
 
 
-class Arrived(NamedTuple):
+class EventBatch(NamedTuple):
     """Events for one reader, in order of arrival.
 
     ``lost`` counts the earlier events of any name that were dropped because the reader was too slow. ``resumed`` means that these are
@@ -103,7 +103,7 @@ class EventLog:
                 await time_slice.next()
         return False
 
-    async def follow(self, name: str = "", after_id: str = "") -> AsyncGenerator[Arrived, None]:
+    async def follow(self, name: str = "", after_id: str = "") -> AsyncGenerator[EventBatch, None]:
         """Yields the remembered events with this name (empty: any), even if there are none. With ``after_id``, only those after the event
         with this ID, if it is remembered. Then yields new events as they arrive."""
         buffer = self._buffer
@@ -113,7 +113,7 @@ class EventLog:
             events, lost = buffer.read(position, name)
             position = buffer.end
             if events or lost or is_first:
-                yield Arrived(events, lost, resumed=is_first and resumed_at is not None)
+                yield EventBatch(events, lost, resumed=is_first and resumed_at is not None)
                 is_first = False
             else:
                 position = await self._next(name)

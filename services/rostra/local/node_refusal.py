@@ -15,39 +15,39 @@ from rostra.errors import Conflict
 
 log = logging.getLogger("rostra.local")
 
-NOTICE_S: Final = 20.0
+GRACE_S: Final = 20.0
 """The other machine may be this one before its restart, until gossip notices that it is gone. So a refusal is a trouble only after this
 time. As in gossip, the time grows with the logarithm of the number of agents."""
-AGAIN_S: Final = 1.0
-TROUBLE_AGAIN_S: Final = 5.0
+RETRY_S: Final = 1.0
+TROUBLE_RETRY_S: Final = 5.0
 
 
 class NodeRefusal:
-    """Tracks whether the catalog refuses this node. ``lasts`` is True if the last write was refused for this reason. ``population`` returns
-    the number of agents, or 0 if it is unknown."""
+    """Tracks whether the catalog refuses this node. ``is_refused`` is True if the last write was refused for this reason. ``population``
+    returns the number of agents, or 0 if it is unknown."""
 
     def __init__(self, population: Callable[[], int]) -> None:
-        self.lasts = False
+        self.is_refused = False
         self.is_trouble = False
         self._population = population
-        self._alive_since = math.inf
+        self._rival_alive_since = math.inf
 
-    def note(self, conflict: Conflict, now: float) -> float:
+    def record(self, conflict: Conflict, now: float) -> float:
         """Records a refusal, and returns the pause before the next try. A refusal that will expire on its own is not a trouble."""
-        if not self.lasts:
+        if not self.is_refused:
             log.warning("the catalog refuses this node: nothing is synced for now", extra={"reason": conflict})
-        self.lasts = True
-        self._alive_since = math.inf if conflict.retry_after_s else min(self._alive_since, now)
-        self.is_trouble = now - self._alive_since >= NOTICE_S * math.log10(max(self._population(), 10))
+        self.is_refused = True
+        self._rival_alive_since = math.inf if conflict.retry_after_s else min(self._rival_alive_since, now)
+        self.is_trouble = now - self._rival_alive_since >= GRACE_S * math.log10(max(self._population(), 10))
         if self.is_trouble:
             troubles.report("name_taken", f"{conflict}.")
-            return TROUBLE_AGAIN_S
+            return TROUBLE_RETRY_S
         troubles.clear("name_taken")
-        return AGAIN_S
+        return RETRY_S
 
-    def end(self) -> None:
+    def clear(self) -> None:
         """Records that the catalog accepts the writes of this node."""
-        if self.lasts:
+        if self.is_refused:
             log.info("the catalog takes this node")
             troubles.clear("name_taken")
-            self.lasts, self.is_trouble, self._alive_since = False, False, math.inf
+            self.is_refused, self.is_trouble, self._rival_alive_since = False, False, math.inf

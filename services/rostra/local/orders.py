@@ -26,24 +26,24 @@ PAUSE_S: Final = 0.05
 """The pause after each fetch, so that a flood of announcements causes no flood of calls."""
 
 
-class Orders:
+class MaintenanceOrders:
     """Fetches and executes the orders for this node. ``tokens`` are the agent's own tokens, or None if access control is off."""
 
     def __init__(self, driver: LocalDriver, servers: MaintenanceClient, tokens: OwnTokens | None) -> None:
         self._driver = driver
         self._servers = servers
         self._credentials = CredentialRules(tokens)
-        self._noticed = asyncio.Event()
+        self._announced = asyncio.Event()
 
-    def notice(self) -> None:
+    def on_announcement(self) -> None:
         """Triggers a fetch, because gossip has announced that the leader has an order for this node."""
-        self._noticed.set()
+        self._announced.set()
 
     async def run(self) -> None:
         """Runs until it is cancelled. Nothing is tried again here: the leader repeats its announcement."""
         while True:
-            await self._noticed.wait()
-            self._noticed.clear()
+            await self._announced.wait()
+            self._announced.clear()
             if self._driver.is_refused:  # another machine has this node's name, so the order is for that machine
                 continue
             with acting_for(self._credentials.for_node().secrets[0]):
@@ -52,10 +52,10 @@ class Orders:
                 except RostraError as error:
                     log.warning("orders for maintenance cannot be fetched", extra={"reason": error})
                 else:
-                    await asyncio.gather(*map(self._carry_out, orders))  # the driver makes the changes in this order
+                    await asyncio.gather(*map(self._execute, orders))  # the driver makes the changes in this order
             await asyncio.sleep(PAUSE_S)
 
-    async def _carry_out(self, order: MaintenanceOrder) -> None:
+    async def _execute(self, order: MaintenanceOrder) -> None:
         refusal = ""
         try:
             await self._driver.change(partial(_maintain, order))

@@ -27,13 +27,13 @@ from rostra.common.model.topics import NO_NAME, NODE_ENTRY_KEY, Topic, TopicKind
 from rostra.common.rpc.caller import IS_SYNC, acting_for
 from rostra.common.tracing.steps import STEP
 from rostra.errors import BadRequest, Busy, Conflict, PermissionDenied, RostraError, Timeout, Unavailable
-from rostra.local.anti_entropy import AntiEntropy, Step
-from rostra.local.callers import Callers
+from rostra.local.anti_entropy import AntiEntropy, SyncStep
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
-from rostra.local.refusals import described
+from rostra.local.refusals import describe_refusal
 from rostra.local.spellings import catalog_key
+from rostra.local.sync_waiters import SyncWaiters
 from rostra.local.tags.file import TagFile
 from rostra.views.reader import Reader, Reading, Writer
 from rostra.views.streams.activity import IS_BACKGROUND
@@ -45,7 +45,7 @@ FULL_SYNC_S: Final = 60.0
 """Consul's interval for up to 128 nodes. Each doubling of the number of nodes adds as much again."""
 RETRY_S: Final = 15.0
 FIRST_RETRIES_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
-UNDISTURBED_S: Final = 1.0
+MIN_RETRY_PAUSE_S: Final = 1.0
 """For this long after a failure, changes cause no early retry: with a thousand checks, some change all the time."""
 LEADER_POLL_INTERVAL_S: Final = 0.25
 """Interval at which the sync checks for a new leader after a failure."""
@@ -59,7 +59,7 @@ MAX_COMMANDS_PER_WRITE: Final = 32
 
 UNREACHABLE: Final = (Unavailable, Busy, Timeout)
 """Errors that do not depend on the content of the commands. Any other error may be caused by a single command of a group."""
-LASTING: Final = (BadRequest, PermissionDenied)
+PERMANENT_ERRORS: Final = (BadRequest, PermissionDenied)
 """Refusals that only an operator can resolve. The agent is ready in spite of them."""
 
 _PUSHES = Counter("rostra_local_pushes_total", "Commands sent to the catalog", ["outcome"])
@@ -73,7 +73,7 @@ class _NodeRefused(Exception):
         self.conflict = conflict
 
 
-class _Holder(NamedTuple):
+class _NodeOwner(NamedTuple):
     """The machine that owns a node's entry in the catalog, and the log index at which the entry was created."""
 
     name: str
@@ -104,74 +104,74 @@ class Push:
     ) -> None:
         self.synced = False
         self._state = state
-        self._difference = AntiEntropy(state, tokens, check_update_interval_s=check_update_interval_s)
-        _REFUSED.set_function(lambda: self._difference.refused_entries)
+        self._anti_entropy = AntiEntropy(state, tokens, check_update_interval_s=check_update_interval_s)
+        _REFUSED.set_function(lambda: self._anti_entropy.refused_entries)
         self._credentials = CredentialRules(tokens)
-        self._callers = Callers()
+        self._waiters = SyncWaiters()
         self._tag_file = tag_file or TagFile(None)
         self._reader = reader
         self._writer = writer
         self._rng = rng
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
         self._failures = 0
         self._compare_at = 0.0
         self._population = population
         self._before_sync = before_sync
         self._before_repair = before_repair
         self._has_left = has_left
-        self._heard_at = -math.inf
-        self._is_silent = False
-        self._is_blind = False
+        self._last_response_at = -math.inf
+        self._is_catalog_silent = False
+        self._is_catalog_unreadable = False
         self._has_new_history = False
         self._pushed: set[str] = set()
         self._refusal = NodeRefusal(population)
-        self._holder: _Holder | None = None
+        self._owner: _NodeOwner | None = None
         """The owner of this node's entry at the last comparison; None if there was no entry."""
-        self._holder_changed = asyncio.Event()
+        self._owner_changed = asyncio.Event()
         self._last_error = (-math.inf, "")
         """The time and the text of the last failure of a write or a comparison."""
 
     def load(self) -> None:
         """Reads which service tags the previous run sent to the catalog. Call it once, when ``state`` has the registrations of that run."""
-        self._difference.tags.restore(self._tag_file.load())
-        self._keep_tags()
+        self._anti_entropy.tags.restore(self._tag_file.load())
+        self._store_tags()
 
-    def _keep_tags(self) -> None:
-        if (deliveries := self._difference.tags.take_changed()) is not None:
-            self._tag_file.keep(deliveries)
+    def _store_tags(self) -> None:
+        if (deliveries := self._anti_entropy.tags.take_changed()) is not None:
+            self._tag_file.save(deliveries)
 
-    def note(self, keys: Collection[str]) -> None:
+    def queue(self, keys: Collection[str]) -> None:
         """Queues the changed ``keys`` for the catalog."""
-        deadline = self._difference.deadline
-        self._difference.note(keys, asyncio.get_running_loop().time())
-        self._keep_tags()
-        if self._settle(keys) or deadline != self._difference.deadline:
-            self._news.set()
+        deadline = self._anti_entropy.deadline
+        self._anti_entropy.on_local_change(keys, asyncio.get_running_loop().time())
+        self._store_tags()
+        if self._wake_synced(keys) or deadline != self._anti_entropy.deadline:
+            self._has_work.set()
 
     def resend(self, key: str) -> None:
         """Queues an entry that another writer has changed. It has no effect while the entry is due, in flight or refused."""
-        self._difference.verify(key, None, asyncio.get_running_loop().time())
-        if self._difference.differing((key,)):
-            self._news.set()
+        self._anti_entropy.verify(key, None, asyncio.get_running_loop().time())
+        if self._anti_entropy.due_among((key,)):
+            self._has_work.set()
 
     @property
     def refused_entries(self) -> int:
-        return self._difference.refused_entries
+        return self._anti_entropy.refused_entries
 
     @property
     def is_refused(self) -> bool:
         """Whether the catalog reserves the name or the ID of this node for another machine."""
-        return self._refusal.lasts
+        return self._refusal.is_refused
 
     def refusals(self) -> list[RefusedEntry]:
         """Returns the registrations that the catalog refuses."""
-        if self._refusal.lasts:
+        if self._refusal.is_refused:
             return [RefusedEntry(reason="another machine has the name or the ID of the node", advice="rostra status says more.")]
-        return list(self._difference.refusals())
+        return list(self._anti_entropy.refusals())
 
     def lag(self) -> Lag | None:
         """Returns since when the oldest change has waited for the catalog, for whatever reason, or None if none waits."""
-        waiting = self._difference.unsynced_since
+        waiting = self._anti_entropy.unsynced_since
         if not waiting:
             return None
         since, (failed_at, error) = next(iter(waiting.values())), self._last_error
@@ -179,10 +179,10 @@ class Push:
 
     def permissions_changed(self) -> None:
         """Sends all refused entries again, because another token, or other permissions, may permit them."""
-        self._difference.permissions_changed(asyncio.get_running_loop().time())
-        if self._is_blind:
+        self._anti_entropy.permissions_changed(asyncio.get_running_loop().time())
+        if self._is_catalog_unreadable:
             self._compare_at = 0.0
-        self._news.set()
+        self._has_work.set()
 
     async def wait_until_synced(self, keys: Collection[str], *, verifies: bool = False) -> None:
         """Waits until the catalog and this process's views have the current state of ``keys``, or the catalog has refused them, but at most
@@ -191,16 +191,16 @@ class Push:
         If the catalog did not respond at all in that time, later calls return immediately until a leader is known again. With ``verifies``,
         it also restores the entries that another client has changed or removed.
         """
-        if self._awaits_removal() or self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
+        if self._awaits_removal() or self._refusal.is_refused or (self._is_catalog_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
         started = loop.time()
-        if verifies and (assumed := self._difference.assumed(keys)):
+        if verifies and (assumed := self._anti_entropy.assumed_in_sync(keys)):
             await self._verify(assumed)
             keys = assumed.union(keys)
-        left = self._difference.differing(keys)
-        if left and not await self._callers.wait(left, started + SYNC_WAIT_MAX_S - loop.time()):
-            self._is_silent = self._heard_at < started
+        pending = self._anti_entropy.due_among(keys)
+        if pending and not await self._waiters.wait(pending, started + SYNC_WAIT_MAX_S - loop.time()):
+            self._is_catalog_silent = self._last_response_at < started
 
     async def _verify(self, keys: Collection[str]) -> None:
         """Queues those of ``keys`` that a fresh read shows as changed or removed. Without a leader, a full comparison follows later."""
@@ -218,20 +218,20 @@ class Push:
         for key in keys:
             entry = view.get(key)
             if entry is not None or not view.hides:  # an entry that the token may not read can still exist
-                self._difference.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
-        if self._difference.has_due:
-            self._news.set()
+                self._anti_entropy.verify(key, None if entry is None else entry.value, asyncio.get_running_loop().time())
+        if self._anti_entropy.has_due:
+            self._has_work.set()
 
     async def _read_node(self) -> View:
         topic = Topic(TopicKind.NODE, self._state.node.name)
         with acting_for(self._credentials.for_node().secrets[0]):
             return (await self._reader.read((topic,), Consistency.DEFAULT)).views[0]
 
-    def _settle(self, keys: Collection[str]) -> bool:
+    def _wake_synced(self, keys: Collection[str]) -> bool:
         """Wakes the callers whose keys are in sync. Returns whether any of ``keys`` must still be sent."""
-        left = self._difference.differing(keys)
-        self._callers.settle(key for key in map(catalog_key, keys) if key not in left)
-        return bool(left)
+        pending = self._anti_entropy.due_among(keys)
+        self._waiters.mark_synced(key for key in map(catalog_key, keys) if key not in pending)
+        return bool(pending)
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -240,7 +240,7 @@ class Push:
         if self._before_sync is not None:
             await self._before_sync()
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._keep_in_line(), name="local: anti-entropy")
+            group.create_task(self._sync_loop(), name="local: anti-entropy")
             group.create_task(self._watch_node(), name="local: node")
             group.create_task(self._watch_history(), name="local: history")
 
@@ -250,13 +250,13 @@ class Push:
 
         It detects this by watching a nonexistent node, because every token may do that, and the result never changes otherwise.
         """
-        seen, nobody = "", Topic(TopicKind.NODE, NO_NAME)
+        seen, nonexistent = "", Topic(TopicKind.NODE, NO_NAME)
         while True:
             try:
                 with acting_for(""):
-                    reading = await self._reader.wait((nobody,), lambda reading: reading.views[0].history != seen, timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait((nonexistent,), lambda reading: reading.views[0].history != seen, timeout_s=WATCH_S)  # noqa: B023
             except RostraError:
-                await asyncio.sleep(UNDISTURBED_S)
+                await asyncio.sleep(MIN_RETRY_PAUSE_S)
                 continue
             if seen not in ("", reading.views[0].history):
                 self._has_new_history = True
@@ -267,7 +267,7 @@ class Push:
         """Schedules a full comparison. A random delay spreads the comparisons of all nodes."""
         delay_s = self._population() * SPREAD_S * self._rng.random()
         self._compare_at = min(self._compare_at, asyncio.get_running_loop().time() + delay_s)
-        self._news.set()
+        self._has_work.set()
 
     async def _watch_node(self) -> None:
         """Schedules a full comparison when the catalog's entries of this node may be wrong.
@@ -276,27 +276,27 @@ class Push:
         when the node's entry has passed to another machine or back, or was recreated.
         """
         topic = Topic(TopicKind.NODE, self._state.node.name)
-        seen: tuple[int, _Holder] | None = None
+        seen: tuple[int, _NodeOwner] | None = None
         while True:
             try:
                 with acting_for(self._credentials.for_node().secrets[0]):
-                    reading = await self._reader.wait((topic,), lambda reading: _marks(reading) != seen, timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait((topic,), lambda reading: _snapshot_and_owner(reading) != seen, timeout_s=WATCH_S)  # noqa: B023
             except RostraError:
                 await asyncio.sleep(RETRY_S)
                 continue
-            before, seen = seen, _marks(reading)
+            before, seen = seen, _snapshot_and_owner(reading)
             if seen == before:
                 continue
             if seen is None:
                 self._compare_at = 0.0  # before the next write, which would bring a service back without the node's checks
                 continue
-            loads, holder = seen
-            if self._holder is None and not self._refusal.lasts and holder.id == self._state.node.id:
-                self._holder = holder  # the first registration
-            if holder != self._holder:
-                self._holder_changed.set()
+            loads, owner = seen
+            if self._owner is None and not self._refusal.is_refused and owner.id == self._state.node.id:
+                self._owner = owner  # the first registration
+            if owner != self._owner:
+                self._owner_changed.set()
                 self.compare_soon()
-                await asyncio.sleep(UNDISTURBED_S)  # older servers let two machines take the entry from each other
+                await asyncio.sleep(MIN_RETRY_PAUSE_S)  # older servers let two machines take the entry from each other
             elif before is not None and loads != before[0]:
                 self.compare_soon()
 
@@ -304,10 +304,10 @@ class Push:
         """Whether nothing may be sent, because any registration would add the node again. A leader does not remove its own node."""
         return self._has_left() and self._reader.contact.leader != self._state.node.name
 
-    async def _keep_in_line(self) -> None:
+    async def _sync_loop(self) -> None:
         loop = asyncio.get_running_loop()
         while not self._awaits_removal():
-            self._news.clear()
+            self._has_work.clear()
             try:
                 compares = self._compare_at <= loop.time()
                 if compares:
@@ -320,34 +320,34 @@ class Push:
                 self._failures += 1
                 self._last_error = loop.time(), str(error)
                 self._compare_at = 0.0
-                may_pass = isinstance(error, Unavailable) and self._failures <= len(FIRST_RETRIES_S)
-                log.log(logging.DEBUG if may_pass else logging.WARNING, "catalog not in line yet", extra={"reason": error})
+                may_be_transient = isinstance(error, Unavailable) and self._failures <= len(FIRST_RETRIES_S)
+                log.log(logging.DEBUG if may_be_transient else logging.WARNING, "catalog not in line yet", extra={"reason": error})
                 await self._pause(loop, self._retry_s())
                 continue
-            self._refusal.end()
-            if all(isinstance(refusal, LASTING) for refusal in refusals):
-                self._report_own()
+            self._refusal.clear()
+            if all(isinstance(refusal, PERMANENT_ERRORS) for refusal in refusals):
+                self._log_built_in_services()
                 self.synced = True
             if compares:
                 self._failures = 0
-            if self._difference.has_due:  # a refusal, or its end, has made other keys due
+            if self._anti_entropy.has_due:  # a refusal, or its end, has made other keys due
                 continue
             try:
-                async with asyncio.timeout_at(min(self._compare_at, self._difference.deadline or math.inf)):
-                    await self._news.wait()
+                async with asyncio.timeout_at(min(self._compare_at, self._anti_entropy.deadline or math.inf)):
+                    await self._has_work.wait()
             except TimeoutError:
                 continue
-        self._callers.settle(self._callers.keys())
+        self._waiters.mark_synced(self._waiters.keys())
 
     async def _wait_for_node(self, conflict: Conflict, loop: asyncio.AbstractEventLoop) -> None:
         """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent immediately."""
-        pause_s = self._refusal.note(conflict, loop.time())
+        pause_s = self._refusal.record(conflict, loop.time())
         self.synced |= self._refusal.is_trouble  # only an operator can resolve it
-        self._callers.settle(self._callers.keys())
+        self._waiters.mark_synced(self._waiters.keys())
         self._compare_at = 0.0
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(pause_s * self._rng.uniform(1.0, 1.5)):
-                await self._holder_changed.wait()
+                await self._owner_changed.wait()
 
     def _retry_s(self) -> float:
         return (FIRST_RETRIES_S[self._failures - 1] if self._failures <= len(FIRST_RETRIES_S) else RETRY_S) * self._rng.uniform(1.0, 1.5)
@@ -355,8 +355,8 @@ class Push:
     async def _pause(self, loop: asyncio.AbstractEventLoop, pause_s: float) -> None:
         """Waits after a failure. Returns early if something changes or if there is a leader again."""
         started, had_leader = loop.time(), True
-        end, undisturbed = started + pause_s, started + UNDISTURBED_S
-        while (now := loop.time()) < end and not (self._news.is_set() and now >= undisturbed):
+        end, earliest_retry = started + pause_s, started + MIN_RETRY_PAUSE_S
+        while (now := loop.time()) < end and not (self._has_work.is_set() and now >= earliest_retry):
             has_leader = self._reader.contact.known_leader
             if has_leader and not had_leader:
                 await asyncio.sleep(self._population() * SPREAD_S * self._rng.random())
@@ -365,44 +365,44 @@ class Push:
             await asyncio.sleep(min(LEADER_POLL_INTERVAL_S, end - now))
 
     async def _compare(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._holder_changed.clear()
+        self._owner_changed.clear()
         try:
             node = await self._read_node()
         except PermissionDenied as error:
-            self._go_on_blind(error, loop)
+            self._continue_without_reading(error, loop)
             return
-        self._is_blind = self._has_new_history = False
-        self._holder = _holder(node)
-        self._difference.compare(node.values(), loop.time(), hides=node.hides)
-        self._keep_tags()
-        self._settle(self._callers.keys())
+        self._is_catalog_unreadable = self._has_new_history = False
+        self._owner = _node_owner(node)
+        self._anti_entropy.compare(node.values(), loop.time(), hides=node.hides)
+        self._store_tags()
+        self._wake_synced(self._waiters.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
-        if self._before_repair is not None and self._difference.due(loop.time()):
+        if self._before_repair is not None and self._anti_entropy.due(loop.time()):
             await self._before_repair()  # the differences may come from a machine that has replaced this one
 
-    def _go_on_blind(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
+    def _continue_without_reading(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
         """Continues without permission to read this node's entries in the catalog. Everything is sent once, and again if the log is
         replaced; otherwise only changes are sent."""
-        if not self._is_blind:
+        if not self._is_catalog_unreadable:
             log.warning("the agent's token cannot read what the catalog has of this node", extra={"reason": refusal})
-        if self._has_new_history or not (self._is_blind or self.synced):
-            self._difference.compare((), loop.time(), is_blind=True)
-        self._is_blind, self._has_new_history = True, False
+        if self._has_new_history or not (self._is_catalog_unreadable or self.synced):
+            self._anti_entropy.compare((), loop.time(), is_unreadable=True)
+        self._is_catalog_unreadable, self._has_new_history = True, False
         self._compare_at = loop.time() + RETRY_S * self._rng.uniform(1.0, 1.5)
 
     async def _push_all(self, loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends all keys that are due; in each write, keys with a waiting caller come first. Returns the errors of refused commands, which
         do not delay the others. Raises if the catalog cannot be reached."""
-        due = deque(self._difference.due(loop.time()))
+        due = deque(self._anti_entropy.due(loop.time()))
         refusals: list[RostraError] = []
         if due and due[0] == NODE_ENTRY_KEY:  # on its own, first: any other command would register the node again
-            refusals += await self._push_some(list(self._difference.steps([due.popleft()])), loop)
+            refusals += await self._push_some(list(self._anti_entropy.steps([due.popleft()])), loop)
         while due and not self._awaits_removal():
-            steps = self._difference.steps(chain(self._callers.keys(), _taken_from(due)))
+            steps = self._anti_entropy.steps(chain(self._waiters.keys(), _drain(due)))
             refusals += await self._push_some(list(islice(steps, MAX_COMMANDS_PER_WRITE)), loop)
         return refusals
 
-    async def _push_some(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
+    async def _push_some(self, steps: Sequence[SyncStep], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends ``steps``. Returns the errors of refused commands. If no catalog can be reached, all outcomes are unknown."""
         try:
             if len(steps) == 1:  # nearly always, and it needs no task
@@ -410,24 +410,24 @@ class Push:
             return await self._push_in_order(steps, loop)
         except BaseException:
             for step in steps:
-                self._difference.failed(step, loop.time())
+                self._anti_entropy.failed(step, loop.time())
             raise
 
-    async def _push_in_order(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
+    async def _push_in_order(self, steps: Sequence[SyncStep], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends each step after those that it must follow. If one of these is refused, the step is planned again."""
         refusals = []
-        while ready := [step for step in steps if self._difference.is_ready(step)]:
-            steps = [step for step in steps if not self._difference.is_ready(step)]
+        while ready := [step for step in steps if self._anti_entropy.is_ready(step)]:
+            steps = [step for step in steps if not self._anti_entropy.is_ready(step)]
             refusals += await self._push_by_token(ready, loop)
         for step in steps:
-            self._difference.release(step, loop.time())
-            self._settle(step.leaves)
+            self._anti_entropy.release(step, loop.time())
+            self._wake_synced(step.expected)
         return refusals
 
-    async def _push_by_token(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
+    async def _push_by_token(self, steps: Sequence[SyncStep], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends one write for each token, so that a backlog costs the cluster no more than a few registrations. The writes go at the same
         time, because every service may have its own token."""
-        groups: dict[str, list[Step]] = {}
+        groups: dict[str, list[SyncStep]] = {}
         for step in steps:
             if not step.is_alone:
                 groups.setdefault(step.credentials.secrets[0], []).append(step)
@@ -442,7 +442,7 @@ class Push:
                 refusals += await self._push_group([step], loop)
         return refusals
 
-    async def _push_group(self, steps: Sequence[Step], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
+    async def _push_group(self, steps: Sequence[SyncStep], loop: asyncio.AbstractEventLoop) -> list[RostraError]:
         """Sends ``steps`` as one write. If it is refused, sends each step on its own."""
         if len(steps) == 1:
             refusal = await self._push_one(steps[0], loop)
@@ -452,7 +452,7 @@ class Push:
         log.debug("a group of commands was refused, each is sent on its own", extra={"commands": len(steps)})
         return [refusal for step in steps if (refusal := await self._push_one(step, loop)) is not None]
 
-    async def _push_one(self, step: Step, loop: asyncio.AbstractEventLoop) -> RostraError | None:
+    async def _push_one(self, step: SyncStep, loop: asyncio.AbstractEventLoop) -> RostraError | None:
         """Sends one step, with one token after the other while they are refused. Returns the first refusal if the last token is refused
         too."""
         refusals: list[RostraError] = []
@@ -466,34 +466,34 @@ class Push:
             refusals.append(refusal)
             credentials = credentials.after(refusal)
         first, *others = map(str, refusals)
-        is_news = self._difference.refused(step, loop.time(), self._rng.uniform(1.0, 1.5), first)
+        is_new = self._anti_entropy.refused(step, loop.time(), self._rng.uniform(1.0, 1.5), first)
         reason = f"{first}; with the agent's tokens: {'; '.join(others)}" if others else first
-        about, entry = {"reason": reason}, next(iter(step.leaves.values()))
-        if entry is not None and (advice := described(self._state, entry, first).advice):
+        about, entry = {"reason": reason}, next(iter(step.expected.values()))
+        if entry is not None and (advice := describe_refusal(self._state, entry, first).advice):
             about["advice"] = advice
-        log.log(logging.WARNING if is_news else logging.DEBUG, "the catalog refuses %s", step.action, extra=about)
-        if isinstance(refusals[0], LASTING):
-            await self._withdraw(step, loop, is_news=is_news)
-        self._settle(step.leaves)
+        log.log(logging.WARNING if is_new else logging.DEBUG, "the catalog refuses %s", step.action, extra=about)
+        if isinstance(refusals[0], PERMANENT_ERRORS):
+            await self._remove_falsely_healthy(step, loop, is_new=is_new)
+        self._wake_synced(step.expected)
         return refusals[0]
 
-    async def _withdraw(self, refused: Step, loop: asyncio.AbstractEventLoop, *, is_news: bool) -> None:
+    async def _remove_falsely_healthy(self, refused: SyncStep, loop: asyncio.AbstractEventLoop, *, is_new: bool) -> None:
         """Removes the instances that would stay healthy in the catalog because of a refusal."""
-        for removal in self._difference.withdrawals(refused):
+        for removal in self._anti_entropy.removals_after_refusal(refused):
             assert isinstance(removal.command, Deregistration)
             about = {"service": removal.command.service_id, "refused": refused.action}
             if not await self._push_some([removal], loop):
                 advice = "Register the service again with a token that has write permission on it."
                 log.warning("an instance has left the catalog, which refuses its failure", extra={**about, "advice": advice})
-            elif is_news:
+            elif is_new:
                 advice = "Give the agent a token with node:write on its node."
                 log.error("a failed instance may still be in DNS: no token may remove it", extra={**about, "advice": advice})
 
-    async def _write(self, steps: Sequence[Step], token: str) -> RostraError | None:
+    async def _write(self, steps: Sequence[SyncStep], token: str) -> RostraError | None:
         """Sends ``steps`` as one atomic write. Returns the error if the catalog refused it, unless it refused the node itself."""
         loop = asyncio.get_running_loop()
         commands = [step.command for step in steps]
-        STEP.set(self._callers.step_of(catalog_key(key) for step in steps for key in step.leaves))
+        STEP.set(self._waiters.step_of(catalog_key(key) for step in steps for key in step.expected))
         try:
             with acting_for(token):
                 index = await self._writer.write(commands[0] if len(commands) == 1 else CommandGroup(tuple(commands)))
@@ -502,46 +502,46 @@ class Push:
             self._last_error = loop.time(), str(error)
             if isinstance(error, UNREACHABLE):
                 raise
-            self._heard_at = loop.time()
+            self._last_response_at = loop.time()
             if isinstance(error, Conflict):
                 raise _NodeRefused(error) from None
             return error
-        self._heard_at = loop.time()
+        self._last_response_at = loop.time()
         _PUSHES.labels("done").inc(len(steps))
         for step in steps:
-            self._difference.done(step, loop.time(), index)
-            self._settle(step.leaves)
+            self._anti_entropy.done(step, loop.time(), index)
+            self._wake_synced(step.expected)
             if not self.synced and isinstance(step.command, Registration) and step.command.service is not None:
                 self._pushed.add(step.command.service.id)
             log.info("synced %s", step.action)
-        self._keep_tags()
+        self._store_tags()
         return None
 
-    def _report_own(self) -> None:
+    def _log_built_in_services(self) -> None:
         """Logs the built-in services as synced, once. The leader often registers them before this node does."""
         if not self.synced:
             for service_id in self._state.own_services().keys() - self._pushed:
-                if self._difference.has_service(service_id):
+                if self._anti_entropy.has_service(service_id):
                     log.info("synced service '%s'", service_id)
 
 
-def _taken_from(keys: deque[str]) -> Iterator[str]:
+def _drain(keys: deque[str]) -> Iterator[str]:
     """Yields the keys, and removes each only when the next is requested, because a write may be full before the last step of a key."""
     while keys:
         yield keys[0]
         keys.popleft()
 
 
-def _marks(reading: Reading) -> tuple[int, _Holder] | None:
+def _snapshot_and_owner(reading: Reading) -> tuple[int, _NodeOwner] | None:
     """Returns the snapshot number of this node's view and the owner of its entry, or None if the catalog has no entry."""
-    holder = _holder(reading.views[0])
-    return None if holder is None else (reading.views[0].loads, holder)
+    owner = _node_owner(reading.views[0])
+    return None if owner is None else (reading.views[0].loads, owner)
 
 
-def _holder(view: View) -> _Holder | None:
+def _node_owner(view: View) -> _NodeOwner | None:
     entry = view.get(NODE_ENTRY_KEY)
     node = None if entry is None else entry.value
-    return _Holder(node.name, node.id, node.address, node.create_index) if isinstance(node, Node) else None
+    return _NodeOwner(node.name, node.id, node.address, node.create_index) if isinstance(node, Node) else None
 
 
 def full_sync_interval_s(nodes: int) -> float:

@@ -1,7 +1,7 @@
 """Tracks the services and checks of this node that the catalog has refused, for example for lack of permissions. Does no I/O.
 
 A refused entry is sent again when it changes, and otherwise with exponential back-off. If the catalog refuses the failure of a check, the
-check's instances are removed from the catalog. ``described`` explains a refusal to operators.
+check's instances are removed from the catalog. ``describe_refusal`` explains a refusal to operators.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from rostra.errors import UNKNOWN_TOKEN
 from rostra.local.core import LocalState
 from rostra.local.spellings import catalog_key
 
-FIRST_S: Final = 1.0
-LONGEST_S: Final = 60.0
+FIRST_PAUSE_S: Final = 1.0
+MAX_PAUSE_S: Final = 60.0
 """Retries never stop, because a permission can be granted at any time without the agent being notified."""
 _LACKS: Final = "lacks permission "
 _FILE: Final = "a configuration file"
@@ -31,7 +31,7 @@ _SETTINGS: Final = {"docker": "containers.token", "kubernetes": "kubernetes.toke
 
 class _Refusal(Struct, frozen=True):
     entry: object
-    again_at: float
+    retry_at: float
     pause_s: float
     error: str
 
@@ -61,20 +61,20 @@ class Refusals:
         """Records a refusal. Returns False if the same entry was refused before. ``jitter`` (1 or more) lengthens the pause,
         so that the agents of a cluster do not send at the same time."""
         before = self._by_key.get(key)
-        is_news = before is None or before.entry is not entry
-        pause_s = FIRST_S if before is None or is_news else min(before.pause_s * 2, LONGEST_S)
-        again_at = now + pause_s * jitter
-        self._by_key[key] = _Refusal(entry, again_at, pause_s, error)
-        heapq.heappush(self._times, (again_at, key))
-        return is_news
+        is_new = before is None or before.entry is not entry
+        pause_s = FIRST_PAUSE_S if before is None or is_new else min(before.pause_s * 2, MAX_PAUSE_S)
+        retry_at = now + pause_s * jitter
+        self._by_key[key] = _Refusal(entry, retry_at, pause_s, error)
+        heapq.heappush(self._times, (retry_at, key))
+        return is_new
 
-    def holds(self, key: str, entry: object, now: float) -> bool:
+    def is_paused(self, key: str, entry: object, now: float) -> bool:
         """Whether the entry must not be sent yet. Forgets the refusal of a former entry."""
         refusal = self._by_key.get(key)
         if refusal is not None and refusal.entry is not entry:
             self.forget(key)
             return False
-        return refusal is not None and now < refusal.again_at
+        return refusal is not None and now < refusal.retry_at
 
     def errors(self) -> dict[str, str]:
         """Returns the catalog's last error, by key."""
@@ -90,82 +90,82 @@ class Refusals:
             found.append(heapq.heappop(self._times)[1])
         return found
 
-    def end_pauses(self) -> list[str]:
+    def make_all_due(self) -> list[str]:
         """Makes all entries due, because the permissions may have changed. Returns their keys."""
-        self._by_key = {key: _Refusal(refusal.entry, 0.0, FIRST_S, refusal.error) for key, refusal in self._by_key.items()}
+        self._by_key = {key: _Refusal(refusal.entry, 0.0, FIRST_PAUSE_S, refusal.error) for key, refusal in self._by_key.items()}
         self._times = []
         return list(self._by_key)
 
-    def _is_current(self, again_at: float, key: str) -> bool:
+    def _is_current(self, retry_at: float, key: str) -> bool:
         refusal = self._by_key.get(key)
-        return refusal is not None and refusal.again_at == again_at
+        return refusal is not None and refusal.retry_at == retry_at
 
 
-class HiddenFailures:
+class RefusedFailures:
     """The keys of the critical checks that the catalog refuses, and does not have as critical already. Keys are in lower case.
 
     Their instances would stay in DNS as healthy, so they must leave the catalog. A removal needs fewer permissions than a new check, and
     older servers accept it too."""
 
     def __init__(self) -> None:
-        self._of_services: set[str] = set()
-        self._of_node: set[str] = set()
-        self._services_there: set[str] = set()
+        self._service_checks: set[str] = set()
+        self._node_checks: set[str] = set()
+        self._services_in_catalog: set[str] = set()
         """The services that the catalog has, or may have."""
-        self._critical_there: set[str] = set()
+        self._critical_in_catalog: set[str] = set()
         """The checks that the catalog is known to have as critical."""
 
     def __contains__(self, key: str) -> bool:
-        return key in self._of_services or key in self._of_node
+        return key in self._service_checks or key in self._node_checks
 
     @property
-    def concern_node(self) -> bool:
+    def has_node_check(self) -> bool:
         """Whether one of them is a check of the node. Then no service may be in the catalog."""
-        return bool(self._of_node)
+        return bool(self._node_checks)
 
-    def may_show(self, service_id: str) -> bool:
+    def may_be_in_catalog(self, service_id: str) -> bool:
         """Whether the catalog may have the service."""
-        return catalog_key(node_service_key(service_id)) in self._services_there
+        return catalog_key(node_service_key(service_id)) in self._services_in_catalog
 
-    def compared(self, there: Mapping[str, object], unseen: Iterable[str]) -> None:
+    def on_full_comparison(self, remote: Mapping[str, object], unseen: Iterable[str]) -> None:
         """Records the entries of the catalog. ``unseen`` are the keys of further services that it may have."""
-        self._services_there = {*unseen, *(key for key, value in there.items() if isinstance(value, Service))}
-        self._critical_there = {key for key, value in there.items() if _is_failure(value)}
+        self._services_in_catalog = {*unseen, *(key for key, value in remote.items() if isinstance(value, Service))}
+        self._critical_in_catalog = {key for key, value in remote.items() if _is_failure(value)}
 
     def written(self, key: str, value: object) -> None:
         """Records that the catalog has ``value`` now; None: nothing."""
-        self._services_there.discard(key)
+        self._services_in_catalog.discard(key)
         self.maybe_written(key, value)
         if _is_failure(value):
-            self._critical_there.add(key)
+            self._critical_in_catalog.add(key)
         if value is not None:
             self._forget(key)
 
     def maybe_written(self, key: str, value: object) -> None:
         """Records a write whose result is unknown."""
-        self._critical_there.discard(key)
+        self._critical_in_catalog.discard(key)
         if isinstance(value, Service):
-            self._services_there.add(key)
+            self._services_in_catalog.add(key)
 
     def refused(self, key: str, check: Check) -> None:
-        if _is_failure(check) and key not in self._critical_there:
-            (self._of_services if check.service_id else self._of_node).add(key)
+        if _is_failure(check) and key not in self._critical_in_catalog:
+            (self._service_checks if check.service_id else self._node_checks).add(key)
 
-    def follow(self, key: str, here: object) -> None:
+    def on_local_entry(self, key: str, local: object) -> None:
         """Forgets a refused failure when its check has recovered or was removed on this node."""
-        if not _is_failure(here):
+        if not _is_failure(local):
             self._forget(key)
 
     def _forget(self, key: str) -> None:
-        self._of_services.discard(key)
-        self._of_node.discard(key)
+        self._service_checks.discard(key)
+        self._node_checks.discard(key)
 
 
 def _is_failure(entry: object) -> bool:
     return isinstance(entry, Check) and entry.status is HealthStatus.CRITICAL
 
 
-def described(state: LocalState, entry: Node | Service | Check, error: str) -> RefusedEntry:
+def describe_refusal(state: LocalState, entry: Node | Service | Check, error: str) -> RefusedEntry:
     """Returns why the entry is refused, and what to do about it. ``error`` is the catalog's response to the first token.
 
     The result names no token, because everyone who may read the entry can see it.

@@ -19,7 +19,7 @@ from rostra.common.net.client_tls import OwnTls
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.system import boot_id
 from rostra.errors import BadRequest, RostraError
-from rostra.local.checks.kept_results import KeptResults
+from rostra.local.checks.stored_results import StoredResults
 from rostra.local.control_servicer import Agent
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.credentials import OwnTokens
@@ -27,7 +27,7 @@ from rostra.local.definitions import definitions_from
 from rostra.local.driver import LocalDriver
 from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog, Gossip
-from rostra.local.orders import Orders
+from rostra.local.orders import MaintenanceOrders
 from rostra.local.servicer import AgentServicer
 from rostra.local.storage import LocalStore
 from rostra.local.tags.file import TagFile
@@ -101,13 +101,13 @@ class LocalRole:
         )
         self.state = state
         self._writes = WriteBehindQueue()
-        later = self._writes.schedule
+        schedule_write = self._writes.schedule
         self._driver = LocalDriver(
             state=state,
             store=LocalStore(settings.directory),
-            ttl_states=TtlStates(settings.directory / "ttl" if settings.directory is not None else None, schedule=later),
-            results=KeptResults(settings.directory / "results" if settings.directory is not None else None, boot_id(), later),
-            tag_file=TagFile(settings.directory, later),
+            ttl_states=TtlStates(settings.directory / "ttl" if settings.directory is not None else None, schedule=schedule_write),
+            results=StoredResults(settings.directory / "results" if settings.directory is not None else None, boot_id(), schedule_write),
+            tag_file=TagFile(settings.directory, schedule_write),
             writes=self._writes,
             reader=reader,
             population=population,
@@ -126,8 +126,8 @@ class LocalRole:
 
             self._feeds = [feed.Feed(source, self._driver) for source in settings.sources]
         self._gone_tokens = GoneTokens(state, tokens, callers) if callers is not None else None
-        self._orders = Orders(self._driver, servers, tokens)
-        self._events = EventLog(state, gossip, self._orders.notice)
+        self._orders = MaintenanceOrders(self._driver, servers, tokens)
+        self._events = EventLog(state, gossip, self._orders.on_announcement)
         self.event_servicer = EventServicer(self._events, callers)
         self.servicer = AgentServicer(self._driver, agent, tokens, callers, with_scripts=settings.enable_script_checks)
 

@@ -36,7 +36,7 @@ RETRY_S: Final = 1.0
 _RUNS = Counter("rostra_local_check_runs_total", "Completed check runs", ["type", "status"])
 _RUNNING = Gauge("rostra_local_checks_running", "Checks that are running now")
 
-Observe = Callable[[str, Outcome], None]
+ResultCallback = Callable[[str, Outcome], None]
 
 
 class _ActiveCheck(Struct):
@@ -53,8 +53,8 @@ class _ActiveCheck(Struct):
 
 
 class CheckRuns:
-    """Runs a set of checks. Calls ``observed`` with the result of each run, and ``followed`` with each result of an alias check. Drops the
-    result of a check that was removed or changed during the run."""
+    """Runs a set of checks. Calls ``on_result`` with the result of each run, and ``on_alias_result`` with each result of an alias check.
+    Drops the result of a check that was removed or changed during the run."""
 
     def __init__(
         self,
@@ -62,21 +62,21 @@ class CheckRuns:
         reader: Reader,
         rng: random.Random,
         *,
-        observed: Observe,
-        followed: Observe,
+        on_result: ResultCallback,
+        on_alias_result: ResultCallback,
         token_of: Callable[[str], str] = lambda check_id: "",
-        refused: Callable[[str, str], None] = lambda check_id, reason: None,
+        on_refused: Callable[[str, str], None] = lambda check_id, reason: None,
         dialer: Dialer | None = None,
         schedule: Schedule | None = None,
     ) -> None:
-        """``token_of`` returns the secret of the token with which the target of an alias is read. ``refused`` is called instead of
-        ``observed`` if the ``dialer`` does not permit an address."""
+        """``token_of`` returns the secret of the token with which the target of an alias is read. ``on_refused`` is called instead of
+        ``on_result`` if the ``dialer`` does not permit an address."""
         self._node = node
         self._token_of = token_of
         self._reader = reader
-        self._observed = observed
-        self._followed = followed
-        self._refused = refused
+        self._on_result = on_result
+        self._on_alias_result = on_alias_result
+        self._on_refused = on_refused
         self._schedule = schedule or Schedule(rng)
         self._dialer = dialer or Dialer()
         self._checks: dict[str, _ActiveCheck] = {}
@@ -88,15 +88,15 @@ class CheckRuns:
         """Number of checks that are running now."""
         return sum(1 for each in self._checks.values() if each.task is not None)
 
-    def follow(
-        self, check_id: str, check: Check | None, output_max_size: int, *, is_of_source: bool = False, is_for_other_host: bool = False
+    def update(
+        self, check_id: str, check: Check | None, output_max_size: int, *, is_from_source: bool = False, is_for_other_host: bool = False
     ) -> None:
         """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues."""
         entry = self._checks.get(check_id)
         if entry is not None:
             # An alias that was removed and added in one step has lost its status.
             if check is not None and check.definition == entry.definition and entry.reported in (None, check.status):
-                self.follow_tokens((check_id,))
+                self.refresh_alias_tokens((check_id,))
                 return
             del self._checks[check_id]
             self._schedule.remove(check_id)
@@ -105,22 +105,22 @@ class CheckRuns:
         if check is None:
             return
         runner: Runner | None
-        if is_of_source and check.definition.http:
-            runner = HttpCheck(check.definition, self._dialer, output_max_size, follows_own=True)
+        if is_from_source and check.definition.http:
+            runner = HttpCheck(check.definition, self._dialer, output_max_size, follows_same_origin=True)
         else:
             dialer = replace(self._dialer, is_for_other_host=True) if is_for_other_host else self._dialer
             runner = kinds.runner_for(check.definition, dialer, output_max_size)
-        followed = _ActiveCheck(check.definition, check.type, runner)
+        on_alias_result = _ActiveCheck(check.definition, check.type, runner)
         if runner is not None:
-            self._checks[check_id] = followed
+            self._checks[check_id] = on_alias_result
             self._schedule.add(check_id, check.definition.interval_s, asyncio.get_running_loop().time())
             self._changed.set()
         elif check.definition.alias_node and check.definition.alias_node.lower() != self._node.lower():
-            self._checks[check_id] = followed
+            self._checks[check_id] = on_alias_result
             if self._group is not None:
-                self._start_watch(check_id, followed)
+                self._start_watch(check_id, on_alias_result)
 
-    def follow_tokens(self, check_ids: Iterable[str]) -> None:
+    def refresh_alias_tokens(self, check_ids: Iterable[str]) -> None:
         """Restarts those of the checks that are aliases of other nodes, and whose token has changed."""
         for check_id in check_ids:
             entry = self._checks.get(check_id)
@@ -170,13 +170,13 @@ class CheckRuns:
         if self._checks.get(check_id) is not entry:
             return
         entry.task = None
-        self._schedule.ended(check_id, asyncio.get_running_loop().time())
+        self._schedule.on_run_finished(check_id, asyncio.get_running_loop().time())
         self._changed.set()
         if isinstance(outcome, str):
-            self._refused(check_id, outcome)
+            self._on_refused(check_id, outcome)
             return
         _RUNS.labels(entry.type, outcome.status.value).inc()
-        self._observed(check_id, outcome)
+        self._on_result(check_id, outcome)
 
     def _start_watch(self, check_id: str, entry: _ActiveCheck) -> None:
         assert self._group is not None
@@ -195,12 +195,12 @@ class CheckRuns:
                     outcome = _outcome_of(target, await self._reader.read(topics, Consistency.STALE))
                     if self._checks.get(check_id) is entry:
                         entry.reported = outcome.status
-                        self._followed(check_id, outcome)
+                        self._on_alias_result(check_id, outcome)
                     await self._reader.wait(topics, partial(_has_changed, target, outcome), timeout_s=WATCH_S)
             except PermissionDenied as error:
                 entry.reported = None
                 advice = "Register the check again with a token that may read it."
-                self._followed(check_id, critical(f"Node {target.alias_node} could not be read: {error}. {advice}"))
+                self._on_alias_result(check_id, critical(f"Node {target.alias_node} could not be read: {error}. {advice}"))
                 await asyncio.sleep(RETRY_S)
             except RostraError as error:
                 log.debug("alias cannot be followed", extra={"check": check_id, "reason": error})

@@ -44,12 +44,12 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         super().__init__(agent, driver.state.node.name, tokens, callers)
         self._driver = driver
         self._with_scripts = with_scripts
-        self._turns: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
+        self._order_locks: WeakValueDictionary[tuple[str, str], asyncio.Lock] = WeakValueDictionary()
 
     async def RegisterService(self, request: agent_pb2.RegisterServiceRequest, context: Any) -> agent_pb2.RegisterServiceResponse:
         service = service_from_proto(request.service)
         checks, token = name_checks(service, [self._check(each) for each in request.checks]), self._token(request.token)
-        async with self._turn(service.id):
+        async with self._order_lock(service.id):
             guard = await self._guard(Level.WRITE)
 
         def register(state: LocalState, now: float) -> None:
@@ -61,7 +61,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return agent_pb2.RegisterServiceResponse(service_id=service.id, check_ids=[check.check_id for check in checks])
 
     async def DeregisterService(self, request: agent_pb2.DeregisterServiceRequest, context: Any) -> agent_pb2.DeregisterServiceResponse:
-        async with self._turn(request.service_id):
+        async with self._order_lock(request.service_id):
             guard = await self._guard(Level.WRITE)
         gone = [check.check_id for check in self._driver.state.checks().values() if check.service_id == request.service_id]
 
@@ -93,7 +93,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
     async def RegisterCheck(self, request: agent_pb2.RegisterCheckRequest, context: Any) -> agent_pb2.RegisterCheckResponse:
         check, token = self._check(request.check), self._token(request.token)
-        async with self._turn(check.check_id or check.name):
+        async with self._order_lock(check.check_id or check.name):
             guard = await self._guard(Level.WRITE)
 
         def register(state: LocalState, now: float) -> None:
@@ -105,7 +105,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return agent_pb2.RegisterCheckResponse(check_id=check.check_id or check.name)
 
     async def DeregisterCheck(self, request: agent_pb2.DeregisterCheckRequest, context: Any) -> agent_pb2.DeregisterCheckResponse:
-        async with self._turn(request.check_id):
+        async with self._order_lock(request.check_id):
             guard = await self._guard(Level.WRITE)
 
         def deregister(state: LocalState, now: float) -> None:
@@ -137,7 +137,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
     async def UpdateTtl(self, request: agent_pb2.UpdateTtlRequest, context: Any) -> agent_pb2.UpdateTtlResponse:
         status = messages.requested_status(request)
-        async with self._turn(request.check_id):
+        async with self._order_lock(request.check_id):
             check = self._driver.state.check(request.check_id)
             # A heartbeat that keeps the status must not wait for a server, or an election could let the TTL expire.
             guard = await self._guard(Level.WRITE if check is not None and check.status is not status else Level.READ)
@@ -147,7 +147,7 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
 
     async def SetMaintenance(self, request: agent_pb2.SetMaintenanceRequest, context: Any) -> agent_pb2.SetMaintenanceResponse:
         service_id, token = request.service_id, self._token("")
-        async with self._turn(service_id):
+        async with self._order_lock(service_id):
             guard = await self._guard(Level.WRITE)
 
         def maintain(state: LocalState, now: float) -> None:
@@ -160,12 +160,12 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         await self._driver.change(maintain)
         return agent_pb2.SetMaintenanceResponse(check_id=maintenance_check_id(service_id))
 
-    def _turn(self, entry_id: str) -> asyncio.Lock:
+    def _order_lock(self, entry_id: str) -> asyncio.Lock:
         """Returns the lock that keeps one token's changes of a service or check in order while the token is confirmed.
 
         Without it, a change that waits for a slow server would overwrite a later one. Submit the change before the next await.
         """
-        return self._turns.setdefault((TOKEN.get(), entry_id), asyncio.Lock())
+        return self._order_locks.setdefault((TOKEN.get(), entry_id), asyncio.Lock())
 
     def _token(self, in_body: str) -> str:
         """Returns the token to store with a registration: that of the request, else ``in_body``. The agent's default token is not stored,

@@ -61,7 +61,7 @@ class LocalStore:
         self._failure = ""
 
     @property
-    def keeps(self) -> bool:
+    def is_persistent(self) -> bool:
         return self._path is not None
 
     def open(self) -> dict[str, Registered]:
@@ -81,7 +81,7 @@ class LocalStore:
                     transaction.put(b"version", VERSION)
                 elif version != VERSION:
                     raise RostraError(f"{self._path}: this version of rostra cannot read format version {version!r}")
-                records = [_read(key, value) for key, value in transaction.cursor() if key != b"version"]
+                records = [_decode_record(key, value) for key, value in transaction.cursor() if key != b"version"]
         except (*CORRUPTION, DecodeError) as error:
             raise RostraError(f"{self._path}: cannot be read: {error}. {_CORRUPT}") from error
         except (OSError, lmdb.Error, ValueError) as error:
@@ -104,9 +104,9 @@ class LocalStore:
             with self._environment.begin(write=True) as transaction:
                 for key, record in changes.items():
                     if record is None:
-                        transaction.delete(_stored(key))
+                        transaction.delete(_database_key(key))
                     else:
-                        transaction.put(_stored(key), _written(record))
+                        transaction.put(_database_key(key), _encode_record(record))
         except (OSError, lmdb.Error) as error:
             self.close()
             problem = f"{self._path} cannot be written: {error}"
@@ -140,7 +140,7 @@ def _create(path: Path) -> None:
         scratch.replace(path)
 
 
-def _stored(key: str) -> bytes:
+def _database_key(key: str) -> bytes:
     kind, _, name = key.partition(SEPARATOR)
     return f"{kind}{SEPARATOR}".encode() + hashlib.sha256(name.encode()).digest()
 
@@ -149,7 +149,7 @@ def _key(entry: Service | Check) -> str:
     return node_service_key(entry.id) if isinstance(entry, Service) else node_check_key(entry.check_id)
 
 
-def _written(record: Registered) -> bytes:
+def _encode_record(record: Registered) -> bytes:
     """Returns the entry's message followed by the token's. Each can be parsed from the concatenation, because it ignores the other's
     fields."""
     entry = record.entry
@@ -157,7 +157,7 @@ def _written(record: Registered) -> bytes:
     return message.SerializeToString() + local_pb2.StoredToken(secret=record.token, is_inherited=record.is_inherited).SerializeToString()
 
 
-def _read(key: bytes, value: bytes) -> Registered:
+def _decode_record(key: bytes, value: bytes) -> Registered:
     stored = local_pb2.StoredToken.FromString(value)
     if key.startswith(b"service\0"):
         return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), stored.secret, stored.is_inherited)

@@ -24,7 +24,7 @@ from rostra.common.model.catalog import HealthStatus
 log = logging.getLogger("rostra.local")
 
 SUFFIX: Final = ".json"
-OWN_NAMES: Final = "[0-9a-f]" * 32 + SUFFIX
+FILE_PATTERN: Final = "[0-9a-f]" * 32 + SUFFIX
 SPARE_BYTES: Final = 64
 """Room in a new file for a longer state."""
 PAGE_BYTES: Final = 4096
@@ -56,7 +56,7 @@ class TtlStates:
         """Returns check ID, status, output and remaining seconds of each state that has not expired at ``now`` (wall clock). Removes
         expired files. Also removes unreadable files, with a warning."""
         found = []
-        for path in sorted(self._directory.glob(OWN_NAMES)) if self._directory is not None and self._directory.is_dir() else ():
+        for path in sorted(self._directory.glob(FILE_PATTERN)) if self._directory is not None and self._directory.is_dir() else ():
             try:
                 state = msgspec.json.decode(path.read_bytes(), type=TtlState)
                 status = HealthStatus(state.status)
@@ -71,7 +71,7 @@ class TtlStates:
                 found.append((state.check_id, status, state.output, state.expires - now))
         return found
 
-    def keep(self, check_id: str, status: HealthStatus, output: str, expires: float) -> None:
+    def save(self, check_id: str, status: HealthStatus, output: str, expires: float) -> None:
         """Replaces the stored state. Logs the first of several consecutive failures."""
         if self._directory is None:
             return

@@ -26,7 +26,7 @@ class WriteOrder:
     """Tracks the due changes that must be written before others."""
 
     def __init__(self) -> None:
-        self._checks_there: dict[str, Check] = {}
+        self._checks_in_catalog: dict[str, Check] = {}
         """The checks in the catalog. While the result of a write is unknown, the worse of its two possible states."""
         self._urgent: dict[str, dict[str, None]] = {}
         """The keys of the due services and new failures, by owner."""
@@ -37,31 +37,31 @@ class WriteOrder:
         self._changed_at: dict[str, float] = {}
         """The time of the last change of each due key."""
 
-    def compared(self, there: Mapping[str, object], unknown: Mapping[str, None]) -> None:
+    def on_full_comparison(self, remote: Mapping[str, object], unknown: Mapping[str, None]) -> None:
         """Records the entries of the catalog, and the keys whose entries may differ from them."""
-        self._checks_there = {key: check for key, check in self._checks_there.items() if key in unknown}
-        for key, value in there.items():
+        self._checks_in_catalog = {key: check for key, check in self._checks_in_catalog.items() if key in unknown}
+        for key, value in remote.items():
             self.maybe_written(key, value)
 
     def written(self, key: str, value: object) -> None:
         """Records that the catalog has ``value`` now; None: nothing."""
-        self._checks_there.pop(key, None)
+        self._checks_in_catalog.pop(key, None)
         self.maybe_written(key, value)
 
     def maybe_written(self, key: str, value: object) -> None:
         """Records a write whose result is unknown."""
-        old = self._checks_there.get(key)
+        old = self._checks_in_catalog.get(key)
         if isinstance(value, Check) and (old is None or value.status.severity >= old.status.severity):
-            self._checks_there[key] = value
+            self._checks_in_catalog[key] = value
 
-    def follow(self, key: str, here: object, there: object, now: float, *, is_due: bool) -> None:
-        """Records the state of one key. ``here`` is the entry on this node. ``there`` is the catalog's, or None if that is missing or
+    def update(self, key: str, local: object, remote: object, now: float, *, is_due: bool) -> None:
+        """Records the state of one key. ``local`` is the entry on this node. ``remote`` is the catalog's, or None if that is missing or
         unknown."""
         if is_due:
             self._changed_at[key] = now
         else:
             self._changed_at.pop(key, None)
-        owner = _owner_if_urgent(key, here, there) if is_due else None
+        owner = _owner_if_urgent(key, local, remote) if is_due else None
         former = self._owners.get(key)
         if owner == former:
             return
@@ -77,20 +77,20 @@ class WriteOrder:
     def checks_of(self, service_id: str) -> list[str]:
         """Returns the keys of the checks that the catalog removes with the service."""
         folded = service_id.lower()
-        return [key for key, check in self._checks_there.items() if check.service_id.lower() == folded]
+        return [key for key, check in self._checks_in_catalog.items() if check.service_id.lower() == folded]
 
-    def check_there(self, key: str) -> Check | None:
+    def check_in_catalog(self, key: str) -> Check | None:
         """Returns the check that the catalog has, or may have."""
-        return self._checks_there.get(key)
+        return self._checks_in_catalog.get(key)
 
     def before_service(self) -> list[str]:
         """Returns the keys to write before a service is registered."""
         return list(self._urgent.get(NODE_ENTRY_KEY, ()))
 
-    def before_check(self, key: str, here: object) -> list[str]:
-        """Returns the keys to write before ``here`` replaces a check in the catalog; None removes it."""
-        old = self._checks_there.get(key)
-        if old is None or _covers(here, old):
+    def before_check(self, key: str, local: object) -> list[str]:
+        """Returns the keys to write before ``local`` replaces a check in the catalog; None removes it."""
+        old = self._checks_in_catalog.get(key)
+        if old is None or _covers(local, old):
             return []
         if not old.service_id:
             changed_at = self._changed_at.get(key, math.inf)
@@ -98,11 +98,11 @@ class WriteOrder:
         return [*self.before_service(), *self._urgent.get(owner_of(old), ())]
 
 
-def _owner_if_urgent(key: str, here: object, there: object) -> str | None:
+def _owner_if_urgent(key: str, local: object, remote: object) -> str | None:
     if key.startswith("service"):
         return key
-    if isinstance(here, Check) and here.status is not HealthStatus.PASSING and not _covers(there, here):
-        return owner_of(here)
+    if isinstance(local, Check) and local.status is not HealthStatus.PASSING and not _covers(remote, local):
+        return owner_of(local)
     return None
 
 

@@ -103,13 +103,13 @@ class Agent:
         tokens = SimpleNamespace(for_requests="", for_agent="agent", for_definitions="")
         self.push = Push(self.state, servers, servers, random.Random(1), tokens, check_update_interval_s=300.0, tag_file=TagFile(directory))
         prepare(self.state)
-        self.push.note(self.state.take_changes())
+        self.push.queue(self.state.take_changes())
         self.push.load()
 
     async def change(self, make):
         """Returns when a request that makes this change would be answered."""
         make(self.state)
-        self.push.note(keys := self.state.take_changes())
+        self.push.queue(keys := self.state.take_changes())
         await self.push.wait_until_synced(keys)
 
 

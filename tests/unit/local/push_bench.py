@@ -125,11 +125,11 @@ class Bench:
 
     def add(self, name: str, port: int = 0) -> None:
         self.state.register_service(Service(name, name, port=port), now=0.0)
-        self.push.note(self.state.take_changes())
+        self.push.queue(self.state.take_changes())
 
     def remove(self, name: str) -> None:
         self.state.deregister_service(name, 0.0)
-        self.push.note(self.state.take_changes())
+        self.push.queue(self.state.take_changes())
 
     async def until(self, condition: Callable[[], bool]) -> None:
         task = asyncio.create_task(self.push.run())

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
 from rostra.common.model.topics import Value
-from rostra.local.anti_entropy import Step
+from rostra.local.anti_entropy import SyncStep
 
 
 class SmallCatalog:
@@ -42,7 +42,7 @@ class SmallCatalog:
             case Deregistration(check_id=check_id):
                 self.checks.pop(check_id.lower(), None)
 
-    def apply(self, steps: Sequence[Step]) -> list[str]:
+    def apply(self, steps: Sequence[SyncStep]) -> list[str]:
         for step in steps:
             self.take(step.command)
         return [step.action for step in steps]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
-from rostra.local.anti_entropy import AntiEntropy, Step
+from rostra.local.anti_entropy import AntiEntropy, SyncStep
 from rostra.local.core import LocalState
 
 from .small_catalog import SmallCatalog
@@ -28,14 +28,14 @@ class Pair:
 
     def push(self, now: float) -> list[str]:
         """What changed, told."""
-        self.entropy.note(self.state.take_changes(), now)
+        self.entropy.on_local_change(self.state.take_changes(), now)
         steps = self.steps(now)
         for step in steps:
             self.catalog.take(step.command)
             self.entropy.done(step, now)
         return [step.action for step in steps]
 
-    def steps(self, now: float) -> list[Step]:
+    def steps(self, now: float) -> list[SyncStep]:
         """All that is due, under way at once."""
         return list(self.entropy.steps(self.entropy.due(now)))
 

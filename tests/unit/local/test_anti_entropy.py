@@ -53,9 +53,9 @@ def test_a_check_that_is_asked_for_before_its_service_goes_with_it() -> None:
     pair = Pair()
     pair.compare()
     pair.state.register_service(WEB, [ttl()], now=0.0)
-    pair.entropy.note(pair.state.take_changes(), 0.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 0.0)
     steps = pair.entropy.steps([node_check_key("service:web"), node_service_key("web")])
-    assert [(step.action, len(step.leaves)) for step in steps] == [("service 'web'", 2)]
+    assert [(step.action, len(step.expected)) for step in steps] == [("service 'web'", 2)]
 
 
 def test_a_service_with_more_checks_than_go_at_once_is_told_of_all_of_them() -> None:
@@ -79,7 +79,7 @@ def test_long_outputs_are_told_in_commands_that_consensus_takes(service: Service
     pair.state.register_service(service, [replace(ttl(), notes="n" * 5000) for _ in range(MAX_CHECKS_PER_COMMAND)], now=0.0)
     for check_id in pair.state.checks():
         pair.state.update_ttl(check_id, HealthStatus.CRITICAL, "x" * (1 << 21), 0.0)
-    pair.entropy.note(pair.state.take_changes(), 0.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 0.0)
     steps = pair.steps(0.0)
     for step in steps:
         assert len(command_to_proto(step.command).SerializeToString()) < Limits().max_command_bytes
@@ -201,10 +201,10 @@ def test_what_changes_while_it_is_told_is_told_again() -> None:
     pair.state.register_service(WEB, now=0.0)
     pair.compare()
     pair.state.register_service(replace(WEB, port=81), now=1.0)
-    pair.entropy.note(pair.state.take_changes(), 1.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 1.0)
     (step,) = pair.steps(1.0)
     pair.state.register_service(replace(WEB, port=82), now=1.0)
-    pair.entropy.note(pair.state.take_changes(), 1.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 1.0)
     pair.catalog.take(step.command)
     pair.entropy.done(step, 1.0)
     assert pair.push(1.0) == ["service 'web'"]
@@ -215,7 +215,7 @@ def test_what_was_refused_is_told_again_when_it_has_changed_and_after_a_pause() 
     pair = Pair()
     pair.compare()
     pair.state.register_service(WEB, [ttl()], now=0.0)
-    pair.entropy.note(pair.state.take_changes(), 0.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 0.0)
     (step,) = pair.steps(0.0)
     pair.entropy.refused(step, 0.0)
     assert pair.push(0.0) == []
@@ -225,7 +225,7 @@ def test_what_was_refused_is_told_again_when_it_has_changed_and_after_a_pause() 
     assert pair.entropy.deadline == 1.0
     (step,) = pair.steps(1.0)
     pair.state.register_service(replace(WEB, port=81), now=1.0)
-    pair.entropy.note(pair.state.take_changes(), 1.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 1.0)
     pair.entropy.refused(step, 1.0)
     assert pair.push(1.0) == ["service 'web'"]
 
@@ -235,7 +235,7 @@ def test_a_command_of_unknown_fate_is_told_again_even_when_the_change_is_undone(
     pair.state.register_service(WEB, now=0.0)
     pair.compare()
     pair.state.register_service(replace(WEB, port=81), now=1.0)
-    pair.entropy.note(pair.state.take_changes(), 1.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 1.0)
     (step,) = pair.steps(1.0)
     pair.catalog.take(step.command)
     pair.entropy.failed(step, 1.0)
@@ -307,7 +307,7 @@ def test_whatever_happens_the_catalog_ends_equal_to_the_node_without_another_com
             case "push":
                 pair.push(now)
             case "lose" | "take and lose":
-                pair.entropy.note(local.take_changes(), now)
+                pair.entropy.on_local_change(local.take_changes(), now)
                 for step in pair.steps(now):
                     if operation != "lose":
                         catalog.take(step.command)
@@ -370,18 +370,18 @@ def test_in_a_move_a_check_has_the_status_of_the_catalog_until_its_first_result(
         pair.catalog.take(Registration(NODE, checks=(replace(check, status=HealthStatus.PASSING, definition=NO_DEFINITION, type="tcp"),)))
     pair.state.await_results()
     assert pair.compare() == ["check 'ttl'"]
-    pair.state.observe("run", HealthStatus.CRITICAL, "refused", 1.0)
+    pair.state.record_result("run", HealthStatus.CRITICAL, "refused", 1.0)
     assert pair.compare(1.0) == ["check 'run'"]
 
 
 def test_in_a_move_an_agent_that_cannot_read_the_catalog_sends_a_service_after_the_first_results() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [Check("", "run", "run", definition=CheckDefinition(tcp="127.0.0.1:1", interval_s=60))], now=0.0)
-    pair.entropy.note(pair.state.take_changes(), 0.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 0.0)
     pair.state.await_results()
-    pair.entropy.compare((), 0.0, is_blind=True)
+    pair.entropy.compare((), 0.0, is_unreadable=True)
     assert pair.push(0.0) == ["node info"]
-    pair.state.observe("run", HealthStatus.CRITICAL, "", 1.0)
+    pair.state.record_result("run", HealthStatus.CRITICAL, "", 1.0)
     assert pair.push(1.0) == ["service 'web'"]
 
 
@@ -391,16 +391,16 @@ def test_in_a_move_a_local_alias_holds_its_service_back_only_until_its_target_ha
     pair.state.register_service(WEB, [run], now=0.0)
     pair.state.register_service(Service("proxy", "proxy"), [Check("", "", "", definition=CheckDefinition(alias_service="web"))], now=0.0)
     pair.state.await_results()
-    pair.entropy.compare((), 0.0, is_blind=True)
+    pair.entropy.compare((), 0.0, is_unreadable=True)
     pair.state.tick(0.0)
     assert pair.push(0.0) == ["node info"]
-    pair.state.observe("run", HealthStatus.CRITICAL, "", 1.0)
+    pair.state.record_result("run", HealthStatus.CRITICAL, "", 1.0)
     assert sorted(pair.push(1.0)) == ["service 'proxy'", "service 'web'"]
 
 
 def test_a_failed_check_with_a_huge_output_is_written_with_its_service() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [Check("", "", "", definition=CheckDefinition(http="http://web", interval_s=1.0))], now=0.0)
-    pair.state.observe("service:web", HealthStatus.CRITICAL, "HTTP GET http://web: 500 " + "\U0001f525" * 250_000, 0.0)
+    pair.state.record_result("service:web", HealthStatus.CRITICAL, "HTTP GET http://web: 500 " + "\U0001f525" * 250_000, 0.0)
     assert pair.compare() == ["node info", "service 'web'"]
     assert pair.catalog.checks["service:web"].output.startswith("HTTP GET http://web: 500 ")

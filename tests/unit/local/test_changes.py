@@ -32,7 +32,7 @@ class Disk(LocalStore):
         self.free.set()
 
     @property
-    def keeps(self) -> bool:
+    def is_persistent(self) -> bool:
         return True
 
     def open(self) -> dict[str, Registered]:
@@ -86,15 +86,15 @@ def remove(name: str) -> Change:
 
 
 async def test_a_change_is_on_disk_when_it_is_acknowledged(bench: Bench) -> None:
-    await bench.changes.make(add("web"))
+    await bench.changes.apply(add("web"))
     assert list(bench.disk.records) == ["service\0web"]
-    await bench.changes.make(remove("web"))
+    await bench.changes.apply(remove("web"))
     assert (bench.disk.records, bench.state.services()) == ({}, {})
 
 
 async def test_a_change_is_not_in_force_before_it_is_on_disk(bench: Bench) -> None:
     bench.disk.free.clear()
-    change = asyncio.create_task(bench.changes.make(add("web")))
+    change = asyncio.create_task(bench.changes.apply(add("web")))
     for _ in range(20):
         await asyncio.sleep(0)
     assert (bench.state.services(), change.done()) == ({}, False)
@@ -104,15 +104,15 @@ async def test_a_change_is_not_in_force_before_it_is_on_disk(bench: Bench) -> No
 
 
 async def test_a_change_that_cannot_be_kept_has_never_been(bench: Bench) -> None:
-    await bench.changes.make(add("web"))
+    await bench.changes.apply(add("web"))
     applied = len(bench.applied)
     bench.disk.failure = "the disk is full"
     for change in (add("new"), add("web", 81)):
         with pytest.raises(RostraError, match="the disk is full"):
-            await bench.changes.make(change)
+            await bench.changes.apply(change)
     assert (list(bench.state.services()), bench.state.services()["web"].port, len(bench.applied)) == (["web"], 0, applied)
     bench.disk.failure = ""
-    await bench.changes.make(add("new"))
+    await bench.changes.apply(add("new"))
     assert sorted(bench.disk.records) == ["service\0new", "service\0web"]
 
 
@@ -121,10 +121,10 @@ def maintain(service_id: str) -> Change:
 
 
 async def test_removals_and_maintenance_take_effect_on_a_full_disk_and_are_stored_later(bench: Bench) -> None:
-    await bench.changes.make(add("web"))
+    await bench.changes.apply(add("web"))
     bench.disk.failure = "the disk is full"
     batch = (add("new"), maintain("new"), remove("web"), maintain(""))
-    results = await asyncio.gather(*map(bench.changes.make, batch), return_exceptions=True)
+    results = await asyncio.gather(*map(bench.changes.apply, batch), return_exceptions=True)
     assert [type(result) for result in results] == [RostraError, NotFound, set, set]
     assert (list(bench.state.services()), list(bench.state.checks())) == ([], ["_node_maintenance"])
     assert "unstored" in [each.kind for each in troubles.active()]
@@ -135,28 +135,28 @@ async def test_removals_and_maintenance_take_effect_on_a_full_disk_and_are_store
 
 
 async def test_a_deferred_removal_does_not_undo_a_later_registration(bench: Bench) -> None:
-    await bench.changes.make(add("web"))
+    await bench.changes.apply(add("web"))
     bench.disk.failure = "the disk is full"
-    await bench.changes.make(remove("web"))
-    await bench.changes.make(add("web"))
+    await bench.changes.apply(remove("web"))
+    await bench.changes.apply(add("web"))
     bench.disk.failure = ""
-    await bench.changes.make(add("other"))
+    await bench.changes.apply(add("other"))
     assert sorted(bench.disk.records) == ["service\0other", "service\0web"]
 
 
 async def test_a_change_that_is_refused_touches_neither_disk_nor_state(bench: Bench) -> None:
     with pytest.raises(NotFound):
-        await bench.changes.make(remove("web"))
+        await bench.changes.apply(remove("web"))
     with pytest.raises(BadRequest):
-        await bench.changes.make(add(""))
+        await bench.changes.apply(add(""))
     assert (bench.disk.writes, bench.state.services()) == (0, {})
 
 
 async def test_those_that_wait_go_to_disk_together_and_one_that_is_refused_holds_up_none(bench: Bench) -> None:
     bench.disk.free.clear()
-    first = asyncio.create_task(bench.changes.make(add("first")))
+    first = asyncio.create_task(bench.changes.apply(add("first")))
     await until(lambda: bench.disk.begun == 1)
-    rest = [asyncio.create_task(bench.changes.make(change)) for change in (add("a"), remove("nothing"), add("b"), add("a", 7))]
+    rest = [asyncio.create_task(bench.changes.apply(change)) for change in (add("a"), remove("nothing"), add("b"), add("a", 7))]
     await until(lambda: len(bench.changes._waiting) == 4)
     bench.disk.free.set()
     results = await asyncio.gather(first, *rest, return_exceptions=True)
@@ -169,12 +169,12 @@ async def test_those_that_wait_go_to_disk_together_and_one_that_is_refused_holds
 @pytest.mark.ci
 async def test_more_than_may_wait_are_refused(bench: Bench) -> None:
     bench.disk.free.clear()
-    first = asyncio.create_task(bench.changes.make(add("first")))
+    first = asyncio.create_task(bench.changes.apply(add("first")))
     await until(lambda: bench.disk.begun == 1)
-    waiting = [asyncio.create_task(bench.changes.make(add(f"s{number}"))) for number in range(MAX_WAITING)]
+    waiting = [asyncio.create_task(bench.changes.apply(add(f"s{number}"))) for number in range(MAX_WAITING)]
     await until(lambda: len(bench.changes._waiting) == MAX_WAITING)
     with pytest.raises(Busy):
-        await bench.changes.make(add("one too many"))
+        await bench.changes.apply(add("one too many"))
     bench.disk.free.set()
     await asyncio.gather(first, *waiting)
     assert len(bench.state.services()) == MAX_WAITING + 1
@@ -182,10 +182,10 @@ async def test_more_than_may_wait_are_refused(bench: Bench) -> None:
 
 async def test_a_caller_who_has_gone_disturbs_nobody(bench: Bench) -> None:
     bench.disk.free.clear()
-    gone = asyncio.create_task(bench.changes.make(add("gone")))
+    gone = asyncio.create_task(bench.changes.apply(add("gone")))
     await until(lambda: bench.disk.begun == 1)
     gone.cancel()
-    other = asyncio.create_task(bench.changes.make(add("other")))
+    other = asyncio.create_task(bench.changes.apply(add("other")))
     bench.disk.free.set()
     await other
     assert list(bench.state.services()) == ["gone", "other"]

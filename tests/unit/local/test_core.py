@@ -281,7 +281,7 @@ def test_a_check_follows_its_results_once_its_thresholds_are_met(thresholds: dic
     local = state()
     local.register_check(run("http", **thresholds), 0.0)
     for number, (result, status) in enumerate(results):
-        local.observe("http", result, f"run {number}", float(number))
+        local.record_result("http", result, f"run {number}", float(number))
         assert local.checks()["http"].status is status, f"run {number}"
 
 
@@ -292,7 +292,7 @@ def test_thresholds_count_from_the_first_result_and_over_registrations() -> None
     seen = []
     for result in (*[CRITICAL] * 4, *[PASSING] * 3):
         local.register_check(check, 0.0)
-        local.observe("http", result, "", 0.0)
+        local.record_result("http", result, "", 0.0)
         seen.append(local.checks()["http"].status)
     assert seen == [PASSING] * 3 + [CRITICAL] * 3 + [PASSING]
 
@@ -300,13 +300,13 @@ def test_thresholds_count_from_the_first_result_and_over_registrations() -> None
 def test_after_a_restart_one_success_is_enough() -> None:
     local = state()
     assert local.restore([], [run("http", success_before_passing=3)], 0.0) == []
-    local.observe("http", PASSING, "", 0.0)
+    local.record_result("http", PASSING, "", 0.0)
     assert local.checks()["http"].status is PASSING
 
 
 def test_a_result_of_a_check_that_has_gone_is_nothing() -> None:
     local = state()
-    local.observe("gone", PASSING, "", 0.0)
+    local.record_result("gone", PASSING, "", 0.0)
     assert (local.checks(), local.take_changes()) == ({}, set())
 
 
@@ -330,8 +330,8 @@ def test_maintenance_is_a_critical_check_until_it_ends() -> None:
 def critical_for(seconds: float, **options: float) -> list[str]:
     local = state()
     local.register_service(WEB, [run("http", deregister_critical_service_after_s=90.0, **options)], now=0.0)
-    local.observe("http", CRITICAL, "", 100.0)
-    local.observe("http", CRITICAL, "again", 150.0)
+    local.record_result("http", CRITICAL, "", 100.0)
+    local.record_result("http", CRITICAL, "again", 150.0)
     return local.overdue(100.0 + seconds)
 
 
@@ -344,7 +344,7 @@ def test_a_check_that_recovered_meanwhile_is_counted_from_its_next_failure() -> 
     local = state()
     local.register_service(WEB, [run("http", deregister_critical_service_after_s=60.0)], now=0.0)
     for now, result in ((0.0, CRITICAL), (50.0, WARNING), (55.0, CRITICAL)):
-        local.observe("http", result, "", now)
+        local.record_result("http", result, "", now)
     assert local.overdue(110.0) == []
     assert local.overdue(116.0) == ["web"]
 
@@ -353,7 +353,7 @@ def test_a_check_that_has_not_run_yet_and_one_of_the_node_take_no_service_with_t
     local = state()
     local.register_service(WEB, [run("http", deregister_critical_service_after_s=60.0)], now=0.0)
     local.register_check(run("node", deregister_critical_service_after_s=60.0), 0.0)
-    local.observe("node", CRITICAL, "", 0.0)
+    local.record_result("node", CRITICAL, "", 0.0)
     assert local.overdue(1000.0) == []
 
 
@@ -362,9 +362,9 @@ def test_registering_again_restarts_the_removal_timer(repeats_check: bool) -> No
     local = state()
     checks = [run("http", deregister_critical_service_after_s=60.0)]
     local.register_service(WEB, checks, now=0.0)
-    local.observe("http", CRITICAL, "", 0.0)
+    local.record_result("http", CRITICAL, "", 0.0)
     local.register_service(WEB, checks if repeats_check else (), now=50.0)
-    local.observe("http", CRITICAL, "", 51.0)
+    local.record_result("http", CRITICAL, "", 51.0)
     assert (local.overdue(109.0), local.overdue(112.0)) == ([], ["web"])
 
 
@@ -427,7 +427,7 @@ def test_aliases_in_a_ring_do_not_grow_without_end() -> None:
 def test_an_alias_of_another_node_is_left_to_whoever_watches_that_node() -> None:
     local = state()
     local.register_check(alias("al", node="n2"), 0.0)
-    local.follow("al", WARNING, "from afar", 0.0)
+    local.set_alias_status("al", WARNING, "from afar", 0.0)
     local.tick(1.0)
     assert local.checks()["al"].output == "from afar"
 

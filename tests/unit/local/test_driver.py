@@ -76,11 +76,11 @@ async def test_a_service_that_is_critical_for_too_long_is_deregistered_for_good(
     async with living(tmp_path) as life:
         await life.driver.change(lambda state, now: state.register_service(WEB, [check], now=now))
         await life.driver.change(lambda state, now: state.register_service(Service("db", "db"), [], now=now))
-        life.driver.state.observe("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 30.0)
+        life.driver.state.record_result("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 30.0)
         await skip(0.02)
         assert list(life.driver.state.services()) == ["db", "web"]
-        life.driver.state.observe("c", HealthStatus.PASSING, "", 0.0)
-        life.driver.state.observe("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 61.0)
+        life.driver.state.record_result("c", HealthStatus.PASSING, "", 0.0)
+        life.driver.state.record_result("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 61.0)
         await until(lambda: "web" not in life.driver.state.services())
     async with living(tmp_path) as life:
         assert list(life.driver.state.services()) == ["db"]
@@ -90,7 +90,7 @@ async def test_a_result_of_a_run_reaches_the_catalog(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
         http = CheckDefinition(http="http://127.0.0.1:1/", interval_s=1000.0)
         await life.driver.change(lambda state, now: state.register_check(Check("", "h", "h", HealthStatus.PASSING, definition=http), now))
-        life.driver._observed("h", critical("down"))
+        life.driver._on_check_result("h", critical("down"))
         await until(lambda: "down" in life.outputs)
 
 
@@ -175,7 +175,7 @@ async def test_a_crash_does_not_bring_back_the_heartbeat_of_a_check_that_has_run
         await life.driver.change(lambda state, now: state.register_check(ttl("c"), now))
         await life.driver.update_ttl("c", HealthStatus.PASSING, "well")
         await life.driver.change(lambda state, now: state.register_check(failing, now))
-        life.driver._observed("c", critical("refused"))
+        life.driver._on_check_result("c", critical("refused"))
     async with living(tmp_path) as life:
         assert life.statuses == {"c": "critical"}
 

@@ -15,8 +15,8 @@ from rostra.common.model.events import Event, encode_event
 from rostra.common.role_clients.gossip import UserEvent
 from rostra.errors import Unavailable
 from rostra.local.core import LocalState
-from rostra.local.event_buffer import REMEMBERED, EventBuffer
-from rostra.local.events import Arrived, EventLog
+from rostra.local.event_buffer import MAX_EVENTS, EventBuffer
+from rostra.local.events import EventBatch, EventLog
 
 LIMIT_S = 60.0
 
@@ -27,7 +27,7 @@ def made(name: str = "deploy", **fields: object) -> Event:
 
 def test_the_buffer_keeps_the_last_events_in_order_and_each_once() -> None:
     buffer = EventBuffer()
-    events = [made(str(number % 2)) for number in range(REMEMBERED + 10)]
+    events = [made(str(number % 2)) for number in range(MAX_EVENTS + 10)]
     for event in events:
         assert buffer.add(event)
         assert not buffer.add(event)
@@ -38,7 +38,7 @@ def test_the_buffer_keeps_the_last_events_in_order_and_each_once() -> None:
 
 def test_the_buffer_finds_the_place_after_an_event_until_it_is_forgotten() -> None:
     buffer = EventBuffer()
-    first, *others = [made() for _ in range(REMEMBERED + 1)]
+    first, *others = [made() for _ in range(MAX_EVENTS + 1)]
     for event in (first, *others):
         buffer.add(event)
     assert buffer.position_after(first.id) is None
@@ -80,7 +80,7 @@ async def log(pool: Pool) -> AsyncIterator[EventLog]:
     task.cancel()
 
 
-async def following(reader: AsyncGenerator[Arrived, None], count: int = 0) -> Sequence[str]:
+async def following(reader: AsyncGenerator[EventBatch, None], count: int = 0) -> Sequence[str]:
     """The names of the next events, at least ``count``. Events that arrive together are one message."""
     found: list[str] = []
     async with asyncio.timeout(LIMIT_S):
@@ -112,7 +112,7 @@ async def test_a_watch_is_resumed_after_the_last_event_that_was_received(log: Ev
     assert await following(waiting) == ["c"]
     resumed = await anext(log.follow(after_id=events[0].id))
     assert ([event.name for event in resumed.events], resumed.resumed) == (["b", "c"], True)
-    assert await anext(log.follow(after_id=events[2].id)) == Arrived([], resumed=True)
+    assert await anext(log.follow(after_id=events[2].id)) == EventBatch([], resumed=True)
     unknown = await anext(log.follow(after_id=made().id))
     assert ([event.name for event in unknown.events], unknown.resumed) == (["a", "b", "c"], False)
 
@@ -123,13 +123,13 @@ async def test_a_slow_reader_is_told_how_many_events_it_missed(log: EventLog, po
     await following(waiting)
     waits = asyncio.ensure_future(anext(waiting))
     await asyncio.sleep(0)
-    for _ in range(REMEMBERED + 5):
+    for _ in range(MAX_EVENTS + 5):
         pool.put(made())
     pool.put(made("last"))
     # This one waited for its name only, so the others are no loss for it.
     assert (await asyncio.wait_for(waits, LIMIT_S)).lost == 0
     arrived = await anext(slow)
-    assert (len(arrived.events), arrived.lost) == (REMEMBERED, 6)
+    assert (len(arrived.events), arrived.lost) == (MAX_EVENTS, 6)
 
 
 async def test_an_event_is_kept_only_if_its_filters_match_this_node(log: EventLog, pool: Pool) -> None:

@@ -15,7 +15,7 @@ KINDS = pytest.mark.parametrize("check", [TCP, ttl()], ids=["tcp", "ttl"])
 
 
 def fail(pair: Pair, output: str, now: float = 1.0) -> None:
-    record = pair.state.update_ttl if pair.state.check(CHECK).definition.ttl_s else pair.state.observe
+    record = pair.state.update_ttl if pair.state.check(CHECK).definition.ttl_s else pair.state.record_result
     record(CHECK, HealthStatus.CRITICAL, output, now)
 
 
@@ -89,11 +89,11 @@ def test_outputs_from_before_the_catalog_could_be_reached_count_as_the_first() -
 def test_a_first_output_is_not_lost_while_the_registration_is_in_flight() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [TCP], now=0.0)
-    pair.entropy.note(pair.state.take_changes(), 0.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 0.0)
     pair.entropy.compare((), 0.0)
     steps = pair.steps(0.0)
     fail(pair, "one")
-    pair.entropy.note(pair.state.take_changes(), 1.0)
+    pair.entropy.on_local_change(pair.state.take_changes(), 1.0)
     for step in steps:
         pair.catalog.take(step.command)
         pair.entropy.done(step, 1.0)

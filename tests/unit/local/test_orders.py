@@ -11,7 +11,7 @@ import pytest
 
 from rostra.common.model.maintenance import NOTICE, MaintenanceOrder, notice_for
 from rostra.local.events import EventLog
-from rostra.local.orders import Orders
+from rostra.local.orders import MaintenanceOrders
 from tests.support.waiting import until
 
 from .guarded_node import guarded_node
@@ -36,9 +36,9 @@ class Leader:
 async def test_an_order_is_only_for_the_service_that_was_judged(tmp_path: Path, service_id: str, name: str, refusal: str) -> None:
     async with guarded_node(tmp_path) as node:
         leader: Any = Leader(MaintenanceOrder(b"1", service_id, name, True, "why"))
-        orders = Orders(node.driver, leader, None)
+        orders = MaintenanceOrders(node.driver, leader, None)
         task = asyncio.create_task(orders.run())
-        orders.notice()
+        orders.on_announcement()
         await until(lambda: leader.reports)
         task.cancel()
         assert leader.reports == {b"1": refusal}
@@ -58,10 +58,10 @@ async def test_only_a_notice_for_this_node_counts_and_it_is_no_user_event(tmp_pa
 async def test_a_refused_node_fetches_no_order_because_it_is_for_the_other_machine() -> None:
     leader: Any = Leader(MaintenanceOrder(b"1", "", "", True, "why"))
     driver: Any = SimpleNamespace(is_refused=True)
-    orders = Orders(driver, leader, None)
+    orders = MaintenanceOrders(driver, leader, None)
     task = asyncio.create_task(orders.run())
-    orders.notice()
-    await until(lambda: not orders._noticed.is_set())
+    orders.on_announcement()
+    await until(lambda: not orders._announced.is_set())
     assert not task.done()
     task.cancel()
     assert leader.reports == {}

@@ -142,7 +142,7 @@ async def test_maintenance_and_its_end_reach_the_catalog(bench: Bench) -> None:
     await bench.until(lambda: "_node_maintenance" in bench.cluster.catalog.checks)
     assert bench.cluster.catalog.checks["_node_maintenance"].status is HealthStatus.CRITICAL
     bench.state.set_maintenance("", enable=False, reason="", now=0.0)
-    bench.push.note(bench.state.take_changes())
+    bench.push.queue(bench.state.take_changes())
     await bench.until(lambda: not bench.cluster.catalog.checks)
 
 

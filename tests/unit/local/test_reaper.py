@@ -23,7 +23,7 @@ def register(name):
 
 async def add_overdue(life, name):
     await life.driver.change(register(name))
-    life.driver.state.observe(name, HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 61.0)
+    life.driver.state.record_result(name, HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 61.0)
 
 
 @pytest.mark.parametrize("is_disk_busy", [False, True])

@@ -73,7 +73,7 @@ class Bench:
         self.results: list[tuple[str, Outcome]] = []
         self.views = Views()
         reader: Reader = self.views
-        self.runs = CheckRuns("n1", reader, random.Random(1), observed=self.see, followed=self.see)
+        self.runs = CheckRuns("n1", reader, random.Random(1), on_result=self.see, on_alias_result=self.see)
         self.news = asyncio.Event()
 
     def see(self, check_id: str, outcome: Outcome) -> None:
@@ -81,7 +81,7 @@ class Bench:
         self.news.set()
 
     def follow(self, name: str, interval_s: float = 0.001) -> None:
-        self.runs.follow(name, check(name, CheckDefinition(http=name, interval_s=interval_s)), 4096)
+        self.runs.update(name, check(name, CheckDefinition(http=name, interval_s=interval_s)), 4096)
 
     async def until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(60.0):
@@ -140,8 +140,8 @@ async def test_a_check_that_is_removed_is_stopped_and_not_heard_of_again(bench: 
     bench.follow("hangs")
     bench.follow("a")
     await bench.until(lambda: "hangs" in bench.begun and bench.count("a") >= 1)
-    bench.runs.follow("hangs", None, 0)
-    bench.runs.follow("a", None, 0)
+    bench.runs.update("hangs", None, 0)
+    bench.runs.update("a", None, 0)
     seen = len(bench.results)
     bench.follow("b")
     await bench.until(lambda: bench.count("b") >= 5)
@@ -162,7 +162,7 @@ async def test_a_check_whose_definition_is_the_same_goes_on_undisturbed_and_one_
 
 async def test_an_alias_follows_another_node_by_the_views(bench: Bench) -> None:
     bench.views.ready = False
-    bench.runs.follow("al", check("al", CheckDefinition(alias_node="n2", alias_service="web")), 4096)
+    bench.runs.update("al", check("al", CheckDefinition(alias_node="n2", alias_service="web")), 4096)
     bench.follow("a")
     await bench.until(lambda: bench.count("a") >= 3)
     assert bench.count("al") == 0
@@ -181,7 +181,7 @@ async def test_an_alias_follows_another_node_by_the_views(bench: Bench) -> None:
 
 
 async def test_an_alias_of_a_node_that_is_not_there_is_critical(bench: Bench) -> None:
-    bench.runs.follow("al", check("al", CheckDefinition(alias_node="n2")), 4096)
+    bench.runs.update("al", check("al", CheckDefinition(alias_node="n2")), 4096)
     await bench.until(lambda: bench.count("al") == 1)
     bench.views.set(Node("n2", "10.0.0.2"))
     await bench.until(lambda: bench.count("al") == 2)
@@ -192,9 +192,9 @@ async def test_an_alias_of_a_node_that_is_not_there_is_critical(bench: Bench) ->
 
 
 async def test_an_alias_that_is_removed_is_not_followed_any_more(bench: Bench) -> None:
-    bench.runs.follow("al", check("al", CheckDefinition(alias_node="n2")), 4096)
+    bench.runs.update("al", check("al", CheckDefinition(alias_node="n2")), 4096)
     await bench.until(lambda: bench.count("al") == 1)
-    bench.runs.follow("al", None, 0)
+    bench.runs.update("al", None, 0)
     bench.views.set(Check("n2", "n", "n"))
     bench.follow("a")
     await bench.until(lambda: bench.count("a") >= 3)

@@ -30,7 +30,7 @@ def test_a_check_is_due_again_an_interval_after_its_run_ended_and_not_before() -
     checks.add("slow", 10.0, 0.0)
     assert checks.due(10.0) == ["slow"]
     assert (checks.due(1000.0), checks.deadline) == ([], None)
-    checks.ended("slow", 1000.0)
+    checks.on_run_finished("slow", 1000.0)
     assert (checks.due(1009.9), checks.deadline, checks.due(1010.0)) == ([], 1010.0, ["slow"])
 
 
@@ -40,7 +40,7 @@ def test_a_slow_check_delays_no_other() -> None:
     checks.add("quick", 1.0, 0.0)
     assert sorted(checks.due(1.0)) == ["quick", "slow"]
     for now in range(1, 10):
-        checks.ended("quick", float(now))
+        checks.on_run_finished("quick", float(now))
         assert checks.due(now + 1.0) == ["quick"]
 
 
@@ -52,7 +52,7 @@ def test_what_is_removed_is_not_run_nor_does_the_end_of_its_run_bring_it_back() 
     checks.add("a", 1.0, 0.0)
     assert checks.due(1.0) == ["a"]
     checks.remove("a")
-    checks.ended("a", 2.0)
+    checks.on_run_finished("a", 2.0)
     assert checks.due(100.0) == []
 
 
@@ -61,7 +61,7 @@ def test_a_check_that_is_added_anew_follows_its_new_interval_only() -> None:
     checks.add("a", 1.0, 0.0)
     checks.add("a", 1000.0, 0.0)
     checks.due(1000.0)
-    checks.ended("a", 1000.0)
+    checks.on_run_finished("a", 1000.0)
     assert checks.deadline == 2000.0
 
 
@@ -93,5 +93,5 @@ def test_every_check_runs_within_an_interval_of_when_it_may_and_never_twice_at_a
             if running:
                 ended = min(running)
                 running.remove(ended)
-                checks.ended(ended, now)
+                checks.on_run_finished(ended, now)
                 since[ended] = now

@@ -99,7 +99,7 @@ def test_the_file_is_for_its_owner_only(store: LocalStore, tmp_path: Path) -> No
 
 def test_without_a_directory_nothing_is_kept() -> None:
     store = LocalStore(None)
-    assert (store.keeps, store.open()) == (False, {})
+    assert (store.is_persistent, store.open()) == (False, {})
     store.write(RECORDS)
 
 

@@ -103,11 +103,11 @@ class GuardedBench(Bench):
     def register(self, name: str, token: str = "", port: int = 0) -> None:
         checks = [Check("", "", "", definition=CheckDefinition(ttl_s=1e6))]
         self.state.register_service(Service(name, name, port=port), checks, token=token, now=0.0)
-        self.push.note(self.state.take_changes())
+        self.push.queue(self.state.take_changes())
 
     def report(self, name: str, status: HealthStatus) -> None:
         self.state.update_ttl(f"service:{name}", status, "", 0.0)
-        self.push.note(self.state.take_changes())
+        self.push.queue(self.state.take_changes())
 
     @property
     def there(self) -> dict[str, str]:
@@ -117,7 +117,7 @@ class GuardedBench(Bench):
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(refusals, "FIRST_S", 0.01)
+    monkeypatch.setattr(refusals, "FIRST_PAUSE_S", 0.01)
     monkeypatch.setattr(push, "FIRST_RETRIES_S", (0.001,) * 1000)
 
 
@@ -165,7 +165,7 @@ async def test_one_that_is_refused_delays_no_other_and_is_logged_once(caplog: py
 
 
 async def test_a_new_right_and_a_new_token_are_tried_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(refusals, "FIRST_S", 1000.0)
+    monkeypatch.setattr(refusals, "FIRST_PAUSE_S", 1000.0)
     bench = GuardedBench(GuardedCluster(agent="node", weak="nothing"))
     bench.register("web", "weak")
     await bench.until(lambda: bench.push.synced)
@@ -273,19 +273,19 @@ async def test_definitions_have_their_tokens_or_the_one_for_files() -> None:
 
 
 def test_pauses_grow_to_a_limit_and_begin_again_with_a_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(refusals, "FIRST_S", 1.0)
+    monkeypatch.setattr(refusals, "FIRST_PAUSE_S", 1.0)
     found, entry, now, times = Refusals(), object(), 0.0, []
     for _ in range(9):
         assert found.add("a", entry, now, 1.0) is (now == 0.0)
-        assert found.holds("a", entry, now)
+        assert found.is_paused("a", entry, now)
         deadline = found.deadline
         assert deadline is not None
         times.append(deadline - now)
         now = deadline
         assert found.due(now) == ["a"]
-        assert not found.holds("a", entry, now)
+        assert not found.is_paused("a", entry, now)
     assert times == [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 60.0, 60.0, 60.0]
-    assert not found.holds("a", object(), 0.0)
+    assert not found.is_paused("a", object(), 0.0)
     assert (found.deadline, "a" in found) == (None, False)
 
 

@@ -12,16 +12,16 @@ from rostra.local.ttl_states import TtlStates
 
 
 def test_a_state_is_found_again_with_the_time_that_is_left(tmp_path: Path) -> None:
-    TtlStates(tmp_path / "ttl").keep("service:web", HealthStatus.WARNING, "so so", 110.0)
-    TtlStates(tmp_path / "ttl").keep("mem", HealthStatus.PASSING, "old", 100.0)
-    TtlStates(tmp_path / "ttl").keep("mem", HealthStatus.PASSING, "new", 120.0)
+    TtlStates(tmp_path / "ttl").save("service:web", HealthStatus.WARNING, "so so", 110.0)
+    TtlStates(tmp_path / "ttl").save("mem", HealthStatus.PASSING, "old", 100.0)
+    TtlStates(tmp_path / "ttl").save("mem", HealthStatus.PASSING, "new", 120.0)
     found = sorted(TtlStates(tmp_path / "ttl").load(100.0))
     assert found == [("mem", HealthStatus.PASSING, "new", 20.0), ("service:web", HealthStatus.WARNING, "so so", 10.0)]
 
 
 def test_what_is_over_is_forgotten_and_so_is_what_cannot_be_read(tmp_path: Path) -> None:
     states = TtlStates(tmp_path)
-    states.keep("over", HealthStatus.PASSING, "", 100.0)
+    states.save("over", HealthStatus.PASSING, "", 100.0)
     (tmp_path / f"{'a' * 32}.json").write_text('{"check_id": "x", "sta')
     (tmp_path / f"{'b' * 32}.json").write_text('{"check_id": "x", "status": "fine", "output": "", "expires": 1e9}')
     assert states.load(100.0) == []
@@ -30,7 +30,7 @@ def test_what_is_over_is_forgotten_and_so_is_what_cannot_be_read(tmp_path: Path)
 
 def test_a_check_that_is_gone_leaves_nothing_behind(tmp_path: Path) -> None:
     states = TtlStates(tmp_path)
-    states.keep("../etc/passwd", HealthStatus.PASSING, "", 100.0)
+    states.save("../etc/passwd", HealthStatus.PASSING, "", 100.0)
     assert len(list(tmp_path.iterdir())) == 1
     states.forget("../etc/passwd")
     states.forget("never there")
@@ -39,7 +39,7 @@ def test_a_check_that_is_gone_leaves_nothing_behind(tmp_path: Path) -> None:
 
 def test_without_a_directory_nothing_is_kept() -> None:
     states = TtlStates(None)
-    states.keep("a", HealthStatus.PASSING, "", 1.0)
+    states.save("a", HealthStatus.PASSING, "", 1.0)
     states.forget("a")
     assert states.load(0.0) == []
 
@@ -49,24 +49,24 @@ def test_a_heartbeat_that_cannot_be_written_down_is_told_once(tmp_path: Path, ca
     states = TtlStates(tmp_path / "ttl")
     with caplog.at_level(logging.WARNING, "rostra.local"):
         for _ in range(3):
-            states.keep("a", HealthStatus.PASSING, "", 1.0)
+            states.save("a", HealthStatus.PASSING, "", 1.0)
     assert len(caplog.records) == 1
 
 
 def test_the_last_state_is_found_whatever_the_lengths_before_it(tmp_path: Path) -> None:
     states = TtlStates(tmp_path)
     for length in (30, 0, 90, 500, 1, 5000, 4000, 2):
-        states.keep("a", HealthStatus.PASSING, "x" * length, 1.0)
+        states.save("a", HealthStatus.PASSING, "x" * length, 1.0)
         assert TtlStates(tmp_path).load(0.0) == [("a", HealthStatus.PASSING, "x" * length, 1.0)]
 
 
 def test_a_heartbeat_makes_a_new_file_only_if_there_is_none(tmp_path: Path) -> None:
     states = TtlStates(tmp_path)
-    states.keep("a", HealthStatus.PASSING, "", 1.0)
+    states.save("a", HealthStatus.PASSING, "", 1.0)
     (path,) = tmp_path.iterdir()
     with path.open("rb") as first:
-        states.keep("a", HealthStatus.CRITICAL, "gone", 2.125)
+        states.save("a", HealthStatus.CRITICAL, "gone", 2.125)
         assert b"gone" in first.read()
     path.unlink()
-    states.keep("a", HealthStatus.WARNING, "", 3.0)
+    states.save("a", HealthStatus.WARNING, "", 3.0)
     assert states.load(0.0) == [("a", HealthStatus.WARNING, "", 3.0)]

@@ -189,4 +189,4 @@ def _store(found: Registrations, new: Path) -> None:
         store.write(records)
     heartbeats = TtlStates(new / "ttl")
     for each in found.heartbeats.values():
-        heartbeats.keep(each.check_id, HealthStatus(each.status), each.output, each.expires)
+        heartbeats.save(each.check_id, HealthStatus(each.status), each.output, each.expires)

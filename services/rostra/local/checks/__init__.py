@@ -1,7 +1,7 @@
 """Runs health checks.
 
 ``kinds``          selects the ``Runner`` for a definition. Each kind has a module of its own, which ``kinds`` imports
-``kept_results``   stores statuses across a restart
+``stored_results``   stores statuses across a restart
 ``outcome``        result of a run, and the ``Runner`` interface
 ``dialing``        name lookups, connections and Consul's texts for network errors
 ``tunnel``         the TLS connection of a gRPC check

@@ -139,8 +139,8 @@ class Dialer(Struct):
         try:
             infos = await self._names.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            none_such = isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
-            raise DialError(f"dial tcp: lookup {host}: {'no such host' if none_such else reason(error)}") from None
+            is_unknown_host = isinstance(error, UnicodeError) or error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
+            raise DialError(f"dial tcp: lookup {host}: {'no such host' if is_unknown_host else reason(error)}") from None
         # IPv4 first, as Consul prefers it for names that have both.
         return in_order(sorted(infos, key=lambda info: info[0] != socket.AF_INET))
 

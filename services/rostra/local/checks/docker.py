@@ -20,7 +20,7 @@ from rostra.local.checks.script import captured, status_of
 
 FRAME_HEAD: Final = struct.Struct(">BxxxI")
 """Header in the output of an exec without a terminal: number of the stream (stdout or stderr), number of bytes that follow."""
-RUNNING_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 """Pause between two requests for the exit code, after the output of the script has ended."""
 
 
@@ -80,7 +80,7 @@ class DockerCheck:
             if response.get("Running") is not True:
                 code = response.get("ExitCode")
                 return code if isinstance(code, int) else -1
-            await asyncio.sleep(RUNNING_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
 
 class _Demultiplexer(Tail):

@@ -84,17 +84,17 @@ class DockerEngine:
 
 
 class Lines(Tail):
-    """Calls ``take`` with each line of a body as it arrives. Lines are truncated to ``limit`` bytes."""
+    """Calls ``on_line`` with each line of a body as it arrives. Lines are truncated to ``limit`` bytes."""
 
-    def __init__(self, take: Callable[[bytes], None], limit: int) -> None:
+    def __init__(self, on_line: Callable[[bytes], None], limit: int) -> None:
         super().__init__(limit)
-        self._take = take
+        self._on_line = on_line
 
     def write(self, data: bytes) -> None:
         self.total += len(data)
         *ends, rest = data.split(b"\n")
         for end in ends:
-            self._take(bytes(self._buffer + end)[: self._limit])
+            self._on_line(bytes(self._buffer + end)[: self._limit])
             self._buffer.clear()
         self._buffer += rest[: self._limit - len(self._buffer)]
 

@@ -19,7 +19,7 @@ from rostra.local.checks.tunnel import tunnel
 
 OPTIONS: Final = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0)]
 """Each run has its own connection. A shared one would wait for its back-off to end after the server has recovered."""
-AUTHORITIES: Final = "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"
+CA_FILE_VARIABLE: Final = "GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"
 """grpc's variable for a file of certificate authorities. They are trusted in addition to the system's."""
 
 
@@ -30,7 +30,7 @@ class GrpcCheck:
         self._target = definition.grpc
         self._address, _, self._service = definition.grpc.partition("/")
         self._server_name = definition.tls_server_name if definition.grpc_use_tls else ""
-        tls = Tls(not definition.tls_skip_verify, definition.tls_server_name, ("h2",), os.environ.get(AUTHORITIES, ""))
+        tls = Tls(not definition.tls_skip_verify, definition.tls_server_name, ("h2",), os.environ.get(CA_FILE_VARIABLE, ""))
         self._tls = tls if definition.grpc_use_tls else None
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
@@ -38,7 +38,7 @@ class GrpcCheck:
     async def run(self) -> Outcome:
         try:
             async with asyncio.timeout(self._timeout_s), self._channel() as channel:
-                is_well = await is_serving(channel, self._service)
+                is_healthy = await is_serving(channel, self._service)
         except TimeoutError:
             return critical("rpc error: code = DeadlineExceeded desc = context deadline exceeded")
         except aio.AioRpcError as error:
@@ -47,7 +47,7 @@ class GrpcCheck:
             return critical(f"rpc error: code = {code}{details}")
         except DialError as error:
             return critical(f"rpc error: code = Unavailable desc = {error}")
-        if not is_well:
+        if not is_healthy:
             return critical("gRPC application didn't report service healthy")
         return passing(f"gRPC check {self._target}: success")
 

@@ -25,7 +25,7 @@ MAX_SHOWN_URL: Final = 256
 DEFAULT_HEADERS: Final = {"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
 """The user agent is Consul's, because filters of access logs and rules of web servers compare the whole text."""
 PORTS: Final = {"http": 80, "https": 443}
-FOR_ONE_HOST: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
+HOST_BOUND_HEADERS: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
 NOT_WITH_GZIP: Final = frozenset({"accept-encoding", "range"})
 """A request with one of these headers does not request gzip, as in Consul."""
 TOO_MANY_REQUESTS: Final = 429
@@ -36,15 +36,15 @@ BRACKETED_IPV4: Final = re.compile(r"^(\w+://(?:[^/?#]*@)?)\[(\d+(?:\.\d+){3})\]
 class HttpCheck:
     """Sends one request on a new connection, and another one for each redirect."""
 
-    def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int, *, follows_own: bool = False) -> None:
-        """With ``follows_own``, redirects to the same scheme, host and port are followed despite ``disable_redirects``."""
+    def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int, *, follows_same_origin: bool = False) -> None:
+        """With ``follows_same_origin``, redirects to the same scheme, host and port are followed despite ``disable_redirects``."""
         self._url = BRACKETED_IPV4.sub(r"\1\2", definition.http)
         self._shown_url = shown_url(self._url)
         self._method = definition.method.upper() or "GET"
         self._headers = definition.header
         self._body = definition.body.encode()
-        self._follows = not definition.disable_redirects
-        self._follows_own = follows_own
+        self._follows_redirects = not definition.disable_redirects
+        self._follows_same_origin = follows_same_origin
         self._tls = Tls(not definition.tls_skip_verify, definition.tls_server_name)
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
@@ -56,7 +56,7 @@ class HttpCheck:
         response = Response(Tail(self._limit))
         try:
             async with asyncio.timeout(self._timeout_s):
-                response = await self._follow(self._url, response)
+                response = await self._request_with_redirects(self._url, response)
         except TimeoutError:
             if not response.head_done:
                 return self._failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
@@ -84,7 +84,7 @@ class HttpCheck:
     def _failed(self, why: str) -> Outcome:
         return critical(f'{self._method.capitalize()} "{self._failed_url}": {why}')
 
-    async def _follow(self, url: str, response: Response) -> Response:
+    async def _request_with_redirects(self, url: str, response: Response) -> Response:
         """Sends the request and follows redirects. ``response`` always has the last response, even if it is incomplete."""
         method, body = self._method, self._body
         for _ in range(MAX_REDIRECTS):
@@ -126,9 +126,9 @@ class HttpCheck:
     def _is_followed(self, response: Response) -> bool:
         if response.status not in REDIRECTS:
             return False
-        return self._follows or (self._follows_own and self._is_own(response.headers.get("location", "")))
+        return self._follows_redirects or (self._follows_same_origin and self._is_same_origin(response.headers.get("location", "")))
 
-    def _is_own(self, location: str) -> bool:
+    def _is_same_origin(self, location: str) -> bool:
         try:
             first, other = urlsplit(self._url), urlsplit(urljoin(self._url, location))
             return other.scheme == first.scheme and _host_of(other) == _host_of(first)
@@ -157,11 +157,11 @@ def _headers(parts: SplitResult, given: Mapping[str, tuple[str, ...]], *, is_fir
     """Returns the headers of a request. ``given`` headers replace the defaults, whatever their case, but ``FRAMING`` is computed from
     the body. After a redirect to another host, headers that are meant for the first host, such as credentials, are left out."""
     names = {name.lower() for name, values in given.items() if values}
-    own = {"Host": parts.netloc.rpartition("@")[2], **DEFAULT_HEADERS}
+    defaults = {"Host": parts.netloc.rpartition("@")[2], **DEFAULT_HEADERS}
     if parts.username is not None:
         secret = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-        own["Authorization"] = f"Basic {b64encode(secret.encode()).decode()}"
-    fields = [(name, value) for name, value in own.items() if name.lower() not in names or (name == "Host" and not is_first_host)]
-    left_out = FRAMING if is_first_host else FRAMING | FOR_ONE_HOST
+        defaults["Authorization"] = f"Basic {b64encode(secret.encode()).decode()}"
+    fields = [(name, value) for name, value in defaults.items() if name.lower() not in names or (name == "Host" and not is_first_host)]
+    left_out = FRAMING if is_first_host else FRAMING | HOST_BOUND_HEADERS
     fields += [(name, value) for name, values in given.items() for value in values if name.lower() not in left_out]
     return fields

@@ -34,7 +34,7 @@ class ScriptCheck:
         except TimeoutError:
             return critical(f"Timed out ({format_duration(self._timeout_s)}) running check\n\n{captured(tail, self._limit)}")
         except OSError as error:
-            return critical(await on_disk(_not_started, self._program, error))
+            return critical(await on_disk(_describe_start_failure, self._program, error))
         return Outcome(status_of(code), captured(tail, self._limit))
 
 
@@ -47,7 +47,7 @@ def captured(tail: Tail, limit: int) -> str:
     return tail.text if tail.total <= limit else f"Captured {limit} of {tail.total} bytes\n...\n{tail.text}"
 
 
-def _not_started(program: str, error: OSError) -> str:
+def _describe_start_failure(program: str, error: OSError) -> str:
     paths = [Path(directory, os.fsdecode(as_written(program)[0])) for directory in os.get_exec_path()]
     if "/" not in program and not any(os.access(path, os.X_OK) and path.is_file() for path in paths):
         return f'exec: "{program}": executable file not found in $PATH'

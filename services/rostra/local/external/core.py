@@ -30,7 +30,7 @@ class Result(Struct, frozen=True):
     output: str
 
 
-class Tracked(Struct, eq=False):
+class TrackedCheck(Struct, eq=False):
     """One check. A new definition, or a check that was deleted and registered again, gets a new object."""
 
     stored: Check
@@ -57,7 +57,7 @@ class Tracked(Struct, eq=False):
     critical_since: float | None = None
     """Since when the catalog has had the check as critical, on the runner's clock. None: it is not critical, or the time has not been
     fetched from a server yet."""
-    kept_until: float = -math.inf
+    no_removal_before: float = -math.inf
     """No removal of the service is tried before this time."""
 
     @property
@@ -79,7 +79,7 @@ class Tracked(Struct, eq=False):
     def may_remove_service(self, now: float) -> bool:
         """Whether ``DeregisterCriticalServiceAfter`` may have passed. This runner must have seen the check fail."""
         after_s = self.stored.definition.deregister_critical_service_after_s
-        if not (after_s and self.stored.service_id and self.stored.status is HealthStatus.CRITICAL) or now < self.kept_until:
+        if not (after_s and self.stored.service_id and self.stored.status is HealthStatus.CRITICAL) or now < self.no_removal_before:
             return False
         return self.counts.failures > 0 and (self.critical_since is None or self.critical_since + after_s <= now)
 
@@ -88,7 +88,7 @@ class ExternalState:
     """The checks by ``check_key``."""
 
     def __init__(self, update_interval_s: float, output_max_size: int, *, max_checks: int = MAX_CHECKS) -> None:
-        self.checks: dict[str, Tracked] = {}
+        self.checks: dict[str, TrackedCheck] = {}
         self.left_out: dict[str, None] = {}
         """The checks beyond the limit, in the order in which they get a free slot."""
         self.overwritten: set[str] = set()
@@ -98,13 +98,13 @@ class ExternalState:
         self._output_max_size = min(output_max_size, MAX_OUTPUT_BYTES)
         self._max_checks = max_checks
         self._running: set[str] = set()
-        self._of_node: dict[str, list[str]] = {}
+        self._keys_by_node: dict[str, list[str]] = {}
 
     def set_node(self, node: str, checks: Iterable[Check], now: float) -> list[tuple[str, Check | None]]:
         """Replaces the checks of a node. Returns the checks to stop (None) and to start, in order."""
         found = {check_key(node, check.check_id): check for check in checks if needs_runner(check.definition)}
         runs: list[tuple[str, Check | None]] = []
-        for key in self._of_node.pop(node, ()):
+        for key in self._keys_by_node.pop(node, ()):
             old, new = self.checks[key].stored, found.get(key)
             if new is None or (new.create_index, new.service_id, new.definition) != (old.create_index, old.service_id, old.definition):
                 del self.checks[key]
@@ -112,13 +112,13 @@ class ExternalState:
                 self._running.discard(key)
                 runs.append((key, None))
         if found:
-            self._of_node[node] = list(found)
+            self._keys_by_node[node] = list(found)
         for key, check in found.items():
             if key in self.checks:
-                self._notice_other_writer(key, check, now)
+                self._detect_other_writer(key, check, now)
                 _update(self.checks[key], check)
             else:
-                self.checks[key] = Tracked(check, CheckState(check, check))
+                self.checks[key] = TrackedCheck(check, CheckState(check, check))
             if reason := refusal_of(check.definition):
                 self.refuse(key, reason, now)
             elif key not in self._running:
@@ -130,28 +130,28 @@ class ExternalState:
             self.refuse(key, f"its runner already has {self._max_checks:,} checks", now, status)
         return runs
 
-    def observe(self, key: str, status: HealthStatus, output: str, now: float) -> None:
+    def record_result(self, key: str, status: HealthStatus, output: str, now: float) -> None:
         """Records the result of a run. The status changes when a threshold is reached."""
         tracked = self.checks[key]
         tracked.is_refused = False
         tracked.counts, new_status = after_run(replace(tracked.counts, check=tracked.wanted), status)
         if new_status is not None:
             limit = min(tracked.stored.definition.output_max_size or self._output_max_size, self._output_max_size)
-            kept = "" if self.discard_output else output.encode(errors="replace")[:limit].decode(errors="ignore")
-            self._note(tracked, Result(new_status, kept), now)
+            truncated = "" if self.discard_output else output.encode(errors="replace")[:limit].decode(errors="ignore")
+            self._set_result(tracked, Result(new_status, truncated), now)
 
     def refuse(self, key: str, reason: str, now: float, status: HealthStatus = HealthStatus.CRITICAL) -> None:
         """Records that a check was not run; its output says why. This does not count as a failure, so it removes no service."""
         tracked = self.checks[key]
         tracked.is_refused = True
         tracked.counts = CheckState(tracked.stored, tracked.stored)
-        self._note(tracked, Result(status, f"{NOT_RUN}{reason}"), now)
+        self._set_result(tracked, Result(status, f"{NOT_RUN}{reason}"), now)
 
-    def due(self, now: float) -> list[Tracked]:
+    def due(self, now: float) -> list[TrackedCheck]:
         """Returns the checks to write, those with a new status first."""
         return sorted((each for each in self.checks.values() if each.is_due(now)), key=lambda each: not each.has_new_status)
 
-    def _notice_other_writer(self, key: str, check: Check, now: float) -> None:
+    def _detect_other_writer(self, key: str, check: Check, now: float) -> None:
         """Requests an early run if another writer has changed the check's status.
 
         A new registration always causes one. Another runner's result causes at most one in each interval, because two runners may disagree.
@@ -169,7 +169,7 @@ class ExternalState:
             tracked.disputed_at = now
             self.overwritten.add(key)
 
-    def _note(self, tracked: Tracked, result: Result, now: float) -> None:
+    def _set_result(self, tracked: TrackedCheck, result: Result, now: float) -> None:
         is_urgent = tracked.is_first or tracked.is_refused != tracked.stored.output.startswith(NOT_RUN)
         tracked.result, tracked.is_first = result, False
         if tracked.wanted == tracked.stored:
@@ -184,14 +184,14 @@ class ExternalState:
             del self.left_out[key]
             self._running.add(key)
             check = self.checks[key].stored
-            self.checks[key] = Tracked(check, CheckState(check, check))
+            self.checks[key] = TrackedCheck(check, CheckState(check, check))
             definition = replace(check.definition, interval_s=max(check.definition.interval_s, INTERVAL_MIN_S))
             # The type is a label of a metric, and a registration may have any text there.
             runs.append((key, replace(check, definition=definition, type=kinds_of(definition)[0].type)))
         return runs
 
 
-def _update(tracked: Tracked, check: Check) -> None:
+def _update(tracked: TrackedCheck, check: Check) -> None:
     if check == tracked.stored:
         return
     if not tracked.has_new_status and not tracked.is_writing:

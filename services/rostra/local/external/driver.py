@@ -30,11 +30,11 @@ from rostra.errors import RostraError, UnknownToken
 from rostra.local.checks.dialing import Dialer, is_this_host
 from rostra.local.checks.outcome import Outcome
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE
+from rostra.local.early_runs import EarlyRunSchedule
 from rostra.local.external.core import ExternalState
 from rostra.local.external.reporter import Reporter
 from rostra.local.external.rules import AllowList, needs_runner
 from rostra.local.external.share import ChangedNodes, Share
-from rostra.local.hurry import HurriedSchedule
 from rostra.local.runs import CheckRuns
 from rostra.local.sources.feed import Group, Receiver, printable, stated_check
 from rostra.v1.console_pb2 import ListInstancesRequest, Window
@@ -77,21 +77,21 @@ class ExternalDriver:
         self._reader = reader
         self._servers = servers
         self._reporter = Reporter(state, writer, servers, settings.token, self._confirm_share)
-        self._schedule = HurriedSchedule(rng)
+        self._schedule = EarlyRunSchedule(rng)
         self._runs = CheckRuns(
             settings.node,
             reader,
             rng,
-            observed=self._observe,
-            followed=self._observe,
-            refused=lambda key, reason: state.refuse(key, printable(reason), _now()),
+            on_result=self._on_result,
+            on_alias_result=self._on_result,
+            on_refused=lambda key, reason: state.refuse(key, printable(reason), _now()),
             dialer=Dialer(permits=AllowList(settings.allow).permits),
             schedule=self._schedule,
         )
         self._share = Share(settings.node, settings.group, ())
         self._is_share_applied = asyncio.Event()
         self._watches: dict[str, asyncio.Task[None]] = {}
-        self._of_program: dict[str, tuple[int, bool]] = {}
+        self._is_session_owned: dict[str, tuple[int, bool]] = {}
         """By node: its modify index, and whether an application's session owned it then."""
         self._nodes_left_out: OrderedDict[str, None] = OrderedDict()
         self._changed_nodes = ChangedNodes()
@@ -111,7 +111,7 @@ class ExternalDriver:
                 group.create_task(self._runs.run(), name="external: checks")
                 group.create_task(self._reporter.write_results(), name="external: results")
                 group.create_task(self._reporter.remove_services(), name="external: removals")
-                group.create_task(self._watch((RUNNERS, NODES), partial(self._take_share, group)), name="external: share")
+                group.create_task(self._watch((RUNNERS, NODES), partial(self._apply_share, group)), name="external: share")
                 while True:
                     receiver.deliver([self._own_service()])
                     if self._share.has_failed_check and not self._is_token_unknown:
@@ -121,15 +121,15 @@ class ExternalDriver:
         finally:
             self._drop_all()
 
-    async def _watch(self, topics: Sequence[Topic], take: Callable[[Reading], Awaitable[None]]) -> None:
-        """Calls ``take`` once initially and after each change of the topics. While no server responds, everything stays as it is."""
+    async def _watch(self, topics: Sequence[Topic], on_change: Callable[[Reading], Awaitable[None]]) -> None:
+        """Calls ``on_change`` once initially and after each change of the topics. While no server responds, everything stays as it is."""
         seen: object = None
         while True:
             try:
                 with acting_for(self._settings.token()):
                     reading = await self._reader.wait(topics, partial(_differs, seen), timeout_s=WATCH_S)
                     seen = _version(reading)
-                    await take(reading)
+                    await on_change(reading)
             except RostraError as error:
                 log.debug("external nodes cannot be read", extra={"reason": error})
                 if isinstance(error, UnknownToken) and RUNNERS in topics:
@@ -138,9 +138,9 @@ class ExternalDriver:
                 seen = None
                 await asyncio.sleep(TICK_S)
 
-    async def _take_share(self, group: asyncio.TaskGroup, reading: Reading) -> None:
+    async def _apply_share(self, group: asyncio.TaskGroup, reading: Reading) -> None:
         runners, nodes = reading.views
-        before, share = self._share, self._share_by(runners)
+        before, share = self._share, self._compute_share(runners)
         self._is_token_unknown = False
         self._are_runners_hidden = runners.hides and not share.is_listed
         changed = self._changed_nodes.take(nodes)
@@ -169,19 +169,19 @@ class ExternalDriver:
         """Waits until the current share matches a list of runners that the leader has just confirmed."""
         while True:
             with acting_for(self._settings.token()):
-                share = self._share_by((await self._reader.read((RUNNERS,), Consistency.DEFAULT)).views[0])
+                share = self._compute_share((await self._reader.read((RUNNERS,), Consistency.DEFAULT)).views[0])
             if (share.groups, share.gossip_index) == (self._share.groups, self._share.gossip_index):
                 return
             self._is_share_applied.clear()
             await self._is_share_applied.wait()
 
-    def _share_by(self, runners: View) -> Share:
+    def _compute_share(self, runners: View) -> Share:
         return Share(self._settings.node, self._settings.group, [each for each in runners.values() if isinstance(each, ServiceInstance)])
 
     async def _watch_node(self, name: str) -> None:
-        await self._watch((Topic(TopicKind.NODE, name),), partial(self._take_node, name))
+        await self._watch((Topic(TopicKind.NODE, name),), partial(self._apply_node, name))
 
-    async def _take_node(self, name: str, reading: Reading) -> None:
+    async def _apply_node(self, name: str, reading: Reading) -> None:
         values = reading.views[0].values()
         node = next((each for each in values if isinstance(each, Node)), None)
         checks = [each for each in values if isinstance(each, Check)]
@@ -189,25 +189,25 @@ class ExternalDriver:
         self._hosts.pop(name, None)
         if node is not None and is_wanted and is_virtual(node):
             self._hosts[name] = {each.id.lower(): node.address or each.address for each in values if isinstance(each, Service)}
-        self._set_checks(name, checks if node is not None and is_wanted and not await self._is_of_program(name, node) else ())
+        self._set_checks(name, checks if node is not None and is_wanted and not await self._is_owned_by_session(name, node) else ())
 
-    async def _is_of_program(self, name: str, node: Node) -> bool:
+    async def _is_owned_by_session(self, name: str, node: Node) -> bool:
         """Whether the node belongs to an application's session. Queries a server, because the runner's token may not be able to read
         sessions. Such a node always has an ID."""
         if not node.id or is_virtual(node):
             return False
-        if name not in self._of_program or self._of_program[name][0] != node.modify_index:
+        if name not in self._is_session_owned or self._is_session_owned[name][0] != node.modify_index:
             response = await self._servers.list_instances(ListInstancesRequest(node=name, window=Window(limit=1)))
-            self._of_program[name] = node.modify_index, response.of_program
-        return self._of_program[name][1]
+            self._is_session_owned[name] = node.modify_index, response.of_program
+        return self._is_session_owned[name][1]
 
     def _set_checks(self, node: str, checks: Sequence[Check]) -> None:
         for key, check in self.state.set_node(node, checks, _now()):
-            self._runs.follow(key, check, CHECK_OUTPUT_MAX_SIZE, is_for_other_host=check is not None and self._is_for_other_host(check))
+            self._runs.update(key, check, CHECK_OUTPUT_MAX_SIZE, is_for_other_host=check is not None and self._is_for_other_host(check))
             if check is not None:  # its last run at another runner may be a whole interval ago
-                self._schedule.hurry(key, _now(), is_urgent=not check.output or check.output.startswith(NOT_RUN))
+                self._schedule.request_early_run(key, _now(), is_urgent=not check.output or check.output.startswith(NOT_RUN))
         while self.state.overwritten:
-            self._schedule.hurry(self.state.overwritten.pop(), _now(), is_urgent=True)
+            self._schedule.request_early_run(self.state.overwritten.pop(), _now(), is_urgent=True)
             self._runs.wake()
 
     def _is_for_other_host(self, check: Check) -> bool:
@@ -218,7 +218,7 @@ class ExternalDriver:
 
     def _drop(self, node: str) -> None:
         self._watches.pop(node).cancel()
-        self._of_program.pop(node, None)
+        self._is_session_owned.pop(node, None)
         self._hosts.pop(node, None)
         self._set_checks(node, ())
 
@@ -227,8 +227,8 @@ class ExternalDriver:
         for node in list(self._watches):
             self._drop(node)
 
-    def _observe(self, key: str, outcome: Outcome) -> None:
-        self.state.observe(key, outcome.status, outcome.output, _now())
+    def _on_result(self, key: str, outcome: Outcome) -> None:
+        self.state.record_result(key, outcome.status, outcome.output, _now())
         if self.state.checks[key].has_new_status:
             self._reporter.wake()
 

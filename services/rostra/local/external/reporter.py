@@ -21,7 +21,7 @@ from rostra.common.model.virtual_nodes import REPORT_S
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, PermissionDenied, RostraError
-from rostra.local.external.core import ExternalState, Tracked
+from rostra.local.external.core import ExternalState, TrackedCheck
 from rostra.v1.common_pb2 import GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN
 from rostra.v1.console_pb2 import ListInstancesRequest, ListInstancesResponse
 from rostra.views.reader import Writer
@@ -54,21 +54,21 @@ class Reporter:
         self._servers = servers
         self._token = token
         self._confirm_share = confirm_share
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
 
     def wake(self) -> None:
         """Wakes the writer. Call it when a write has become due."""
-        self._news.set()
+        self._has_work.set()
 
     async def write_results(self) -> None:
         """Runs until it is cancelled."""
         clock = asyncio.get_running_loop().time
         while True:
-            self._news.clear()
+            self._has_work.clear()
             if not self._state.due(clock()):
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(TICK_S):
-                        await self._news.wait()
+                        await self._has_work.wait()
                 continue
             try:
                 await self._confirm_share()
@@ -93,7 +93,7 @@ class Reporter:
                     log.debug("removal of an external service waits", extra={"reason": error})
                     await asyncio.sleep(TICK_S)
 
-    async def _write_result(self, tracked: Tracked) -> None:
+    async def _write_result(self, tracked: TrackedCheck) -> None:
         check, result, has_new_status = tracked.wanted, tracked.result, tracked.has_new_status
         tracked.is_writing = True
         if has_new_status:
@@ -113,7 +113,7 @@ class Reporter:
             response = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
         # without a gateway, a restarted application could not register again
         if response.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):
-            tracked.kept_until = clock() + REPORT_S
+            tracked.no_removal_before = clock() + REPORT_S
             return
         await self._confirm_share()
         if self._state.checks.get(key) is not tracked or tracked.stored is not check:
@@ -124,7 +124,7 @@ class Reporter:
         if tracked.may_remove_service(clock()) and await self._write(tracked, check, removal):
             log.info("critical external service removed", extra={"node": check.node, "service": check.service_id})
 
-    async def _write(self, tracked: Tracked, check: Check, *more: Operation) -> bool:
+    async def _write(self, tracked: TrackedCheck, check: Check, *more: Operation) -> bool:
         """Returns whether the catalog has applied the transaction."""
         pause_s = TICK_S
         try:

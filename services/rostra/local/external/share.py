@@ -38,20 +38,20 @@ class ChangedNodes:
     """Collects the changes of the node list, so that a new node does not cost a scan of all others."""
 
     def __init__(self) -> None:
-        self._loads: int | None = None
+        self._snapshot_number: int | None = None
         self._keys: set[str] = set()
         self._stop_listening: Callable[[], None] = lambda: None
 
     def take(self, nodes: View) -> set[str] | None:
         """Returns the keys that have changed since the last call, or None if any may have."""
         keys, self._keys = self._keys, set()
-        if nodes.loads == self._loads and nodes.history:
+        if nodes.loads == self._snapshot_number and nodes.history:
             return keys
         self.reset()
-        self._loads = nodes.loads
+        self._snapshot_number = nodes.loads
         self._stop_listening = nodes.listen(lambda: self._keys.update(entry.key for entry in nodes.delta))
         return None
 
     def reset(self) -> None:
         self._stop_listening()
-        self._loads = None
+        self._snapshot_number = None

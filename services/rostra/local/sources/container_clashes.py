@@ -25,7 +25,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
 from rostra.local.sources.container_instances import GUESSED
-from rostra.local.sources.container_pools import Census, label_name
+from rostra.local.sources.container_pools import TraefikIndex, label_name
 from rostra.local.sources.container_references import defined_in, references
 from rostra.local.sources.container_routes import BY_NAME, LABEL, normal_name
 from rostra.local.sources.feed import RETRY_S, Group, printable
@@ -46,7 +46,7 @@ class Clashes:
     def __init__(self, reader: Reader, secret: Callable[[], str]) -> None:
         self.defined: set[str] | None = None
         """Traefik's items in the catalog, at the last reading. None before the first."""
-        self.census = Census()
+        self.census = TraefikIndex()
         """Their settings, at the same reading."""
         self._reader = reader
         self._secret = secret
@@ -55,27 +55,27 @@ class Clashes:
         self._refreshing = asyncio.Lock()
         self._fresh_until = -math.inf
 
-    async def run(self, present: Callable[[], Iterable[Group]], redefined: Callable[[], None]) -> None:
-        """Runs until it is cancelled, and calls ``redefined`` after changes of ``defined``. While the catalog cannot be read, the last
+    async def run(self, get_groups: Callable[[], Iterable[Group]], on_redefined: Callable[[], None]) -> None:
+        """Runs until it is cancelled, and calls ``on_redefined`` after changes of ``defined``. While the catalog cannot be read, the last
         result stays."""
         IS_BACKGROUND.set(True)
         compared = announced = None
         while True:
-            groups = [group for group in present() if _can_clash(group)]
+            groups = [group for group in get_groups() if _can_clash(group)]
             try:
                 if groups:
                     await self._read()
                 index = self._index
                 if announced is not self.defined:
                     announced = self.defined
-                    redefined()
+                    on_redefined()
                 if compared != (index, groups):
                     compared = index, groups
                     for kind, texts in (await clashes(groups, self._services)).items():
                         _report(kind, texts)
                 if groups:
                     with acting_for(self._secret()):
-                        await self._reader.wait((SERVICES,), partial(_has_moved, index), timeout_s=RETRY_S)
+                        await self._reader.wait((SERVICES,), partial(_has_new_index, index), timeout_s=RETRY_S)
             except RostraError as error:
                 log.debug("containers cannot be compared with the catalog", extra={"reason": error})
             await asyncio.sleep(PAUSE_S)
@@ -98,7 +98,7 @@ class Clashes:
         index, services = view.index, [each for each in view.values() if isinstance(each, ServiceSummary)]
         time_slice = TimeSlice()
         defined: set[str] = set()
-        census = Census()
+        census = TraefikIndex()
         for summary in services:
             if time_slice.is_over():
                 await time_slice.next()
@@ -142,7 +142,7 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
             missing.pop(item, None)
         for item in defined_in(summary.tags) & by_name.keys() if by_name else ():
             name, service = by_name[item]
-            if _is_used_by_stranger(service, summary):
+            if _is_used_by_unrelated(service, summary):
                 differing[name] = f"{name}: by its SERVICE_NAME, it gets requests for {item} of {summary.name}."
         for key, value in _definitions(summary.tags):
             for other in own.get(key, {}).keys() - {value}:
@@ -151,7 +151,7 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
     return {"shared_name": shared, "route_clash": sorted(differing.values())}
 
 
-def _is_used_by_stranger(service: Service, summary: ServiceSummary) -> bool:
+def _is_used_by_unrelated(service: Service, summary: ServiceSummary) -> bool:
     """Whether an unrelated container uses the Traefik service named after ``service``, which ``summary`` also defines.
 
     If both have the same name in the catalog, only a router that ``service`` lacks reveals an unrelated container.
@@ -195,5 +195,5 @@ def _report(kind: str, texts: Sequence[str]) -> None:
         troubles.clear(kind)
 
 
-def _has_moved(index: int, reading: Reading) -> bool:
+def _has_new_index(index: int, reading: Reading) -> bool:
     return reading.views[0].index != index

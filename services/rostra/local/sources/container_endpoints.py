@@ -38,14 +38,18 @@ class ContainerEndpoints:
     """The endpoints of one container's ports. ``routed`` are the inner ports that Traefik's labels name, and ``named`` are those that
     Registrator's name. Raises ``BadRequest``, and ``ValueError`` for an invalid port or address."""
 
-    def __init__(self, container: Container, around: Surroundings, rules: Rules, routed: Collection[Port], named: Collection[int]) -> None:
+    def __init__(
+        self, container: Container, surroundings: Surroundings, rules: Rules, routed: Collection[Port], named: Collection[int]
+    ) -> None:
         self._rules = rules
-        self._around = around
-        self._holder = _holder(container, around)
-        self._is_guest = self._holder is not container
+        self._surroundings = surroundings
+        self._network_owner = _network_owner(container, surroundings)
+        self._shares_network = self._network_owner is not container
         listed = container.network_settings.ports or {}
-        bindings = {port: bound for key, bound in (self._holder.network_settings.ports or {}).items() if bound for port in _ports([key])}
-        own = _ports([*(container.config.exposed_ports or ()), *(around.image_ports if self._is_guest else listed)])
+        bindings = {
+            port: bound for key, bound in (self._network_owner.network_settings.ports or {}).items() if bound for port in _ports([key])
+        }
+        own = _ports([*(container.config.exposed_ports or ()), *(surroundings.image_ports if self._shares_network else listed)])
         own |= {port for port in bindings if port[0] in named}
         self.lowest = min(_ports(listed), default=(0, ""))[0]
         """The port that Traefik's Docker provider takes by default; 0: none."""
@@ -60,13 +64,13 @@ class ContainerEndpoints:
         # Where every inner port is open, a label may name one that is not exposed. Podman reports none for the host's network.
         own |= set(routed)
         own |= {(number, "tcp") for number in set(named) - {number for number, _ in own}}
-        if self._is_guest and not own and len(bindings) == 1 and not rules.takes_all:
+        if self._shares_network and not own and len(bindings) == 1 and not rules.takes_all:
             own = set(bindings)
         self.counted = own | _ports(listed)
         """The ports that decide whether service names get a port suffix. The names stay the same if one of these ports is bound to
         loopback, or belongs to a container that shares the network."""
         self._own = own
-        if self._holder.host_config.network_mode == "host":
+        if self._network_owner.host_config.network_mode == "host":
             self.open = {port: (rules.address, port[0]) for port in own}
         elif rules.network:
             self._open_in(rules.network if self._address_in(rules.network) else self._routed_network, own)
@@ -80,30 +84,30 @@ class ContainerEndpoints:
     def why_closed(self, number: int = 0) -> str:
         """Returns why an inner port cannot be reached, and how to fix that. The number 0 stands for any port."""
         subject = f"port {number}" if number else "its port"
-        networks = sorted(self._holder.network_settings.networks or ())
+        networks = sorted(self._network_owner.network_settings.networks or ())
         if inner := next((port[0] for port, endpoint in self.open.items() if endpoint[1] == number != port[0]), 0):
             return f"{subject} is the published one: name the inner port, {inner}"
         if bound := sorted(port for port in self.unreachable if number in (0, port[0])):
             return f"port {bound[0][0]} {self.unreachable[bound[0]]}"
-        is_host = self._holder.host_config.network_mode == "host"
+        is_host = self._network_owner.host_config.network_mode == "host"
         if self._rules.network and not is_host and not self.is_in_network:
             return f"it is not in the network {self._rules.network} of containers.network: connect it"
-        if not self._own and (self._is_guest or is_host or self.is_in_network):
+        if not self._own and (self._shares_network or is_host or self.is_in_network):
             return "it exposes no port of its own: set SERVICE_<port>_NAME"
-        if "ingress" in networks and SWARM_SERVICE in (self._holder.config.labels or ()):
+        if "ingress" in networks and SWARM_SERVICE in (self._network_owner.config.labels or ()):
             return f"{subject} is not published on this machine, and Swarm's routing mesh reaches any replica: publish it with mode=host"
-        network = self._around.network if self._around.network in networks else next(iter(networks), "NAME")
-        where = f" of {self._holder.name.removeprefix('/')}" if self._is_guest else ""
+        network = self._surroundings.network if self._surroundings.network in networks else next(iter(networks), "NAME")
+        where = f" of {self._network_owner.name.removeprefix('/')}" if self._shares_network else ""
         return (
             f'{subject} is not published: add it to the ports{where}, or set containers.network = "{network}" if clients reach that network'
         )
 
     @property
     def _routed_network(self) -> str:
-        return self._around.network if self._around.driver in ROUTED_DRIVERS else ""
+        return self._surroundings.network if self._surroundings.driver in ROUTED_DRIVERS else ""
 
     def _address_in(self, name: str) -> str:
-        network = (self._holder.network_settings.networks or {}).get(name)
+        network = (self._network_owner.network_settings.networks or {}).get(name)
         return str(ip_address(network.ipv4 or network.ipv6)) if network is not None and (network.ipv4 or network.ipv6) else ""
 
     def _open_in(self, network: str, ports: Iterable[Port]) -> None:
@@ -134,16 +138,16 @@ class ContainerEndpoints:
         return ""
 
 
-def _holder(container: Container, around: Surroundings) -> Container:
+def _network_owner(container: Container, surroundings: Surroundings) -> Container:
     """Returns the container that has the addresses and publishes the ports."""
-    if not container.holder_id:
+    if not container.network_owner_id:
         return container
-    if around.holder is None:
+    if surroundings.holder is None:
         raise BadRequest("the container whose network it uses has ended: start that container, then recreate this one")
-    started, other = container.state.started_at, around.holder.state.started_at
-    if started and other and other.timestamp() > started.timestamp() and around.holder.host_config.network_mode != "host":
-        raise BadRequest(f"it has lost its network in a restart of {around.holder.name.removeprefix('/')}: restart it too")
-    return around.holder
+    started, other = container.state.started_at, surroundings.holder.state.started_at
+    if started and other and other.timestamp() > started.timestamp() and surroundings.holder.host_config.network_mode != "host":
+        raise BadRequest(f"it has lost its network in a restart of {surroundings.holder.name.removeprefix('/')}: restart it too")
+    return surroundings.holder
 
 
 def _ports(keys: Iterable[str]) -> set[Port]:
@@ -153,6 +157,6 @@ def _ports(keys: Iterable[str]) -> set[Port]:
         numbers, _, protocol = key.partition("/")
         first, _, last = numbers.partition("-")
         if first.isdecimal() and (last or first).isdecimal():
-            most = 1 if len(ports) > MAX_INSTANCES else MAX_INSTANCES + 1
-            ports.update((number, protocol or "tcp") for number in range(int(first), int(last or first) + 1)[:most])
+            limit = 1 if len(ports) > MAX_INSTANCES else MAX_INSTANCES + 1
+            ports.update((number, protocol or "tcp") for number in range(int(first), int(last or first) + 1)[:limit])
     return ports

@@ -23,20 +23,20 @@ from rostra.local.sources.feed import Group, stated_check
 
 GUESSED: Final = "name-guessed-in="
 """Prefix of the tag that marks an instance whose name was guessed, for lack of ``SERVICE_NAME``. The Compose project follows it."""
-_ALONE: Final = Surroundings()
+_NO_SURROUNDINGS: Final = Surroundings()
 _SIGNALS: Final = {"HUP": 1, "INT": 2, "QUIT": 3, "KILL": 9, "USR1": 10, "USR2": 12, "TERM": 15, "WINCH": 28, "PWR": 30, "RTMIN+3": 37}
 """Numbers on Linux, where the containers run, whatever the agent's system is."""
 
 _Instance = tuple[Service, list[Check]]
 
 
-def group_of(container: Container, rules: Rules, signals: Collection[str] = (), around: Surroundings = _ALONE) -> Group:
+def group_of(container: Container, rules: Rules, signals: Collection[str] = (), surroundings: Surroundings = _NO_SURROUNDINGS) -> Group:
     """Returns the instances of a container, with a description of any settings that could not be honoured. ``signals`` are those sent to it
     since its start."""
     name = f"container {container.name.removeprefix('/')}"
-    mapping = _Mapping(container, rules, around)
+    mapping = _Mapping(container, rules, surroundings)
     try:
-        instances = mapping.instances() if mapping.is_taken() else []
+        instances = mapping.instances() if mapping.should_register() else []
     except BadRequest as error:
         return Group(name, problem=str(error))
     except ValueError:
@@ -49,22 +49,22 @@ def group_of(container: Container, rules: Rules, signals: Collection[str] = (), 
 class _Mapping:
     """The steps from one container to its instances. Each may add to ``problems``."""
 
-    def __init__(self, container: Container, rules: Rules, around: Surroundings) -> None:
+    def __init__(self, container: Container, rules: Rules, surroundings: Surroundings) -> None:
         self.problems: list[str] = []
         self._container = container
         self._rules = rules
-        self._around = around
+        self._surroundings = surroundings
         self._settings = Settings(container.config, rules.meta_variables)
         self._routes = Routes(container.config)
-        holder = around.holder or container
-        self._is_published = any((holder.network_settings.ports or {}).values()) or holder.host_config.network_mode == "host"
+        network_owner = surroundings.holder or container
+        self._is_published = any((network_owner.network_settings.ports or {}).values()) or network_owner.host_config.network_mode == "host"
         self._wants_all_ports = self._settings.has_name or (rules.takes_all and self._is_published)
         image = container.config.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
         self._guess = container.from_compose("service") or image
         self._name = self._settings.get(0, "NAME") or self._guess
         self._id = f"{rules.node}:{container.name.removeprefix('/')}"
 
-    def is_taken(self) -> bool:
+    def should_register(self) -> bool:
         is_one_off = self._container.from_compose("oneoff").lower() == "true"
         if self._container.state.status not in ALIVE or is_one_off or self._settings.get(0, "IGNORE"):
             return False
@@ -86,16 +86,16 @@ class _Mapping:
         if routes.is_undecided:  # these labels may add ports, but take none away
             endpoints.open |= self._endpoints(()).open
         routed = routes.choose_ports(endpoints.lowest, endpoints.open.keys() | endpoints.unreachable.keys())
-        self._note_closed(endpoints, routed)
-        found = self._of_ports(endpoints, routed)
+        self._report_closed_ports(endpoints, routed)
+        found = self._instances_by_port(endpoints, routed)
         if not endpoints.is_in_network:
-            routes.note_short_hosts()
+            routes.report_short_hosts()
         served = {port: each.name for port, (each, _) in found.items()}
         tags = routes.tags(served, self._endpoints(routes.labelled | routes.check_ports).open | endpoints.open)
         instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
         if None in tags:
             instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
-        self.problems += [*routes.problems, *settings.without_effect(found.keys()), *settings.overlooked_heartbeats(found.keys())]
+        self.problems += [*routes.problems, *settings.without_effect(found.keys()), *settings.unexpected_ttl_checks(found.keys())]
         return instances
 
     def _names(self) -> Names:
@@ -105,9 +105,9 @@ class _Mapping:
         return Names(chosen or self._guess, in_docker, is_chosen=bool(chosen), has_tagged_routes=self._settings.has_routes)
 
     def _endpoints(self, routed: Collection[Port]) -> ContainerEndpoints:
-        return ContainerEndpoints(self._container, self._around, self._rules, routed, self._settings.ports)
+        return ContainerEndpoints(self._container, self._surroundings, self._rules, routed, self._settings.ports)
 
-    def _note_closed(self, endpoints: ContainerEndpoints, routed: set[Port]) -> None:
+    def _report_closed_ports(self, endpoints: ContainerEndpoints, routed: set[Port]) -> None:
         """Adds problems for ports that clients cannot reach. A closed port is assumed to be intended, unless a label needs it or no other
         port is open."""
         settings = self._settings
@@ -120,7 +120,7 @@ class _Mapping:
         if settings.has_name and is_expected and not endpoints.open and not self.problems:
             self.problems.append(endpoints.why_closed())
 
-    def _of_ports(self, endpoints: ContainerEndpoints, routed: set[Port]) -> dict[Port, _Instance]:
+    def _instances_by_port(self, endpoints: ContainerEndpoints, routed: set[Port]) -> dict[Port, _Instance]:
         """Chooses the ports to register, and returns the instance for each."""
         counted = (self._endpoints(()) if self._routes.is_undecided else endpoints).counted
         if not self._wants_all_ports:
@@ -130,7 +130,9 @@ class _Mapping:
         ports = set(endpoints.open) if self._wants_all_ports else (counted | routed | named) & endpoints.open.keys()
         found: dict[Port, _Instance] = {}
         # The first port gets a shared SERVICE_ID. A port that does not change the others' names must not take their ID either.
-        for port in sorted(self._kept(ports, routed | named), key=lambda port: (port not in counted, port in endpoints.unreachable)):
+        for port in sorted(
+            self._selected_ports(ports, routed | named), key=lambda port: (port not in counted, port in endpoints.unreachable)
+        ):
             has_suffix = len(counted if port in counted else counted | ports) > 1
             try:
                 found[port] = self._instance(port, endpoints.open[port], {each.id for each, _ in found.values()}, has_suffix=has_suffix)
@@ -138,14 +140,14 @@ class _Mapping:
                 self.problems.append(str(error))
         return dict(sorted(found.items()))
 
-    def _kept(self, ports: set[Port], named: set[Port]) -> list[Port]:
-        kept = sorted(port for port in ports if not self._settings.get(port[0], "IGNORE"))
-        if len(kept) > MAX_INSTANCES:
+    def _selected_ports(self, ports: set[Port], named: set[Port]) -> list[Port]:
+        selected = sorted(port for port in ports if not self._settings.get(port[0], "IGNORE"))
+        if len(selected) > MAX_INSTANCES:
             self.problems.append(f"it has more than {MAX_INSTANCES} ports, so ranges are left out, except for ports that a label names")
-            kept = [port for port in kept if port in named or not {(port[0] - 1, port[1]), (port[0] + 1, port[1])} & ports]
-        return kept[:MAX_INSTANCES]
+            selected = [port for port in selected if port in named or not {(port[0] - 1, port[1]), (port[0] + 1, port[1])} & ports]
+        return selected[:MAX_INSTANCES]
 
-    def _instance(self, port: Port, endpoint: tuple[str, int], taken: Collection[str], *, has_suffix: bool) -> _Instance:
+    def _instance(self, port: Port, endpoint: tuple[str, int], used_ids: Collection[str], *, has_suffix: bool) -> _Instance:
         settings, project = self._settings, self._container.project
         number, protocol = port
         other = [] if protocol == "tcp" else [protocol]
@@ -153,7 +155,7 @@ class _Mapping:
         if has_suffix and not settings.only_for(number, "NAME"):
             name += f"-{number}"
         service_id = settings.get(number, "ID")
-        if not service_id or service_id in taken:
+        if not service_id or service_id in used_ids:
             service_id = ":".join([service_id or self._id, str(number), *other])
         tags, meta = [*settings.tags(number), *other], settings.meta(number)
         if project:
@@ -172,7 +174,7 @@ def _health(container: Container, signals: Collection[str]) -> tuple[HealthStatu
     health = state.health.status if state.health is not None else ""
     if state.status != "running":
         return HealthStatus.CRITICAL, f"The container is {state.status}."
-    if {_number(container.config.stop_signal or "TERM"), _number("KILL")} & set(map(_number, signals)):
+    if {_signal_number(container.config.stop_signal or "TERM"), _signal_number("KILL")} & set(map(_signal_number, signals)):
         return HealthStatus.CRITICAL, "The container is stopping."
     if health in ("", "none"):
         return HealthStatus.PASSING, "The container is running."
@@ -181,6 +183,6 @@ def _health(container: Container, signals: Collection[str]) -> tuple[HealthStatu
     return HealthStatus.CRITICAL, f"The container is {'starting' if health == 'starting' else 'unhealthy'}."
 
 
-def _number(signal: str) -> str:
+def _signal_number(signal: str) -> str:
     name = signal.upper().removeprefix("SIG")
     return str(_SIGNALS.get(name, name))

@@ -38,7 +38,7 @@ _OPTIONS: Final = {
 """The checks on which each option has an effect."""
 _KNOWN: Final = frozenset({"NAME", "ID", "TAGS", "IGNORE", "CHECK_TTL", "CHECK_DEREGISTER_AFTER", *_PROBES, *_OPTIONS, *_SCRIPTS})
 _SETTING: Final = re.compile(r"SERVICE_(?:([0-9]{1,5})_)?(.+)", re.DOTALL)
-_OF_REGISTRATOR: Final = re.compile(r"SERVICE_(TAGS$|CHECK_|[0-9]+_)")
+_REGISTRATOR_ONLY: Final = re.compile(r"SERVICE_(TAGS$|CHECK_|[0-9]+_)")
 """Variables that no image sets for its own use."""
 _SECRET: Final = re.compile(r"PASS|PWD|SECRET|TOKEN|KEY|CREDENTIAL")
 """Variable names that suggest a secret. No message advises publishing such a variable."""
@@ -62,7 +62,7 @@ class Settings:
         """Unknown variables that look like settings. Their values may be secrets."""
         self._labelled: set[tuple[int, str]] = set()
         """The settings that are labels."""
-        uses_variables = any(map(_OF_REGISTRATOR.match, variables))
+        uses_variables = any(map(_REGISTRATOR_ONLY.match, variables))
         for given in (variables, labels):
             for key, value in given.items():
                 if found := _SETTING.fullmatch(key):
@@ -105,7 +105,7 @@ class Settings:
             elif name in _OPTIONS and not any(self._is_set(number, check) for number, _ in concerned for check in _OPTIONS[name]):
                 yield f"{_key(port, name)} has no effect without {' or '.join(sorted(_OPTIONS[name]))}"
 
-    def overlooked_heartbeats(self, served: Collection[Port]) -> Iterator[str]:
+    def unexpected_ttl_checks(self, served: Collection[Port]) -> Iterator[str]:
         """Yields a warning if a variable sets a TTL check while a label sets another check. The variable probably comes from the image, and
         the check would get no heartbeat."""
         for port, _ in served:
@@ -149,9 +149,9 @@ class Settings:
         for scheme in ("http", "https"):
             if path := self.get(port, name := f"CHECK_{scheme.upper()}"):
                 if not path.startswith("/"):
-                    raise self._wrong(port, name, "expected a path that begins with /")
+                    raise self._invalid(port, name, "expected a path that begins with /")
                 if not re.fullmatch(r"[A-Za-z]*", method := self.get(port, f"{name}_METHOD")):
-                    raise self._wrong(port, f"{name}_METHOD", "expected a method such as HEAD")
+                    raise self._invalid(port, f"{name}_METHOD", "expected a method such as HEAD")
                 found.append(replace(run, http=f"{scheme}://{target}{path}", method=method, disable_redirects=True))
         if self._is_set(port, "CHECK_TCP"):
             found.append(replace(run, tcp=target))
@@ -163,7 +163,7 @@ class Settings:
             found.append(CheckDefinition(ttl_s=ttl_s))
         status = self.get(port, "CHECK_INITIAL_STATUS") or "critical"
         if status not in ("passing", "warning", "critical"):
-            raise self._wrong(port, "CHECK_INITIAL_STATUS", "expected passing, warning or critical")
+            raise self._invalid(port, "CHECK_INITIAL_STATUS", "expected passing, warning or critical")
         return [Check("", "", "", status=HealthStatus(status), definition=each) for each in found]
 
     def _seconds(self, port: int, name: str) -> float:
@@ -172,9 +172,9 @@ class Settings:
         try:
             seconds = parse_duration(text)
         except ValueError as error:
-            raise self._wrong(port, name, str(error)) from None
+            raise self._invalid(port, name, str(error)) from None
         if seconds <= 0:
-            raise self._wrong(port, name, "expected a duration above 0")
+            raise self._invalid(port, name, "expected a duration above 0")
         return seconds
 
     def _is_set(self, port: int, name: str) -> bool:
@@ -189,7 +189,7 @@ class Settings:
             if name.startswith("CHECK_") and name not in _KNOWN:  # as metadata, it would leave the instance without its check
                 raise BadRequest(f"{_key(each, name)} is no known setting of a check")
 
-    def _wrong(self, port: int, name: str, reason: str) -> BadRequest:
+    def _invalid(self, port: int, name: str, reason: str) -> BadRequest:
         return BadRequest(f"{_key(*self._effective_setting(port, name))}: {reason}")
 
 

@@ -31,7 +31,7 @@ def label_name(name: str) -> str:
     return name.removesuffix(RENAMED if name.endswith(RENAMED) else SHARED)
 
 
-class Census:
+class TraefikIndex:
     """An index of the Traefik settings in the tags of some instances. Routers and services are written like ``http.routers.web``.
 
     ``get`` takes one of these subjects, where NAME is a service's name in the catalog:
@@ -50,28 +50,28 @@ class Census:
         for tag in tags:
             key, _, value = tag.partition("=")
             if tag.startswith(GUESSED):
-                self._note(value, "projects", name)
+                self._record(value, "projects", name)
             elif found := LABEL.fullmatch(key):
                 protocol, kind, field = found[1].lower(), found[2].lower(), found[4].lower()
                 router = f"{protocol}.routers.{label_name(found[3])}"
                 value = value.replace("@docker", "").replace("@consulcatalog", "")
                 if kind == "services":
-                    self._note(name, "owners", f"{protocol}.services.{found[3]}")
+                    self._record(name, "owners", f"{protocol}.services.{found[3]}")
                 elif kind == "routers" and field == "service":
-                    self._note(value, "targets", name)
-                    self._note(value, "targets", name, router)
+                    self._record(value, "targets", name)
+                    self._record(value, "targets", name, router)
                 elif kind == "routers":
-                    self._note(f"{router}.{field}={value}", "settings", name)
-                    self._note(f"{field}={value}", "settings", name, router)
+                    self._record(f"{router}.{field}={value}", "settings", name)
+                    self._record(f"{field}={value}", "settings", name, router)
 
-    def update(self, other: Census) -> None:
+    def update(self, other: TraefikIndex) -> None:
         for subject, values in other._facts.items():
             self._facts.setdefault(subject, set()).update(values)
 
     def get(self, *subject: str) -> set[str]:
         return self._facts.get(subject, set())
 
-    def _note(self, value: str, *subject: str) -> None:
+    def _record(self, value: str, *subject: str) -> None:
         self._facts.setdefault(subject, set()).add(value)
 
 
@@ -84,12 +84,12 @@ class _Pool(NamedTuple):
     router: str = ""
 
 
-class Member:
+class PoolMember:
     """The pools that one container may join. Its tags are parsed only once, because each event of the engine causes a pass over all
     containers."""
 
     def __init__(self, config: Config, group: Group) -> None:
-        self.census = Census()
+        self.census = TraefikIndex()
         self.candidates: list[tuple[str, _Pool]] = []
         """The pools that it may join, each with the instance's name."""
         self._last: tuple[Group, list[_Pool], Group] = group, [], group
@@ -98,35 +98,35 @@ class Member:
                 self.census.add(service.name, service.tags)
                 self.candidates += [(normal_name(service.name).lower(), pool) for pool in _candidates(service, config)]
 
-    def pooled(self, group: Group, around: Sequence[Census]) -> Group:
+    def with_joined_pools(self, group: Group, others: Sequence[TraefikIndex]) -> Group:
         """Returns the container's instances with the tags of the pools that it joins. Reuses the last result if nothing has changed."""
-        pools = [pool for name, pool in self.candidates if self._joins(name, pool, around)]
+        pools = [pool for name, pool in self.candidates if self._joins(name, pool, others)]
         if self._last[:2] != (group, pools):
             services = [(_joined(service, pools), checks) for service, checks in group.services]
             self._last = group, pools, Group(group.name, services, group.problem)
         return self._last[2]
 
-    def _joins(self, name: str, pool: _Pool, around: Sequence[Census]) -> bool:
+    def _joins(self, name: str, pool: _Pool, others: Sequence[TraefikIndex]) -> bool:
         """Whether the container joins this pool, given the settings of the other containers."""
 
         def agree(*subject: str) -> bool:
-            return all(each.get(*subject) <= self.census.get(*subject) for each in around)
+            return all(each.get(*subject) <= self.census.get(*subject) for each in others)
 
         if pool.router:
             return agree("settings", name, pool.router) and not agree("targets", name, pool.router)
         item = f"{pool.implied.rpartition('.')[0]}.{pool.name}"
-        if any(each.get("owners", item) - {name} or pool.name in each.get("targets", name) for each in around):
+        if any(each.get("owners", item) - {name} or pool.name in each.get("targets", name) for each in others):
             return False
         return agree("settings", name) and (bool(self.census.get("settings", name)) or agree("projects", name))
 
 
-def with_pools(groups: Mapping[str, Group], members: Mapping[str, Member], catalog: Census) -> dict[str, Group]:
+def with_pools(groups: Mapping[str, Group], members: Mapping[str, PoolMember], catalog: TraefikIndex) -> dict[str, Group]:
     """Returns the groups that can have further services, by container. This machine's containers count before the catalog has them."""
     concerned = {key: member for key, member in members.items() if member.candidates}
-    here = Census()
+    local = TraefikIndex()
     for member in members.values() if concerned else ():
-        here.update(member.census)
-    return {key: member.pooled(groups[key], (here, catalog)) for key, member in concerned.items()}
+        local.update(member.census)
+    return {key: member.with_joined_pools(groups[key], (local, catalog)) for key, member in concerned.items()}
 
 
 def _candidates(service: Service, config: Config) -> Iterator[_Pool]:

@@ -44,18 +44,18 @@ def without_ports_of_machine(group: Group, address: str, owner: Container, *, sh
     """
     bindings = owner.network_settings.ports or {}
     outer_ports = {each.host_port for inner, bound in bindings.items() for each in bound or () if each.host_port != inner.partition("/")[0]}
-    kept = [
+    reachable = [
         (service, checks)
         for service, checks in group.services
         if service.address != address or (shares_network and str(service.port) not in outer_ports)
     ]
-    if len(kept) == len(group.services):
+    if len(reachable) == len(group.services):
         return group
     problem = (
         f"the agent needs network_mode: host, or containers.network. Its address {address} is not the machine's, "
         f"but that of the container {owner.name.removeprefix('/')}"
     )
-    return replace(group, services=kept, problem=problem)
+    return replace(group, services=reachable, problem=problem)
 
 
 async def closed_instances(groups: Iterable[Group], node_address: str) -> set[str]:
@@ -77,14 +77,14 @@ async def closed_instances(groups: Iterable[Group], node_address: str) -> set[st
 def with_closed(group: Group, closed: Collection[str]) -> Group:
     """Makes the instances with these IDs critical."""
 
-    def turned(service: Service, check: Check) -> Check:
+    def updated(service: Service, check: Check) -> Check:
         if service.id not in closed or check.type != STATED:
             return check
         return replace(check, status=HealthStatus.CRITICAL, output="The container engine does not answer, and the port is closed.")
 
     if not any(service.id in closed for service, _ in group.services):
         return group
-    return replace(group, services=[(service, [turned(service, check) for check in checks]) for service, checks in group.services])
+    return replace(group, services=[(service, [updated(service, check) for check in checks]) for service, checks in group.services])
 
 
 def _transports(service: Service) -> tuple[str, ...]:

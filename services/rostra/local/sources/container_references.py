@@ -42,7 +42,7 @@ def needed_by(container: Container, group: Group) -> set[str]:
     return written & {item for key, _, value in tags for item in references(key, value, "consulcatalog")} - defined_by(group)
 
 
-def left_to_docker(group: Group, items: Collection[str]) -> Group:
+def restore_docker_references(group: Group, items: Collection[str]) -> Group:
     """Returns the group with the references to these items changed back to ``@docker``, and with a problem that says so."""
 
     def as_written(tag: str) -> str:

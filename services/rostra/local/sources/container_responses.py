@@ -65,7 +65,7 @@ class Container(_EngineResponse, frozen=True):
     image: str = ""
 
     @property
-    def holder_id(self) -> str:
+    def network_owner_id(self) -> str:
         """The container whose network this one uses, as in a pod or with ``network_mode: service:…``; empty: none."""
         kind, _, other = self.host_config.network_mode.partition(":")
         return other if kind == "container" else ""

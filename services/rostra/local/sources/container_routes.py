@@ -33,7 +33,7 @@ _URL: Final = "loadbalancer.server.url"
 _CHECK: Final = "loadbalancer.healthcheck."
 _CHECK_PORT: Final = f"{_CHECK}port"
 REFERENCE: Final = re.compile(r"(.+\.)?(middlewares|service|fallback|services\[\d+\]\.name|mirrors\[\d+\]\.name)(\[\d+\])?")
-_OF_DOCKER: Final = re.compile(r"@docker(?=\s*(,|$))")
+_DOCKER_SUFFIX: Final = re.compile(r"@docker(?=\s*(,|$))")
 _SHORT_HOST: Final = re.compile(r"\w+://(?!localhost(?![\w-]))([\w-]+)(:\d+)?([/?][^@]*)?")
 _NO_ROUTER: Final = ("traefik.http.routers.rostra-none.rule=Host(`none.invalid`)", "traefik.http.routers.rostra-none.service=noop@internal")
 
@@ -90,7 +90,7 @@ class _Item(Struct):
 
     def tags(self) -> Iterator[str]:
         for field, (spelling, value) in self.fields.items():
-            yield f"{self.key(spelling)}={_OF_DOCKER.sub('@consulcatalog', value) if REFERENCE.fullmatch(field) else value}"
+            yield f"{self.key(spelling)}={_DOCKER_SUFFIX.sub('@consulcatalog', value) if REFERENCE.fullmatch(field) else value}"
 
 
 class Routes:
@@ -160,9 +160,9 @@ class Routes:
     def serves_nothing(self) -> bool:
         """Whether the labels lead only to other providers, like those of Traefik's dashboard. Then the container's port is a dummy."""
         targets = [value for each in self._items for field, (_, value) in each.fields.items() if field.endswith("service")]
-        return bool(targets) and all("@" in _local(each) for each in targets)
+        return bool(targets) and all("@" in _without_provider(each) for each in targets)
 
-    def note_short_hosts(self) -> None:
+    def report_short_hosts(self) -> None:
         """Adds a problem for each URL with an unqualified host name. Call it unless Traefik is known to be in the container's network."""
         for item in self._items:
             for field in (_URL, "forwardauth.address"):
@@ -178,25 +178,25 @@ class Routes:
             ports = sorted(served, key=lambda port: (port[1] != "tcp", port))
             if ports and self.is_enabled and not self._names.has_tagged_routes:
                 name = normal_name(served[ports[0]])
-                self._note_default_rule(name, router=name)
+                self._report_default_rule(name, router=name)
             tags = sorted([*self._others, *(tag for each in self._items for tag in each.tags())])
             return dict.fromkeys(ports[:1] if self.is_enabled else ports, tags)
         services = {(each.protocol, each.name): each for each in self._all("services")}
-        shares: dict[Port | None, list[_Item]] = {}
-        loose = []
+        items_by_port: dict[Port | None, list[_Item]] = {}
+        without_port = []
         for item in self._items:
-            service = services.get((item.protocol, _local(item.get("service")))) if item.kind == "routers" else item
+            service = services.get((item.protocol, _without_provider(item.get("service")))) if item.kind == "routers" else item
             if service is None or service.port is None:
-                loose.append(item)
+                without_port.append(item)
             elif service.port in served:
-                shares.setdefault(service.port, []).append(item)
+                items_by_port.setdefault(service.port, []).append(item)
                 if item is service:
                     self._publish(service, service.port, endpoints)
-        for protocol in sorted({each.protocol for each in loose}):
-            carriers = [port for port, items in shares.items() if any(each.protocol == protocol for each in items)]
+        for protocol in sorted({each.protocol for each in without_port}):
+            carriers = [port for port, items in items_by_port.items() if any(each.protocol == protocol for each in items)]
             for port in carriers or [None]:
-                shares.setdefault(port, []).extend(each for each in loose if each.protocol == protocol)
-        return {port: sorted(self._tags_of(items, served[port] if port else "")) for port, items in shares.items()}
+                items_by_port.setdefault(port, []).extend(each for each in without_port if each.protocol == protocol)
+        return {port: sorted(self._tags_of(items, served[port] if port else "")) for port, items in items_by_port.items()}
 
     def _tags_of(self, items: Collection[_Item], name: str) -> Iterator[str]:
         """Yields the tags of one instance. ``name`` is its service name, or empty for the extra instance without a port."""
@@ -209,14 +209,14 @@ class Routes:
         yield from _placeholders(items)
         for item in items:
             if (item.protocol, item.kind) == ("http", "routers") and not item.get("rule"):
-                self._note_default_rule(name, router=item.name.removesuffix(RENAMED))
+                self._report_default_rule(name, router=item.name.removesuffix(RENAMED))
         if names.is_chosen and (implied := [each for each in items if each.is_implied]):
             yield BY_NAME
             for service in implied:
                 if name not in (service.name, names.in_docker):
                     yield from replace(service, name=name).tags()
 
-    def _note_default_rule(self, name: str, router: str) -> None:
+    def _report_default_rule(self, name: str, router: str) -> None:
         if name != self._names.in_docker:
             difference = f"its default rule has the name {name or 'in the catalog'}, not {self._names.in_docker}"
             self.problems.append(f"{difference}: set traefik.http.routers.{router}.rule")
@@ -239,8 +239,9 @@ class Routes:
             routers = [_Item(protocol, "routers", own_name if names.is_chosen else names.in_docker)]
             self._items += routers
         for router in routers:
-            is_translated = any(_OF_DOCKER.search(value) for field, (_, value) in router.fields.items() if REFERENCE.fullmatch(field))
-            if is_implied and is_relinked and _local(router.get("service")) == own_name:  # only the catalog provider has that service
+            is_translated = any(_DOCKER_SUFFIX.search(value) for field, (_, value) in router.fields.items() if REFERENCE.fullmatch(field))
+            # only the catalog provider has that service
+            if is_implied and is_relinked and _without_provider(router.get("service")) == own_name:
                 if not names.is_chosen:
                     self.problems.append(f"it has no label for the service {own_name}: remove {router.key('service')}")
             elif router.get("service"):
@@ -283,7 +284,7 @@ def normal_name(name: str) -> str:
     return "-".join(re.findall(r"[^\W_]+", name))
 
 
-def _local(reference: str) -> str:
+def _without_provider(reference: str) -> str:
     return reference.removesuffix("@docker").removesuffix("@consulcatalog")
 
 

@@ -16,32 +16,32 @@ from rostra.local.sources.container_routes import Routes
 Response = TypeVar("Response")
 
 MAX_BYTES: Final = 1 << 20
-MAX_HOLDERS: Final = 4
+MAX_NETWORK_CHAIN: Final = 4
 """Longest chain of containers of which each uses the network of the next."""
 
 
 async def surroundings_of(container: Container, engine: DockerEngine) -> Surroundings:
     """Returns these facts about a container; most containers need no request. Raises the errors of ``DockerEngine``, and ``ValueError`` or
     ``DecodeError`` for an invalid response."""
-    holder = container
-    for _ in range(MAX_HOLDERS):
-        if holder.holder_id:
-            found = await _get(engine, f"/containers/{quote(holder.holder_id, safe='')}/json", Container)
+    network_owner = container
+    for _ in range(MAX_NETWORK_CHAIN):
+        if network_owner.network_owner_id:
+            found = await _get(engine, f"/containers/{quote(network_owner.network_owner_id, safe='')}/json", Container)
             if found is None or found.state.status not in ALIVE:
                 return Surroundings()
-            holder = found
+            network_owner = found
     image = details = None
-    if container.holder_id and not container.config.exposed_ports:  # Podman reports none here
+    if container.network_owner_id and not container.config.exposed_ports:  # Podman reports none here
         image = await _get(engine, f"/images/{quote(container.image, safe=':')}/json", Image)
-    networks = holder.network_settings.networks or {}
-    name = Routes(holder.config).network or Routes(container.config).network
+    networks = network_owner.network_settings.networks or {}
+    name = Routes(network_owner.config).network or Routes(container.config).network
     if name and name not in networks:  # Compose puts the project before the name, and labels often lack it
-        name = f"{holder.project}_{name}"
+        name = f"{network_owner.project}_{name}"
     if name in networks:  # the list, because the inspection of a network has all its containers
         listed = await _get(engine, "/networks?filters=" + quote(msgspec.json.encode({"name": [name]})), list[NetworkDetails])
         details = next((each for each in listed or () if each.name == name), None)
     return Surroundings(
-        holder=None if holder is container else holder,
+        holder=None if network_owner is container else network_owner,
         image_ports=tuple(image.config.exposed_ports or ()) if image and image.config else (),
         network=name,
         driver=details.driver if details else "",

@@ -27,17 +27,17 @@ from rostra.local.records import STATED
 from rostra.local.sources.container_clashes import Clashes
 from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.container_instances import group_of
-from rostra.local.sources.container_pools import Member, with_pools
+from rostra.local.sources.container_pools import PoolMember, with_pools
 from rostra.local.sources.container_reach import closed_instances, has_address, with_closed, without_ports_of_machine
-from rostra.local.sources.container_references import defined_by, left_to_docker, needed_by
+from rostra.local.sources.container_references import defined_by, needed_by, restore_docker_references
 from rostra.local.sources.container_responses import ALIVE, Container, Event, Surroundings
 from rostra.local.sources.container_surroundings import surroundings_of
 from rostra.local.sources.feed import Group, Receiver, with_unknown_status
 
-LIST_S: Final = 30.0
+LIST_INTERVAL_S: Final = 30.0
 """Interval of the lists, and the time that the engine has for one."""
-INSPECT_S: Final = 10.0
-AGAIN_S: Final = 1.0
+INSPECT_TIMEOUT_S: Final = 10.0
+REINSPECT_S: Final = 1.0
 """A container is inspected a second time, this long after an event: Podman announces a new health before it has stored it."""
 SUBSCRIBE_S: Final = 0.25
 """Time for the engine to start the stream of events before the first list. Podman does not confirm it before its first event."""
@@ -69,11 +69,11 @@ class Containers:
         self._rules = rules
 
     async def run(self, receiver: Receiver) -> None:
-        known = _Known(self._rules.address, receiver, self._clashes)
+        known = _ContainerCache(self._rules.address, receiver, self._clashes)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(known.probe_in_silence(), name="containers: ports")
             if self._clashes is not None:
-                tasks.create_task(self._clashes.run(known.wanted, known.redefine), name="containers: clashes")
+                tasks.create_task(self._clashes.run(known.current_groups, known.on_catalog_changed), name="containers: clashes")
             while True:
                 try:
                     await _Connection(self._engine, self._rules, known).run()
@@ -82,7 +82,7 @@ class Containers:
                 await asyncio.sleep(RECONNECT_S)
 
 
-class _Known:
+class _ContainerCache:
     """The last known state of all containers, kept across connections. It delivers their instances to the receiver."""
 
     def __init__(self, node_address: str, receiver: Receiver, clashes: Clashes | None) -> None:
@@ -98,33 +98,33 @@ class _Known:
         """Traefik's items that a container expects from others, by its ID."""
         self._defined: dict[str, set[str]] = {}
         """Traefik's items that a container defines, by its ID. They count before the catalog has them."""
-        self._members: dict[str, Member] = {}
+        self._members: dict[str, PoolMember] = {}
         """The containers with instances, by ID."""
-        self._left: dict[str, tuple[Group, set[str], Group]] = {}
-        """The last arguments and result of ``left_to_docker``, by ID. Each event delivers all groups."""
-        self._owner: tuple[str, Container] | None = None
+        self._restored_references: dict[str, tuple[Group, set[str], Group]] = {}
+        """The last arguments and result of ``restore_docker_references``, by ID. Each event delivers all groups."""
+        self._address_owner: tuple[str, Container] | None = None
         """The container that has the node's address, with its ID. Then the agent runs in a container, without the host's network."""
         self._is_silent = asyncio.Event()
         self._closed: set[str] = set()
         """IDs of the instances whose port was closed at the last probe since the engine fell silent."""
 
-    def keep(self, container_id: str, container: Container, around: Surroundings) -> None:
+    def store_inspection(self, container_id: str, container: Container, surroundings: Surroundings) -> None:
         self.containers[container_id] = container
-        self.surroundings[container_id] = around
+        self.surroundings[container_id] = surroundings
         if has_address(container, self._node_address):
-            self._owner = container_id, container
+            self._address_owner = container_id, container
 
     def put(self, container_id: str, group: Group | None) -> None:
         """Stores the group as the last one: if two have one name for a moment, the later one counts. None means that the container has
         exited."""
-        for table in (self.groups, self._needed, self._defined, self._left, self._members):
+        for table in (self.groups, self._needed, self._defined, self._restored_references, self._members):
             table.pop(container_id, None)
         if group is None:
             return
         self.groups[container_id] = group
         self._defined[container_id] = defined_by(group)
         if group.services:
-            self._members[container_id] = Member(self.containers[container_id].config, group)
+            self._members[container_id] = PoolMember(self.containers[container_id].config, group)
         if group.services and (needed := needed_by(self.containers[container_id], group)):
             self._needed[container_id] = needed
 
@@ -133,21 +133,21 @@ class _Known:
         if self._clashes is not None and any(key.startswith("traefik.") for key in container.config.labels or ()):
             await self._clashes.refresh()
 
-    def redefine(self) -> None:
+    def on_catalog_changed(self) -> None:
         if self._needed or any(each.candidates for each in self._members.values()):
             self.amend()
 
-    def guests_of(self, container_id: str) -> list[str]:
+    def sharing_network_of(self, container_id: str) -> list[str]:
         """Returns the containers that use the network of this one. They refer to it by name or by ID, whichever Docker was given."""
-        holder = self.containers.get(container_id)
-        name = holder.name.removeprefix("/") if holder is not None else ""
-        guests = ((key, each.holder_id) for key, each in self.containers.items() if each.holder_id)
-        return [key for key, wanted in guests if wanted == name or container_id.startswith(wanted)]
+        container = self.containers.get(container_id)
+        name = container.name.removeprefix("/") if container is not None else ""
+        sharers = ((key, each.network_owner_id) for key, each in self.containers.items() if each.network_owner_id)
+        return [key for key, current_groups in sharers if current_groups == name or container_id.startswith(current_groups)]
 
     def deliver(self) -> None:
         self._is_silent.clear()
         self._closed.clear()
-        self._receiver.deliver(self.wanted())
+        self._receiver.deliver(self.current_groups())
 
     def fail(self, error: Exception) -> None:
         why = "timed out" if isinstance(error, TimeoutError) else reason(error)
@@ -155,7 +155,7 @@ class _Known:
         self._is_silent.set()
 
     def amend(self) -> None:
-        self._receiver.amend(with_closed(group, self._closed) for group in self.wanted())
+        self._receiver.amend(with_closed(group, self._closed) for group in self.current_groups())
 
     async def probe_in_silence(self) -> None:
         """Probes the instances' ports while the engine is silent, because a crashed engine reports no exits. Runs until it is cancelled."""
@@ -164,28 +164,28 @@ class _Known:
             await asyncio.sleep(PROBE_S)
             if not self._is_silent.is_set():
                 continue
-            closed = await closed_instances(self.wanted(), self._node_address)
+            closed = await closed_instances(self.current_groups(), self._node_address)
             if self._is_silent.is_set():
                 self._closed = closed
                 self.amend()
 
-    def wanted(self) -> list[Group]:
+    def current_groups(self) -> list[Group]:
         groups = {key: self._reachable(key, group) for key, group in self.groups.items() if group.services or group.problem}
         if self._clashes is not None and self._clashes.defined is not None:
             missing = {item for needed in self._needed.values() for item in needed} - self._clashes.defined
             missing.difference_update(*self._defined.values())
             for key, needed in self._needed.items():
                 if items := needed & missing:
-                    if key not in self._left or self._left[key][:2] != (groups[key], items):
-                        self._left[key] = groups[key], items, left_to_docker(groups[key], items)
-                    groups[key] = self._left[key][2]
+                    if key not in self._restored_references or self._restored_references[key][:2] != (groups[key], items):
+                        self._restored_references[key] = groups[key], items, restore_docker_references(groups[key], items)
+                    groups[key] = self._restored_references[key][2]
             groups |= with_pools(groups, self._members, self._clashes.census)
         return list(groups.values())
 
     def _reachable(self, container_id: str, group: Group) -> Group:
-        if self._owner is None or not group.services:
+        if self._address_owner is None or not group.services:
             return group
-        owner_id, owner = self._owner
+        owner_id, owner = self._address_owner
         shares_network = container_id == owner_id or self.containers[container_id].host_config.network_mode == f"container:{owner_id}"
         return without_ports_of_machine(group, self._node_address, owner, shares_network=shares_network)
 
@@ -193,7 +193,7 @@ class _Known:
 class _Connection:
     """One connection to the engine: reads its events, lists its containers and inspects them. It lasts as long as one stream of events."""
 
-    def __init__(self, engine: DockerEngine, rules: Rules, known: _Known) -> None:
+    def __init__(self, engine: DockerEngine, rules: Rules, known: _ContainerCache) -> None:
         self._engine = engine
         self._rules = rules
         self._known = known
@@ -202,9 +202,9 @@ class _Connection:
         self._has_failed = False
         """A request has failed. From then on, only events count."""
         self._slots = asyncio.Semaphore(MAX_CONCURRENT_INSPECTIONS)
-        self._named: dict[str, asyncio.Event] = {}
+        self._inspections: dict[str, asyncio.Event] = {}
         """The containers that are being inspected. The event is set when an event of the engine names one."""
-        self._unsure = set(known.groups)
+        self._to_reinspect = set(known.groups)
         """The containers to inspect at the next list, because their last inspection has failed, or events may have been lost."""
         self._awaited: set[str] | None = None
         """The containers of the first list that are not inspected yet."""
@@ -225,17 +225,17 @@ class _Connection:
                     self._fail(error)
                     return  # the group waits for the other tasks
                 registered = {key for key, group in self._groups.items() if group.services}  # Podman may send no health events
-                due = (ids ^ self._groups.keys()) | self._unsure | registered
+                due = (ids ^ self._groups.keys()) | self._to_reinspect | registered
                 for container_id in due:
                     self._schedule_inspection(container_id)
                 if self._awaited is None:
                     self._awaited = due
                     self._deliver()
-                await asyncio.sleep(LIST_S)
+                await asyncio.sleep(LIST_INTERVAL_S)
 
     async def _list(self) -> set[str]:
         ids = _Ids()
-        async with asyncio.timeout(LIST_S):
+        async with asyncio.timeout(LIST_INTERVAL_S):
             response = await self._engine.get("/containers/json", ids)
         if response.status != 200 or not response.is_complete or not ids.is_list:
             raise ExchangeError(f"no complete list of containers, with status {response.status}")
@@ -257,10 +257,10 @@ class _Connection:
         raise error
 
     async def _read_events(self) -> None:
-        response = await self._engine.get(_EVENTS, Lines(self._take_event, MAX_RESPONSE_BYTES))
+        response = await self._engine.get(_EVENTS, Lines(self._on_event, MAX_RESPONSE_BYTES))
         raise ExchangeError(f"the stream of events has ended, with status {response.status}")
 
-    def _take_event(self, line: bytes) -> None:
+    def _on_event(self, line: bytes) -> None:
         try:
             event = msgspec.json.decode(line, type=Event)
         except (ValueError, msgspec.DecodeError, RecursionError):  # huge labels make a line too long; the ID comes before them
@@ -276,50 +276,50 @@ class _Connection:
             if container_id in self._known.containers:
                 group = self._group(container_id)
                 if _is_critical(group):  # a harmless signal must not clear the warning of a failed inspection
-                    self._note(container_id, group)
+                    self._update(container_id, group)
         elif event.action in ("die", "start"):
             self._signals.pop(container_id, None)
         if event.action == "die":  # an inspection may wait until the engine has cleaned up
             self._died.add(container_id)
-            self._note(container_id, None)
+            self._update(container_id, None)
         self._schedule_inspection(container_id).set()
 
     def _schedule_inspection(self, container_id: str) -> asyncio.Event:
-        if container_id not in self._named:
-            self._named[container_id] = asyncio.Event()
-            self._tasks.create_task(self._follow(container_id), name="containers: inspection")
-        return self._named[container_id]
+        if container_id not in self._inspections:
+            self._inspections[container_id] = asyncio.Event()
+            self._tasks.create_task(self._inspect_until_stable(container_id), name="containers: inspection")
+        return self._inspections[container_id]
 
     def _inspect_network_sharers(self, container_id: str) -> None:
-        for guest_id in self._known.guests_of(container_id):
-            self._schedule_inspection(guest_id).set()
+        for sharer_id in self._known.sharing_network_of(container_id):
+            self._schedule_inspection(sharer_id).set()
 
-    async def _follow(self, container_id: str) -> None:
-        named = self._named[container_id]
+    async def _inspect_until_stable(self, container_id: str) -> None:
+        event_arrived = self._inspections[container_id]
         while True:
             async with self._slots:
-                was_named = named.is_set()
-                named.clear()
+                had_event = event_arrived.is_set()
+                event_arrived.clear()
                 self._died.discard(container_id)
                 try:
                     group = await self._inspect(container_id)
                 except _FAILURES as error:
                     self._fail(error)
                 else:
-                    self._note(container_id, None if container_id in self._died else group)
-            if not was_named and not named.is_set():
-                del self._named[container_id]
+                    self._update(container_id, None if container_id in self._died else group)
+            if not had_event and not event_arrived.is_set():
+                del self._inspections[container_id]
                 return
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(AGAIN_S):
-                    await named.wait()
+                async with asyncio.timeout(REINSPECT_S):
+                    await event_arrived.wait()
 
     async def _inspect(self, container_id: str) -> Group | None:
         """Inspects a container and returns its instances, or None if it has exited."""
-        self._unsure.discard(container_id)
+        self._to_reinspect.discard(container_id)
         tail = Tail(MAX_RESPONSE_BYTES)
         try:
-            async with asyncio.timeout(INSPECT_S):
+            async with asyncio.timeout(INSPECT_TIMEOUT_S):
                 response = await self._engine.get(f"/containers/{container_id}/json", tail, limit=MAX_RESPONSE_BYTES)
             if response.status == 404:
                 return None
@@ -329,12 +329,12 @@ class _Connection:
                 container = msgspec.json.decode(tail.data, type=Container)
                 if container.state.status not in ALIVE:
                     return None
-                async with asyncio.timeout(INSPECT_S):
-                    around = await surroundings_of(container, self._engine)
+                async with asyncio.timeout(INSPECT_TIMEOUT_S):
+                    surroundings = await surroundings_of(container, self._engine)
                 before = self._known.containers.get(container_id)
                 if before is None or before.config != container.config:
                     await self._known.refresh_catalog_for(container)
-                self._known.keep(container_id, container, around)
+                self._known.store_inspection(container_id, container, surroundings)
                 if container != before:
                     self._inspect_network_sharers(container_id)
                 return self._group(container_id)
@@ -343,7 +343,7 @@ class _Connection:
             why = "timed out"
         except (ValueError, msgspec.DecodeError, RecursionError) as error:
             why = str(error)
-        self._unsure.add(container_id)
+        self._to_reinspect.add(container_id)
         group = with_unknown_status(self._last(container_id), f"The engine cannot inspect the container: {why}.")
         return replace(group, problem=f"the engine cannot inspect it: {why}")
 
@@ -354,9 +354,9 @@ class _Connection:
     def _last(self, container_id: str) -> Group:
         return self._groups.get(container_id) or Group(f"container {container_id[:12]}", is_unread=True)
 
-    def _note(self, container_id: str, group: Group | None) -> None:
-        is_news = group != self._groups.get(container_id)
-        if is_news:
+    def _update(self, container_id: str, group: Group | None) -> None:
+        has_changed = group != self._groups.get(container_id)
+        if has_changed:
             self._known.put(container_id, group)
         if group is None:
             if container_id in self._known.containers:
@@ -365,8 +365,8 @@ class _Connection:
             self._signals.pop(container_id, None)
         if self._awaited and container_id in self._awaited:
             self._awaited.remove(container_id)
-            is_news = True
-        if is_news:
+            has_changed = True
+        if has_changed:
             self._deliver()
 
     def _deliver(self) -> None:

@@ -104,7 +104,7 @@ class Slice(_Object, frozen=True):
     endpoints: tuple[Endpoint, ...] | None = None
     ports: tuple[Port, ...] | None = None
 
-    def of_machine(self, node: str) -> Slice | None:
+    def for_machine(self, node: str) -> Slice | None:
         """Returns the slice with only the endpoints of that machine, or None if it has none.
 
         A slice that the Kubernetes controller did not write is kept empty instead. It shows that its writer has set the label
@@ -236,6 +236,6 @@ def _checked(instance: Service, output: str, *, is_ready: bool) -> tuple[Service
     return instance, [stated_check(f"service:{instance.id}", "kubernetes", status, output)]
 
 
-def _number(text: str, most: int) -> int:
-    """Returns the number in the text if it is from 1 to ``most``, otherwise 0."""
-    return int(text) if re.fullmatch(r"\s*[0-9]{1,5}\s*", text, re.ASCII) and int(text) <= most else 0
+def _number(text: str, maximum: int) -> int:
+    """Returns the number in the text if it is from 1 to ``maximum``, otherwise 0."""
+    return int(text) if re.fullmatch(r"\s*[0-9]{1,5}\s*", text, re.ASCII) and int(text) <= maximum else 0

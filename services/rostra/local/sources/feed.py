@@ -29,7 +29,7 @@ from rostra.local.records import EXTERNAL_SOURCE, STATED, Origin
 
 log = logging.getLogger("rostra.local")
 
-PATIENCE_S: Final = 60.0
+SILENCE_GRACE_S: Final = 60.0
 """For this long, the instances of a source that does not respond stay as they are: its containers can outlive a restart of an engine."""
 RETRY_S: Final = 5.0
 """Interval of new tries while an ID is taken or the disk fails, and pause after a source has failed with an exception."""
@@ -102,31 +102,31 @@ class Feed:
         self._problems: dict[str, str] = {}
         self._blocked: set[str] = set()
         """Names of the groups with an ID that another entry already has."""
-        self._silence = ""
-        self._patient_until = math.inf
+        self._silence_reason = ""
+        self._overdue_at = math.inf
         self._is_awaited = True
-        self._news = asyncio.Event()
+        self._has_work = asyncio.Event()
         driver.state.await_source(source.name)
 
     def deliver(self, groups: Iterable[Group]) -> None:
-        if self._silence:
+        if self._silence_reason:
             log.info("source answers again", extra={"source": self._source.name})
         self._wanted = {group.name: group for group in groups}
-        self._silence, self._patient_until = "", math.inf
-        self._news.set()
+        self._silence_reason, self._overdue_at = "", math.inf
+        self._has_work.set()
 
     def fail(self, reason: str) -> None:
-        before, self._silence = self._silence, printable(reason) or "No reason is known."
+        before, self._silence_reason = self._silence_reason, printable(reason) or "No reason is known."
         if not before:
-            log.warning("source does not answer", extra={"source": self._source.name, "reason": self._silence})
-            self._patient_until = min(self._patient_until, asyncio.get_running_loop().time() + PATIENCE_S)
-        if self._silence != before:
-            self._news.set()
+            log.warning("source does not answer", extra={"source": self._source.name, "reason": self._silence_reason})
+            self._overdue_at = min(self._overdue_at, asyncio.get_running_loop().time() + SILENCE_GRACE_S)
+        if self._silence_reason != before:
+            self._has_work.set()
 
     def amend(self, groups: Iterable[Group]) -> None:
         if self._wanted is not None:
             self._wanted = {group.name: group for group in groups}
-            self._news.set()
+            self._has_work.set()
 
     def resend(self, check_id: str) -> None:
         self._driver.resend_check(check_id)
@@ -136,24 +136,24 @@ class Feed:
         self._blocked |= {
             name for name, group in self._applied.items() if group.services and not self._driver.state.has_origin(self._origin(name))
         }
-        self._news.set()
+        self._has_work.set()
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
         loop = asyncio.get_running_loop()
         if self._wanted is None:
-            self._patient_until = loop.time() + PATIENCE_S
+            self._overdue_at = loop.time() + SILENCE_GRACE_S
         async with asyncio.TaskGroup() as group:
             group.create_task(self._run_source(), name=f"source: {self._source.name}")
             while True:
-                self._news.clear()
-                is_overdue = self._patient_until <= loop.time()
+                self._has_work.clear()
+                is_overdue = self._overdue_at <= loop.time()
                 is_done = await self._catch_up(is_overdue=is_overdue)
                 self._report(is_overdue=is_overdue)
-                deadline = min(math.inf if is_overdue else self._patient_until, math.inf if is_done else loop.time() + RETRY_S)
+                deadline = min(math.inf if is_overdue else self._overdue_at, math.inf if is_done else loop.time() + RETRY_S)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(deadline if deadline < math.inf else None):
-                        await self._news.wait()
+                        await self._has_work.wait()
 
     async def _run_source(self) -> None:
         while True:
@@ -168,7 +168,7 @@ class Feed:
         """Applies what differs from the last list. Returns False if something needs another try."""
         has_list, wanted = self._wanted is not None, self._wanted or {}
         if is_overdue:
-            output = f"The status is not known. {self._silence}"
+            output = f"The status is not known. {self._silence_reason}"
             wanted = {name: with_unknown_status(group, output) for name, group in wanted.items()}
         gone = [Group(name) for name in self._applied if name not in wanted]
         changed = [group for name, group in wanted.items() if (old := self._applied.get(name)) is not group and old != group]
@@ -180,7 +180,7 @@ class Feed:
         # What was stored before the start, such as maintenance mode, may belong to an unread group.
         has_unread = self._is_awaited and any(group.is_unread for group in wanted.values())
         if (is_overdue and not has_list) or (has_unread and is_done):
-            self._driver.note_overdue(self._source.name)
+            self._driver.mark_overdue(self._source.name)
         if self._is_awaited and is_done and has_list and not has_unread:
             with contextlib.suppress(RostraError):
                 await self._driver.stop_awaiting(self._source.name)
@@ -194,13 +194,13 @@ class Feed:
         for some in _slices(groups):
             refusals: dict[str, RostraError] = {}
             try:
-                await self._driver.change_here(partial(self._define, some, refusals))
+                await self._driver.change_locally(partial(self._define, some, refusals))
             except RostraError as error:
                 log.error("change of a source is not applied", extra={"origin": printable(some[0].name), "reason": error})
                 is_done = False
                 continue
             for group in some:
-                self._note(group, refusals.get(group.name))
+                self._record_result(group, refusals.get(group.name))
             await asyncio.sleep(0)
         return is_done
 
@@ -218,7 +218,7 @@ class Feed:
     def _origin(self, name: str) -> Origin:
         return Origin(self._source.name, name)
 
-    def _note(self, group: Group, refusal: RostraError | None) -> None:
+    def _record_result(self, group: Group, refusal: RostraError | None) -> None:
         name, problem = group.name, printable(str(refusal or group.problem))
         if problem and problem != self._problems.get(name):
             log.warning("left out", extra={"source": self._source.name, "origin": printable(name), "reason": problem})
@@ -231,11 +231,11 @@ class Feed:
 
     def _report(self, *, is_overdue: bool) -> None:
         source = self._source.name
-        _UP.labels(source).set(self._wanted is not None and not self._silence)
+        _UP.labels(source).set(self._wanted is not None and not self._silence_reason)
         _GROUPS.labels(source, "registered").set(len(self._applied) - len(self._problems))
         _GROUPS.labels(source, "left_out").set(len(self._problems))
-        if is_overdue or (self._silence and self._wanted is None):  # without any response, a setting is probably wrong
-            troubles.report("source_silent", self._silence or f"The source {source} has given no list yet.", source=source)
+        if is_overdue or (self._silence_reason and self._wanted is None):  # without any response, a setting is probably wrong
+            troubles.report("source_silent", self._silence_reason or f"The source {source} has given no list yet.", source=source)
         else:
             troubles.clear("source_silent", source=source)
         if self._problems:
@@ -255,11 +255,11 @@ def printable(text: str) -> str:
 def with_unknown_status(group: Group, output: str) -> Group:
     """Turns each stated check that passes into a warning. A critical one stays critical."""
 
-    def turned(check: Check) -> Check:
+    def updated(check: Check) -> Check:
         is_trusted = check.type == STATED and check.status is HealthStatus.PASSING
         return replace(check, status=HealthStatus.WARNING, output=output) if is_trusted else check
 
-    return replace(group, services=[(service, [turned(check) for check in checks]) for service, checks in group.services])
+    return replace(group, services=[(service, [updated(check) for check in checks]) for service, checks in group.services])
 
 
 def _slices(groups: Iterable[Group]) -> Iterator[list[Group]]:

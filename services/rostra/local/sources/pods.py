@@ -56,8 +56,8 @@ class Pods:
         def deliver() -> None:
             receiver.deliver(groups_of(services.items, slices.items.values()))
 
-        services = _Copy(self._api, SERVICES, KubeService, KubeService.reduced, deliver)
-        slices = _Copy(self._api, SLICES, Slice, lambda each: each.of_machine(self._node), deliver)
+        services = _ResourceCache(self._api, SERVICES, KubeService, KubeService.reduced, deliver)
+        slices = _ResourceCache(self._api, SLICES, Slice, lambda each: each.for_machine(self._node), deliver)
         await services.list()
         await slices.list()
         own_slices = sum(bool(each.endpoints) for each in slices.items.values())
@@ -70,7 +70,7 @@ class Pods:
         except* Expired:
             pass
 
-    async def _keep_watching(self, copy: _Copy[Item]) -> None:
+    async def _keep_watching(self, copy: _ResourceCache[Item]) -> None:
         loop = asyncio.get_running_loop()
         while True:
             earliest = loop.time() + PAUSE_MIN_S
@@ -81,7 +81,7 @@ class Pods:
                 self._pause_s = PAUSE_MIN_S
 
 
-class _Copy(Generic[Item]):
+class _ResourceCache(Generic[Item]):
     """The objects of one kind. ``reduce`` returns what to keep of an object, or None. ``changed`` is called if a watch changes that."""
 
     def __init__(self, api: Api, path: str, kind: type[Item], reduce: Callable[[Item], Item | None], changed: Callable[[], None]) -> None:
@@ -95,16 +95,16 @@ class _Copy(Generic[Item]):
 
     async def list(self) -> None:
         async for items, version in self._api.pages(self._path, SELECTOR, self._kind):
-            self.items |= {kept.metadata.key: kept for kept in map(self._reduce, items) if kept is not None}
+            self.items |= {reduced.metadata.key: reduced for reduced in map(self._reduce, items) if reduced is not None}
             self._version = version
 
     async def watch(self) -> None:
-        self._version = await self._api.watch(self._path, SELECTOR, self._kind, self._version, self._take)
+        self._version = await self._api.watch(self._path, SELECTOR, self._kind, self._version, self._on_event)
 
-    def _take(self, item: Item, exists: bool) -> None:
-        key, kept = item.metadata.key, self._reduce(item) if exists else None
+    def _on_event(self, item: Item, exists: bool) -> None:
+        key, reduced = item.metadata.key, self._reduce(item) if exists else None
         before = self.items.pop(key, None)
-        if kept is not None:
-            self.items[key] = kept
-        if kept != before:
+        if reduced is not None:
+            self.items[key] = reduced
+        if reduced != before:
             self._changed()

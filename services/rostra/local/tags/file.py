@@ -37,7 +37,7 @@ class TagFile:
             log.warning("overridden tags are not restored", extra={"file": self._path, "reason": error, "advice": advice})
             return Deliveries()
 
-    def keep(self, deliveries: Deliveries) -> None:
+    def save(self, deliveries: Deliveries) -> None:
         """Replaces the content. Logs the first of several consecutive failures."""
         if self._path is not None:
             self._schedule(self, partial(self._write, self._path, msgspec.json.encode(deliveries)))

@@ -59,15 +59,15 @@ class TagOverrides:
         has_changed, self._has_changed = self._has_changed, False
         return self._known if has_changed else None
 
-    def follow(self, service_id: str, here: Service | None) -> None:
-        """Forgets the delivery if the service has new tags or was removed. ``service_id`` is in lower case, and ``here`` is the current
+    def on_local_service(self, service_id: str, local: Service | None) -> None:
+        """Forgets the delivery if the service has new tags or was removed. ``service_id`` is in lower case, and ``local`` is the current
         service."""
         delivery = self._known.by_service.get(service_id)
-        if delivery is None or (here and here.enable_tag_override and self._state.registered_tags(here.id) == delivery.registered):
+        if delivery is None or (local and local.enable_tag_override and self._state.registered_tags(local.id) == delivery.registered):
             return
         del self._known.by_service[service_id]
-        ended = dict.fromkeys(_digest(service_id, tags) for tags in (delivery.registered, delivery.shown))
-        self._known.replaced = [*(each for each in self._known.replaced if each not in ended), *ended][-MAX_REPLACED:]
+        replaced_now = dict.fromkeys(_digest(service_id, tags) for tags in (delivery.registered, delivery.shown))
+        self._known.replaced = [*(each for each in self._known.replaced if each not in replaced_now), *replaced_now][-MAX_REPLACED:]
         self._has_changed = True
 
     def delivered(self, service: Service, index: int) -> None:
@@ -81,19 +81,19 @@ class TagOverrides:
                 self._known.replaced.remove(digest)
             self._has_changed = True
 
-    def compare(self, there: Service, member_index: int) -> None:
+    def compare(self, remote: Service, member_index: int) -> None:
         """Adopts the tags of the catalog's entry if they are an override. ``member_index`` is the modify index of the node's
         ``serfHealth``."""
-        here = self._state.service(there.id)
-        self.follow(there.id.lower(), here)
-        delivery = self._known.by_service.get(there.id.lower())
-        if here is None or delivery is None:
+        local = self._state.service(remote.id)
+        self.on_local_service(remote.id.lower(), local)
+        delivery = self._known.by_service.get(remote.id.lower())
+        if local is None or delivery is None:
             return
         # A restore writes every record anew, also serfHealth, which no override does. In a log that was rolled back, the index is lower.
-        may_be_restored = member_index > delivery.index or there.modify_index < delivery.index
-        if not (may_be_restored and _digest(there.id, there.tags) in self._known.replaced):
-            self._state.override_tags(there.id, there.tags)
-            self.delivered(self._state.service(there.id) or here, max(there.modify_index, member_index))
+        may_be_restored = member_index > delivery.index or remote.modify_index < delivery.index
+        if not (may_be_restored and _digest(remote.id, remote.tags) in self._known.replaced):
+            self._state.override_tags(remote.id, remote.tags)
+            self.delivered(self._state.service(remote.id) or local, max(remote.modify_index, member_index))
 
 
 def _digest(service_id: str, tags: tuple[str, ...]) -> int:

@@ -24,7 +24,7 @@ from rostra.views.access.callers import EVERYBODY, UNREACHABLE, Callers
 TROUBLE: Final = "token_gone"
 POLL_INTERVAL_S: Final = 10.0
 """The process watches the tokens that exist, so each scan queries a server only about the others."""
-MOST_NAMES: Final = 5
+MAX_NAMES: Final = 5
 
 
 class GoneTokens:
@@ -45,8 +45,8 @@ class GoneTokens:
         """Reports or clears the problem. If no server can check a token, the last result stays."""
         with suppress(RostraError):
             if lost := await self._at_risk() if self._callers.is_on else ():
-                more = f" and {len(lost) - MOST_NAMES:,} more" if len(lost) > MOST_NAMES else ""
-                troubles.report(TROUBLE, f"Their IDs: {', '.join(map(as_text, lost[:MOST_NAMES]))}{more}.")
+                more = f" and {len(lost) - MAX_NAMES:,} more" if len(lost) > MAX_NAMES else ""
+                troubles.report(TROUBLE, f"Their IDs: {', '.join(map(as_text, lost[:MAX_NAMES]))}{more}.")
             else:
                 troubles.clear(TROUBLE)
 
@@ -64,8 +64,8 @@ class GoneTokens:
         for service in state.services().values():
             first, *others = self._credentials.for_registration(state.token(service), is_defined=state.is_defined(service)).secrets
             if first and await permissions_of(first) is None:
-                stand_ins = [await permissions_of(secret) for secret in others]
-                if not any(each is not None and each.allows(Resource.SERVICE, Level.WRITE, service.name) for each in stand_ins):
+                fallbacks = [await permissions_of(secret) for secret in others]
+                if not any(each is not None and each.allows(Resource.SERVICE, Level.WRITE, service.name) for each in fallbacks):
                     lost.append(service.id)
         return lost
 

@@ -49,12 +49,12 @@ async def handle(plan: Plan, index: int, document: bytes, dialer: Dialer) -> Han
 
 async def _send(handler: HttpHandler, index: int, document: bytes, dialer: Dialer) -> Handled:
     """Sends the document to a URL, with the same redirects and limits as an HTTP check."""
-    own = {"Content-Type": "application/json", "X-Consul-Index": str(index), "User-Agent": f"rostra/{VERSION}", "Accept": "*/*"}
+    defaults = {"Content-Type": "application/json", "X-Consul-Index": str(index), "User-Agent": f"rostra/{VERSION}", "Accept": "*/*"}
     given = {name.lower() for name, _ in handler.header}
     definition = CheckDefinition(
         http=handler.url,
         method=handler.method,
-        header={name: (value,) for name, value in own.items() if name.lower() not in given} | dict(handler.header),
+        header={name: (value,) for name, value in defaults.items() if name.lower() not in given} | dict(handler.header),
         body=document.decode(),
         timeout_s=handler.timeout_s,
         tls_skip_verify=handler.tls_skip_verify,

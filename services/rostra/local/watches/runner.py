@@ -65,7 +65,7 @@ class Watches(Part):
             while True:
                 self._reloaded.clear()
                 plans = self._plans
-                watches = [tasks.create_task(self._follow(plan, tasks), name="watch") for plan in plans]
+                watches = [tasks.create_task(self._run_watch(plan, tasks), name="watch") for plan in plans]
                 await self._reloaded.wait()
                 for watch, plan in zip(watches, plans, strict=True):
                     watch.cancel()
@@ -74,7 +74,7 @@ class Watches(Part):
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"watches": {"configured": str(len(self._plans)), "running_handlers": str(len(self._handlers))}} if self._plans else {}
 
-    async def _follow(self, plan: Plan, tasks: asyncio.TaskGroup) -> None:
+    async def _run_watch(self, plan: Plan, tasks: asyncio.TaskGroup) -> None:
         follower, failures = Follower(plan.watched, RETRY_S, RETRY_MAX_S), QUERY_FAILURES.labels(plan.watched.type)
         RUNS.labels(plan.watched.type, "failure")  # exports the initial 0, which an alert on an increase needs
         while True:
@@ -83,10 +83,10 @@ class Watches(Part):
                 index, document = await self._query(plan, follower)
             except (OSError, ExchangeError, Unavailable, PermissionDenied) as error:
                 if isinstance(error, PermissionDenied):
-                    troubles.report("watch_refused", f"Watch {_fields(plan)['watch']}: {error}.", source=plan)
+                    troubles.report("watch_refused", f"Watch {_log_fields(plan)['watch']}: {error}.", source=plan)
                 failures.inc()
                 pause_s = follower.failed()
-                log.error("watch cannot read", extra={**_fields(plan), "error": error, "retry_in_s": pause_s})
+                log.error("watch cannot read", extra={**_log_fields(plan), "error": error, "retry_in_s": pause_s})
                 await asyncio.sleep(pause_s)
                 continue
             troubles.clear("watch_refused", source=plan)
@@ -98,7 +98,7 @@ class Watches(Part):
         """Waits until the watch's handler has finished. It may have been started before a reload."""
         while (handler := self._handlers.get(plan)) is not None:
             if not (await asyncio.wait([handler], timeout=SLOW_S))[0]:
-                log.warning("watch handler still runs: its watch waits", extra=_fields(plan))
+                log.warning("watch handler still runs: its watch waits", extra=_log_fields(plan))
 
     async def _query(self, plan: Plan, follower: Follower) -> tuple[int, bytes]:
         """Sends one blocking query. Returns its index and the input for the handler, which is empty if nothing has changed."""
@@ -115,12 +115,12 @@ class Watches(Part):
         if not response.is_complete:
             raise ExchangeError("the answer is incomplete")
 
-        def take() -> bytes:
+        def parse() -> bytes:
             # With a hook, other threads get their turns while a long list is read.
             reply = json.loads(response.tail.data, object_hook=lambda record: record) if response.status == OK else None
             return follower.take(int(index), reply)
 
-        return int(index), await asyncio.to_thread(take) if response.tail.total > THREAD_BYTES else take()
+        return int(index), await asyncio.to_thread(parse) if response.tail.total > THREAD_BYTES else parse()
 
     async def _handle(self, plan: Plan, index: int, document: bytes) -> None:
         try:
@@ -130,12 +130,12 @@ class Watches(Part):
             del self._handlers[plan]
         RUNS.labels(plan.watched.type, "failure" if failure else "success").inc()
         if failure:
-            log.error("watch handler failed", extra={**_fields(plan), "error": failure})
+            log.error("watch handler failed", extra={**_log_fields(plan), "error": failure})
         # The output is logged only at debug level, as in Consul, because a handler may print the keys that it received.
-        log.debug("watch handler ended", extra={**_fields(plan), "index": index, "output": output})
+        log.debug("watch handler ended", extra={**_log_fields(plan), "index": index, "output": output})
 
 
-def _fields(plan: Plan) -> dict[str, str]:
+def _log_fields(plan: Plan) -> dict[str, str]:
     watched = plan.watched
     subject = watched.service or watched.key or watched.prefix or watched.name or watched.state
     return {"watch": f"{watched.type} {subject}".strip(), "handler": plan.shown_handler}

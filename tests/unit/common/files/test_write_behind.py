@@ -15,10 +15,10 @@ from rostra.local.ttl_states import TtlStates
 async def test_heartbeats_do_not_wait_for_a_stalled_disk_and_the_last_state_wins(tmp_path):
     writes, thawed = WriteBehindQueue(), threading.Event()
     states = TtlStates(tmp_path, schedule=writes.schedule)
-    states.keep("gone", HealthStatus.PASSING, "", 9.0)
+    states.save("gone", HealthStatus.PASSING, "", 9.0)
     writes.schedule("frozen", thawed.wait)
     for number in range(1000):
-        states.keep("web", HealthStatus.PASSING, str(number), 9.0)
+        states.save("web", HealthStatus.PASSING, str(number), 9.0)
         await writes.settle()
     states.forget("gone")
     thawed.set()

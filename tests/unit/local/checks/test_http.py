@@ -268,7 +268,10 @@ async def test_the_check_of_a_container_follows_a_redirect_only_to_its_own_port(
         answering(f"HTTP/1.1 302 Found\r\nLocation: //127.0.0.1:{own}/there\r\nContent-Length: 0\r\n\r\n".encode()) as other,
     ):
         definitions = [CheckDefinition(http=f"http://127.0.0.1:{port}/", disable_redirects=True) for port in (own, other)]
-        assert [(await HttpCheck(each, Dialer(), 4096, follows_own=True).run()).status for each in definitions] == [PASSING, CRITICAL]
+        assert [(await HttpCheck(each, Dialer(), 4096, follows_same_origin=True).run()).status for each in definitions] == [
+            PASSING,
+            CRITICAL,
+        ]
 
 
 async def test_what_is_meant_for_one_host_is_not_told_to_another() -> None:

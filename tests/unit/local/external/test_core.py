@@ -32,30 +32,30 @@ def due(state: ExternalState, now: float = 0.0) -> list[tuple[HealthStatus, str]
 def test_a_status_is_due_at_once_and_an_output_after_the_interval() -> None:
     state = state_with(check())
     for now, output in enumerate(["ok", "fine", "very fine indeed"]):
-        state.observe(KEY, PASSING, output, now)
+        state.record_result(KEY, PASSING, output, now)
     assert (due(state, 300), due(state, 301)) == ([], [(PASSING, "very fine ")])
-    state.observe(KEY, CRITICAL, "down", 3)
+    state.record_result(KEY, CRITICAL, "down", 3)
     assert due(state, 3) == [(CRITICAL, "down")]
 
 
 def test_thresholds_start_from_the_status_in_the_catalog() -> None:
     state, seen = state_with(check(failures_before_warning=2, failures_before_critical=3)), []
     for _ in range(3):
-        state.observe(KEY, CRITICAL, "down", 0)
+        state.record_result(KEY, CRITICAL, "down", 0)
         seen.append(due(state))
     assert seen == [[], [(WARNING, "down")], [(CRITICAL, "down")]]
 
 
 def test_a_result_is_dropped_with_its_definition() -> None:
     state = state_with(check())
-    state.observe(KEY, CRITICAL, "down", 0)
+    state.record_result(KEY, CRITICAL, "down", 0)
     state.set_node("db", [check(timeout_s=1)], 0)
     assert due(state) == []
 
 
 def test_an_old_result_does_not_undo_what_another_runner_has_written() -> None:
     state = state_with(check())
-    state.observe(KEY, PASSING, "ok", 0)
+    state.record_result(KEY, PASSING, "ok", 0)
     state.set_node("db", [replace(check(), status=CRITICAL, modify_index=9)], 0)
     assert due(state) == []
 

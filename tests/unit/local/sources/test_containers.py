@@ -15,7 +15,7 @@ from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.container_reach import closed_instances
-from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, PROBE_S, RECONNECT_S, Containers
+from rostra.local.sources.containers import INSPECT_TIMEOUT_S, LIST_INTERVAL_S, PROBE_S, RECONNECT_S, REINSPECT_S, Containers
 from rostra.local.sources.feed import Group
 from tests.support.pressure import stretched
 from tests.support.virtual_time import skip
@@ -107,7 +107,7 @@ async def test_a_list_makes_up_for_lost_events(engine: RecordedEngine, directory
         engine.add("c")
         del engine.containers[id_of("a")]
         engine.containers[id_of("b")]["State"]["Health"]["Status"] = "unhealthy"
-        await skip(LIST_S)
+        await skip(LIST_INTERVAL_S)
         await until(seen.has(b="critical", c="passing"))
         assert f"GET /containers/{id_of('unregistered')}/json" not in engine.asked
 
@@ -118,7 +118,7 @@ async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: Recor
         engine.announce("health_status", "a")
         await until(lambda: bool(engine.asked))
         engine.containers[id_of("a")]["State"]["Health"]["Status"] = "unhealthy"
-        await skip(AGAIN_S)
+        await skip(REINSPECT_S)
         await until(seen.has(a="critical", b="passing"))
 
 
@@ -170,10 +170,10 @@ async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(en
         del engine.containers[id_of("b")]
         engine.announce("die", "b")
         await until(lambda: "b" not in seen.lists[-1])
-        await skip(0 if status else INSPECT_S)
+        await skip(0 if status else INSPECT_TIMEOUT_S)
         await until(seen.has(a="warning"))
         engine.statuses.clear()
-        await skip(LIST_S)
+        await skip(LIST_INTERVAL_S)
         await until(seen.has(a="passing"))
 
 
@@ -204,7 +204,7 @@ async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
         engine.announce("kill", "a", signal="15")
         await until(lambda: bool(seen.failure))
         assert seen.lists[-1] == {"a": "critical", "b": "passing"}
-        await skip(LIST_S)
+        await skip(LIST_INTERVAL_S)
         engine.announce("die", "a")
         engine.announce("kill", "b", signal="15")
         await until(seen.has(b="critical"))

@@ -22,7 +22,7 @@ from rostra.local.driver import LocalDriver
 from rostra.local.records import Registered
 from rostra.local.sources.container_endpoints import Rules
 from rostra.local.sources.containers import Containers
-from rostra.local.sources.feed import BATCH_SIZE, PATIENCE_S, Feed, Group, Receiver, stated_check
+from rostra.local.sources.feed import BATCH_SIZE, SILENCE_GRACE_S, Feed, Group, Receiver, stated_check
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
 from tests.support.virtual_time import in_virtual_time, skip
@@ -320,7 +320,7 @@ async def test_maintenance_survives_a_restart_during_a_long_silence_of_the_sourc
         await life.driver.change(lambda state, now: state.set_maintenance("b", enable=True, reason="", now=now))
     async with living(life.cluster, tmp_path) as life:
         await until(lambda: life.driver.synced)
-        await skip(PATIENCE_S)
+        await skip(SILENCE_GRACE_S)
         await until(lambda: life.in_catalog == [])
         life.feed.deliver([box("a")])
         await until(lambda: life.in_catalog == ["a"])

@@ -44,7 +44,7 @@ def part(*pods: dict[str, Any], name: str = "web-x", of: str = "web", namespace:
 
 
 def groups(services: Iterable[KubeService], *slices: Slice) -> list[Group]:
-    return groups_of({each.metadata.key: each for each in services}, filter(None, (each.of_machine("a") for each in slices)))
+    return groups_of({each.metadata.key: each for each in services}, filter(None, (each.for_machine("a") for each in slices)))
 
 
 def instances(of: KubeService, *slices: Slice) -> list[tuple[Service, HealthStatus]]:

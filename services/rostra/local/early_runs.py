@@ -16,7 +16,7 @@ GAP_S: Final = 0.02
 """Shortest time between two early runs, for targets that respond quickly but limit the rate."""
 
 
-class HurriedSchedule(Schedule):
+class EarlyRunSchedule(Schedule):
     """A schedule with a queue of early runs. A queued check keeps its regular time, so early runs that hang delay no check beyond its
     interval."""
 
@@ -32,14 +32,14 @@ class HurriedSchedule(Schedule):
 
     @property
     def deadline(self) -> float | None:
-        turn_at = super().deadline
-        if not self._can_hurry():
-            return turn_at
-        return self._next_at if turn_at is None else min(turn_at, self._next_at)
+        regular_at = super().deadline
+        if not self._can_start_early_run():
+            return regular_at
+        return self._next_at if regular_at is None else min(regular_at, self._next_at)
 
-    def hurry(self, check_id: str, now: float, *, is_urgent: bool) -> None:
+    def request_early_run(self, check_id: str, now: float, *, is_urgent: bool) -> None:
         """Requests an early run, unless the check is running. Urgent checks come first."""
-        if check_id in self._turns and check_id not in self._running:
+        if check_id in self._entries and check_id not in self._running:
             (self._urgent if is_urgent else self._waiting)[check_id] = None
             self._next_at = max(self._next_at, now)
 
@@ -58,26 +58,26 @@ class HurriedSchedule(Schedule):
         found = super().due(now)
         for check_id in found:
             self._stop_waiting(check_id)
-        if self._can_hurry() and self._next_at <= now:
+        if self._can_start_early_run() and self._next_at <= now:
             check_id = next(iter(self._urgent or self._waiting))
             self._stop_waiting(check_id)
-            _, self._early[check_id] = self._turns.pop(check_id)
+            _, self._early[check_id] = self._entries.pop(check_id)
             self._next_at = now + GAP_S
             found.append(check_id)
         self._running.update(found)
         return found
 
-    def ended(self, check_id: str, now: float) -> None:
+    def on_run_finished(self, check_id: str, now: float) -> None:
         """Schedules the next run. After an early one it is at a random time, or the checks would stay close together permanently."""
         self._running.discard(check_id)
         if (interval_s := self._early.pop(check_id, None)) is None:
             self._ran_early.discard(check_id)
-            super().ended(check_id, now)
+            super().on_run_finished(check_id, now)
         else:
             self._ran_early.add(check_id)
             self._set(check_id, interval_s, now + self._rng.uniform(INTERVAL_MIN_S, interval_s))
 
-    def _can_hurry(self) -> bool:
+    def _can_start_early_run(self) -> bool:
         return bool(self._urgent or self._waiting) and len(self._early) < MAX_CONCURRENT
 
     def _stop_waiting(self, check_id: str) -> None:

@@ -18,7 +18,7 @@ GRACE_S: Final = 60.0
 """A status expires this long after the check's next run would have been due at the latest."""
 
 
-class KeptResults:
+class StoredResults:
     """The stored statuses, one file for each check in ``directory``. With None, nothing is stored. ``boot`` identifies the machine's
     current boot, and ``now`` is wall-clock time."""
 
@@ -35,7 +35,7 @@ class KeptResults:
         self._restored = {check_id for check_id, *_ in found}
         return found
 
-    def observed(self, check_id: str) -> None:
+    def mark_observed(self, check_id: str) -> None:
         """Records that the check has a new result. Removes the stored one, which a crash would otherwise bring back."""
         self.forget(check_id)
         self._observed.add(check_id)
@@ -52,7 +52,7 @@ class KeptResults:
     def store(self, checks: Iterable[Check], now: float) -> None:
         for check in checks:
             if check.check_id in self._observed and not check.definition.ttl_s:
-                self._files.keep(check.check_id, check.status, check.output, now + check.definition.interval_s + GRACE_S)
+                self._files.save(check.check_id, check.status, check.output, now + check.definition.interval_s + GRACE_S)
 
     def clear(self) -> None:
         for check_id in self._restored | self._observed:

@@ -5,14 +5,14 @@ from collections import deque
 
 import pytest
 
-from rostra.local.hurry import HurriedSchedule
+from rostra.local.early_runs import EarlyRunSchedule
 
 
 def hurried(count, interval_s):
-    schedule = HurriedSchedule(random.Random(1))
+    schedule = EarlyRunSchedule(random.Random(1))
     for number in range(count):
         schedule.add(str(number), interval_s, 0)
-        schedule.hurry(str(number), 0, is_urgent=number == count - 1)
+        schedule.request_early_run(str(number), 0, is_urgent=number == count - 1)
     return schedule
 
 
@@ -23,7 +23,7 @@ def test_no_request_waits_a_second_and_the_rate_stays_low(count, response_s):
     for step in range(12_000):
         now = step / 200
         while waiting and waiting[0][0] <= now:
-            schedule.ended(waiting.popleft()[1], now)
+            schedule.on_run_finished(waiting.popleft()[1], now)
         for check in schedule.due(now):
             free_at = max(free_at, now) + response_s
             waiting.append((free_at, check))
@@ -38,6 +38,6 @@ def test_runs_that_hang_take_no_turn_away_and_are_not_doubled():
     schedule, started = hurried(100, 60), []
     for now in range(61):
         started += schedule.due(now)
-        schedule.hurry(started[0], now, is_urgent=True)
+        schedule.request_early_run(started[0], now, is_urgent=True)
     assert sorted(map(int, started)) == list(range(100))
     assert schedule.deadline is None
