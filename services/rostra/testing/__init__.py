@@ -2,7 +2,7 @@
 
 ``plugin``        the fixtures; pytest loads it by its entry point
 ``run``           the agents of one run of pytest; a failed test shows their logs
-``pointing``      redirects the application under test to the test's agent
+``redirect``      redirects the application under test to the test's agent
 ``agent``         an agent: addresses, log, faults; ``service`` is an instance whose health the test controls
 ``cluster``       several agents, and the network between them
 ``launcher``      starts agents, with ``addresses`` of their own; ``requests`` calls their HTTP API

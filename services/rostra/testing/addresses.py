@@ -16,10 +16,10 @@ from typing import Final
 
 NETWORK: Final = "127.64.0.0/10"
 SHARED_HOST: Final = "127.0.0.1"
-_BLOCKS: Final = range(20_000, 32_000, 6)
+_PORT_BLOCKS: Final = range(20_000, 32_000, 6)
 """The first port of each block. All are below the ephemeral ports, so that no outgoing connection takes a port while its agent starts or
 restarts."""
-_SIZE_MIN: Final = 256
+_MIN_NETWORK_SIZE: Final = 256
 _LOOPBACK: Final = ipaddress.IPv4Network("127.0.0.0/8")
 
 
@@ -35,42 +35,42 @@ class Ports:
 
     @classmethod
     def free(cls, host: str) -> Ports:
-        return cls(*(_free_port(host, getattr(USUAL, field.name)) for field in fields(cls)))
+        return cls(*(_free_port(host, getattr(DEFAULT_PORTS, field.name)) for field in fields(cls)))
 
     def flags(self) -> list[str]:
         named = [f"-{field.name.replace('_', '-')}-port={getattr(self, field.name)}" for field in fields(self)]
         return [*named, "-serf-wan-port=-1"]
 
 
-USUAL: Final = Ports()
+DEFAULT_PORTS: Final = Ports()
 
 
 def addresses(network: str) -> Iterator[str]:
     """Returns the addresses of ``network`` in turn, starting at a random one, so that concurrent test runs use different ones. Raises
     ``ValueError`` if the network is not a part of 127.0.0.0/8, or is small."""
     found = ipaddress.IPv4Network(network)
-    if not found.subnet_of(_LOOPBACK) or found.num_addresses < _SIZE_MIN:
-        raise ValueError(f"{network} is not a network of at least {_SIZE_MIN} addresses in {_LOOPBACK}")
-    return _from(found, random.SystemRandom().randrange(found.num_addresses))
+    if not found.subnet_of(_LOOPBACK) or found.num_addresses < _MIN_NETWORK_SIZE:
+        raise ValueError(f"{network} is not a network of at least {_MIN_NETWORK_SIZE} addresses in {_LOOPBACK}")
+    return _cycle_from(found, random.SystemRandom().randrange(found.num_addresses))
 
 
 @contextmanager
 def reserved_ports() -> Iterator[Ports]:
     """Yields a random block of free ports on ``SHARED_HOST``. One more port of the block stays bound, so that other test runs skip it."""
-    for first in random.SystemRandom().sample(_BLOCKS, len(_BLOCKS)):
+    for first in random.SystemRandom().sample(_PORT_BLOCKS, len(_PORT_BLOCKS)):
         with socket.socket() as reservation:
             try:
                 reservation.bind((SHARED_HOST, first))
             except OSError:
                 continue
-            ports = range(first + 1, first + _BLOCKS.step)
+            ports = range(first + 1, first + _PORT_BLOCKS.step)
             if all(_free_port(SHARED_HOST, port) == port for port in ports):
                 yield Ports(*ports)
                 return
     raise OSError(f"no free ports at {SHARED_HOST}")
 
 
-def _from(found: ipaddress.IPv4Network, number: int) -> Iterator[str]:
+def _cycle_from(found: ipaddress.IPv4Network, number: int) -> Iterator[str]:
     while True:
         number = (number + 1) % found.num_addresses
         address = str(found[number])
@@ -78,8 +78,8 @@ def _from(found: ipaddress.IPv4Network, number: int) -> Iterator[str]:
             yield address
 
 
-def _free_port(host: str, usual: int) -> int:
-    for port in (usual, 0, 0, 0):
+def _free_port(host: str, preferred: int) -> int:
+    for port in (preferred, 0, 0, 0):
         with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as tcp, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             try:
                 tcp.bind((host, port))

@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from rostra.testing.spawned import Spawned
 
 START_LIMIT_S: Final = 30.0
-END_LIMIT_S: Final = 20.0
-_ORDER_LIMIT_S: Final = 10.0
-_PAUSE_S: Final = 0.05
+EXIT_TIMEOUT_S: Final = 20.0
+_FAULT_TIMEOUT_S: Final = 10.0
+_POLL_INTERVAL_S: Final = 0.05
 _MESSAGE_MAX: Final = 4096
 
 Endpoint = tuple[str, int]
@@ -132,8 +132,8 @@ class Agent:
     ) -> Service:
         """Registers a healthy instance, and returns when it can be found. The test controls its health from then on. ``instance`` is its
         ID, by default ``name``."""
-        more = {"Port": port, "Address": address, "Tags": list(tags), "Meta": dict(meta or {})}
-        return Service(self.request, name, instance or name, more)
+        fields = {"Port": port, "Address": address, "Tags": list(tags), "Meta": dict(meta or {})}
+        return Service(self.request, name, instance or name, fields)
 
     def set_clock(self, ahead_s: float) -> None:
         """Makes the agent's wall clock jump: it is then ``ahead_s`` seconds ahead of this machine's clock, or behind it if negative.
@@ -142,32 +142,32 @@ class Agent:
         blocking queries and the leader are unaffected. Timestamps follow the wall clock: a token expires at its expiration time, and the
         log has the new time. The catalog's own time never goes back, and certificates are checked by this machine's clock.
         """
-        self._order({"clock_s": ahead_s})
+        self._inject_fault({"clock_s": ahead_s})
 
     def set_network(self, datagrams: Sequence[Endpoint], connections: Sequence[Endpoint]) -> None:
         """Makes the agent lose all datagrams and connections to these endpoints. Tests use ``Cluster.cut``."""
-        self._order({"datagrams": datagrams, "connections": connections})
+        self._inject_fault({"datagrams": datagrams, "connections": connections})
 
     def stop(self) -> None:
         """Stops the agent as a service manager does, with SIGTERM."""
-        self._end(signal.SIGTERM)
+        self._signal_and_wait(signal.SIGTERM)
 
     def kill(self) -> None:
         """Kills the agent immediately, to simulate a crash."""
-        self._end(signal.SIGKILL)
+        self._signal_and_wait(signal.SIGKILL)
 
     def restart(self) -> None:
         """Kills the agent, and starts it again at the same address. An agent of ``rostra_agent`` has then forgotten everything, so the
         application under test must register again. The members of a cluster keep their data. Clock and network stay as they were."""
         self.kill()
         self._launch()
-        for order in tuple(self._faults.values()):
-            self._order(order)
+        for fault in tuple(self._faults.values()):
+            self._inject_fault(fault)
         self.wait_until_ready()
 
     def assert_unharmed(self) -> None:
         """Raises ``AgentFailed`` if the agent has exited without being stopped by the test."""
-        if not self._is_ended and (code := self._process.poll()) is not None:
+        if not self._was_stopped and (code := self._process.poll()) is not None:
             raise AgentFailed(f"the agent {self.name} has ended by itself with exit code {code}:\n{self.log}")
 
     def close(self) -> None:
@@ -181,7 +181,7 @@ class Agent:
     def wait_until_ready(self, servers: int = 1) -> None:
         """Returns when the agent serves and finds ``servers`` healthy servers in its catalog. Raises ``AgentFailed`` if it does not."""
         deadline = time.monotonic() + START_LIMIT_S
-        self._wait_for_news(deadline)
+        self._wait_until_serving(deadline)
         index = 0
         while True:
             response = self.request("GET", f"/v1/health/service/consul?passing&index={index}&wait=1s")
@@ -190,35 +190,35 @@ class Agent:
             if not self.token and self.request("GET", "/v1/acl/token/self").text != "ACL support disabled":
                 return  # access control hides the servers
             index = response.index
-            self._check(deadline, f"{servers} servers are not in its catalog")
+            self._raise_if_failed(deadline, f"{servers} servers are not in its catalog")
 
-    def _wait_for_news(self, deadline: float) -> None:
+    def _wait_until_serving(self, deadline: float) -> None:
         """Reads the agent's systemd status notifications, until all its roles serve."""
         status = ""
         while True:
             try:
-                lines = self._news.recv(_MESSAGE_MAX).decode().splitlines()
+                lines = self._notify_socket.recv(_MESSAGE_MAX).decode().splitlines()
             except TimeoutError:
                 lines = []
             status = next((line.removeprefix("STATUS=") for line in lines if line.startswith("STATUS=")), status)
             if status.startswith("Serving"):
                 return
-            self._check(deadline, status)
+            self._raise_if_failed(deadline, status)
 
-    def _check(self, deadline: float, status: str) -> None:
+    def _raise_if_failed(self, deadline: float, status: str) -> None:
         if (code := self._process.poll()) is not None:
             raise AgentFailed(f"rostra {shlex.join(self._arguments)}\nended with exit code {code}:\n{self.log}")
         if time.monotonic() > deadline:
             raise AgentFailed(f"the agent {self.name} was not ready within {START_LIMIT_S:.0f} s: {status}\n{self.log}")
 
     def _launch(self) -> None:
-        self._is_ended = False
-        self._news = self._sockets.enter_context(temporary_socket(socket.SOCK_DGRAM))
-        self._news.settimeout(_PAUSE_S)
-        self._orders, theirs = socket.socketpair()
-        self._sockets.enter_context(self._orders)
-        self._orders.settimeout(_ORDER_LIMIT_S)
-        variables = {"NOTIFY_SOCKET": os.fsdecode(self._news.getsockname()).replace("\0", "@")}
+        self._was_stopped = False
+        self._notify_socket = self._sockets.enter_context(temporary_socket(socket.SOCK_DGRAM))
+        self._notify_socket.settimeout(_POLL_INTERVAL_S)
+        self._fault_socket, theirs = socket.socketpair()
+        self._sockets.enter_context(self._fault_socket)
+        self._fault_socket.settimeout(_FAULT_TIMEOUT_S)
+        variables = {"NOTIFY_SOCKET": os.fsdecode(self._notify_socket.getsockname()).replace("\0", "@")}
         try:
             with theirs, self._log.open("ab") as log:
                 self._process = self._fork(self._directory, self._arguments, variables, (theirs.fileno(), log.fileno(), log.fileno()))
@@ -226,17 +226,17 @@ class Agent:
             self._sockets.close()
             raise
 
-    def _order(self, order: Mapping[str, object]) -> None:
+    def _inject_fault(self, fault: Mapping[str, object]) -> None:
         """Sends a fault command (see ``faults``), and waits until the agent has applied it. A stopped agent gets it when it restarts."""
-        self._faults[tuple(order)] = order
+        self._faults[tuple(fault)] = fault
         if self.is_running:
-            self._orders.sendall(json.dumps(order).encode() + b"\n")
-            self._orders.recv(_MESSAGE_MAX)
+            self._fault_socket.sendall(json.dumps(fault).encode() + b"\n")
+            self._fault_socket.recv(_MESSAGE_MAX)
 
-    def _end(self, number: signal.Signals) -> None:
-        self._is_ended = True
+    def _signal_and_wait(self, number: signal.Signals) -> None:
+        self._was_stopped = True
         self._process.send_signal(number)
-        self._process.wait(END_LIMIT_S)
+        self._process.wait(EXIT_TIMEOUT_S)
         self._disconnect()
 
     def _disconnect(self) -> None:

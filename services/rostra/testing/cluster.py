@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 AGENTS_MAX: Final = 9
 LEADER_LIMIT_S: Final = 20.0
-_PAUSE_S: Final = 0.02
+_POLL_INTERVAL_S: Final = 0.02
 _FLAGS: Final = (
     "-log-level=debug",
     "-data-dir=data",
@@ -71,7 +71,7 @@ class Cluster:
             for address, votes in Counter(_leader_of(server) for server in self.servers).items():
                 if address and 2 * votes > len(self.servers):
                     return self._server_at(address)
-            time.sleep(_PAUSE_S)
+            time.sleep(_POLL_INTERVAL_S)
         raise TimeoutError(f"a majority of the servers has had no leader for {LEADER_LIMIT_S:.0f} s")
 
     def cut(self, one: Agent | Iterable[Agent], other: Agent | Iterable[Agent], *, one_way: bool = False) -> None:
@@ -91,9 +91,9 @@ class Cluster:
     def heal(self) -> None:
         """Heals all partitions. TCP now retransmits the data that was sent on open connections. The agents rejoin immediately, instead of
         at their next 30 s retry of failed members."""
-        apart, self._cuts = self._cuts, set()
+        partitioned, self._cuts = self._cuts, set()
         self._apply_partitions()
-        for one, other in apart:
+        for one, other in partitioned:
             if one.is_running and other.is_running:
                 one.request("PUT", f"/v1/agent/join/{other.host}:{other.ports.serf_lan}")
 
@@ -106,20 +106,23 @@ class Cluster:
 
     def _apply_partitions(self) -> None:
         for agent in self.agents:
-            deaf = [receiver for sender, receiver in self._cuts if sender is agent]
-            apart = {*deaf, *(sender for sender, receiver in self._cuts if receiver is agent)}
-            agent.set_network([_gossip(other) for other in deaf], [end for other in apart for end in (_gossip(other), _server(other))])
+            unreachable = [receiver for sender, receiver in self._cuts if sender is agent]
+            partitioned = {*unreachable, *(sender for sender, receiver in self._cuts if receiver is agent)}
+            agent.set_network(
+                [_gossip_endpoint(other) for other in unreachable],
+                [endpoint for other in partitioned for endpoint in (_gossip_endpoint(other), _server_endpoint(other))],
+            )
 
 
 def _agents(some: Agent | Iterable[Agent]) -> Iterator[Agent]:
     yield from (some,) if isinstance(some, Agent) else some
 
 
-def _gossip(agent: Agent) -> Endpoint:
+def _gossip_endpoint(agent: Agent) -> Endpoint:
     return agent.host, agent.ports.serf_lan
 
 
-def _server(agent: Agent) -> Endpoint:
+def _server_endpoint(agent: Agent) -> Endpoint:
     return agent.host, agent.ports.server
 
 

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import uvloop
 
-_ORDER_MAX: Final = 1 << 16
+_MAX_COMMAND_BYTES: Final = 1 << 16
 _READ_BYTES: Final = 1 << 16
 
 Endpoint = tuple[str, int]
@@ -72,7 +72,7 @@ class _Network:
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def reach(self, endpoint: Endpoint) -> None:
+    async def wait_until_reachable(self, endpoint: Endpoint) -> None:
         """Waits while ``endpoint`` is blocked. As with lost packets, nothing fails and nothing arrives."""
         while endpoint in self._connections:
             await self._changed.wait()
@@ -85,7 +85,7 @@ class _Loop(uvloop.Loop):
     """An event loop whose datagrams and new connections are subject to the partitions in ``_network``."""
 
     async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:
-        await _network.reach((host, port))
+        await _network.wait_until_reachable((host, port))
         return await super().create_connection(protocol_factory, host, port, **options)
 
     async def create_datagram_endpoint(self, protocol_factory: Any, *arguments: Any, **options: Any) -> Any:
@@ -141,14 +141,14 @@ def _relay(target: str) -> str:
 
 async def _serve(listener: socket.socket, target: Endpoint) -> None:
     async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        far: asyncio.StreamWriter | None = None
+        target_writer: asyncio.StreamWriter | None = None
         try:
-            far_reader, far = await asyncio.open_connection(*target)
-            await asyncio.gather(_carry(reader, far, target), _carry(far_reader, writer, target))
+            target_reader, target_writer = await asyncio.open_connection(*target)
+            await asyncio.gather(_forward(reader, target_writer, target), _forward(target_reader, writer, target))
         except OSError:
             pass  # both ends see a closed connection
         finally:
-            for end in (writer, far):
+            for end in (writer, target_writer):
                 if end is not None:
                     end.transport.abort()
 
@@ -156,42 +156,42 @@ async def _serve(listener: socket.socket, target: Endpoint) -> None:
         await server.serve_forever()
 
 
-async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: Endpoint) -> None:
+async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: Endpoint) -> None:
     while data := await reader.read(_READ_BYTES):
-        await _network.reach(target)
+        await _network.wait_until_reachable(target)
         writer.write(data)
         await writer.drain()
     writer.write_eof()
 
 
-def obey() -> None:
+def accept_commands() -> None:
     """Makes this new agent process read fault commands from standard input as soon as its event loop exists."""
 
     def create_loop() -> asyncio.AbstractEventLoop:
         loop = _Loop()
-        orders = socket.socket(fileno=0)
-        orders.setblocking(False)
-        loop.add_reader(orders, _read_orders, loop, orders, bytearray())
+        commands = socket.socket(fileno=0)
+        commands.setblocking(False)
+        loop.add_reader(commands, _read_commands, loop, commands, bytearray())
         return loop
 
     setattr(uvloop, "new_event_loop", create_loop)
 
 
-def _read_orders(loop: asyncio.AbstractEventLoop, orders: socket.socket, incomplete: bytearray) -> None:
-    text = orders.recv(_ORDER_MAX)
+def _read_commands(loop: asyncio.AbstractEventLoop, commands: socket.socket, incomplete: bytearray) -> None:
+    text = commands.recv(_MAX_COMMAND_BYTES)
     if not text:
-        loop.remove_reader(orders)
+        loop.remove_reader(commands)
         return
     *lines, rest = (incomplete + text).split(b"\n")
     incomplete[:] = rest
     for line in lines:
         _apply(json.loads(line))
-        orders.send(b"done")
+        commands.send(b"done")
 
 
-def _apply(order: dict[str, Any]) -> None:
-    if "clock_s" in order:
-        _clock.ahead_ns = round(order["clock_s"] * 1e9)
+def _apply(command: dict[str, Any]) -> None:
+    if "clock_s" in command:
+        _clock.ahead_ns = round(command["clock_s"] * 1e9)
     else:
-        datagrams, connections = (frozenset((host, port) for host, port in order[kind]) for kind in ("datagrams", "connections"))
+        datagrams, connections = (frozenset((host, port) for host, port in command[kind]) for kind in ("datagrams", "connections"))
         _network.cut(datagrams, connections)

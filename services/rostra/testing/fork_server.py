@@ -29,7 +29,7 @@ MODULES: Final = (
 )  # fmt: skip
 """The modules that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17
-FILES: Final = 4
+FDS_PER_REQUEST: Final = 4
 _HUNG_UP: Final = 0
 """Only POLLHUP and POLLERR, which are always reported."""
 
@@ -49,23 +49,23 @@ def main() -> NoReturn:
 
     def prepare(_: object) -> None:
         os.environ[PARENT_VARIABLE] = str(os.getppid())  # so that the agent also exits if this process is killed
-        faults.obey()
+        faults.accept_commands()
 
     code = serve(prepare, directory=sys.argv[1])
     sys.stdout.flush()
     os._exit(code)  # finalizing all modules would take longer than starting an agent
 
 
-def import_agent(more: Callable[[], object] = lambda: None) -> None:
+def import_agent(before_freeze: Callable[[], object] = lambda: None) -> None:
     """Imports all modules of an agent, and loads a configuration, because the first load takes 15 ms longer than later ones. Then calls
-    ``more``, and freezes the garbage collector."""
+    ``before_freeze``, and freezes the garbage collector."""
     for module in MODULES:
         import_module(f"rostra.{module}")
     import_module("rostra.agent.compose.composition").import_lazy_modules(["gateway"])
     for codec in ("ascii", "idna"):
         "a".encode(codec)
     import_module("rostra.config").load(["-dev"], {})
-    more()
+    before_freeze()
     gc.collect()
     gc.freeze()  # memory that no garbage collection touches stays shared after a fork
 
@@ -87,34 +87,34 @@ def serve(prepare: Callable[[Mapping[str, Any]], object], directory: str = "") -
     request, runs the command line and returns its exit code."""
     variables = frozenset(os.environ)
     requests = socket.socket(fileno=os.dup(0))
-    ended = _Children()
+    children = _Children()
     poll = select.poll()
     poll.register(requests, select.POLLIN)
-    poll.register(ended.wakeup, select.POLLIN)
+    poll.register(children.wakeup, select.POLLIN)
     while True:
         for descriptor, _ in poll.poll():
-            if descriptor == ended.wakeup:
-                ended.report_exits()
+            if descriptor == children.wakeup:
+                children.report_exits()
             elif descriptor != requests.fileno():
                 poll.unregister(descriptor)
-                ended.forget(descriptor)
+                children.kill_and_reap(descriptor)
             else:
-                request, files, _, _ = socket.recv_fds(requests, REQUEST_MAX, FILES)
+                request, files, _, _ = socket.recv_fds(requests, REQUEST_MAX, FDS_PER_REQUEST)
                 if not request:
-                    ended.kill_all()
+                    children.kill_all()
                     if directory:
                         shutil.rmtree(directory, ignore_errors=True)
                     return 0
-                *standard, status = files
+                *stdio, status = files
                 pid = os.fork()
                 if pid == 0:
-                    ended.leave()
+                    children.close_in_child()
                     requests.close()
                     os.close(status)
-                    return _run(json.loads(request), standard, variables, prepare)
-                for file in standard:
+                    return _run(json.loads(request), stdio, variables, prepare)
+                for file in stdio:
                     os.close(file)
-                ended.add(status, pid)
+                children.add(status, pid)
                 poll.register(status, _HUNG_UP)
 
 
@@ -128,7 +128,7 @@ class _Children:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(self._signals, warn_on_full_buffer=False)
         self._running: dict[int, int] = {}
-        self._ended: dict[int, int] = {}
+        self._exited: dict[int, int] = {}
 
     def add(self, status: int, pid: int) -> None:
         self._running[status] = pid
@@ -140,36 +140,36 @@ class _Children:
             while os.read(self.wakeup, 512):
                 pass
         for status, pid in tuple(self._running.items()):
-            ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG)
-            if ended is not None:
-                self._ended[status] = self._running.pop(status)
-                _send(status, ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status)
+            exit_info = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG)
+            if exit_info is not None:
+                self._exited[status] = self._running.pop(status)
+                _send(status, exit_info.si_status if exit_info.si_code == os.CLD_EXITED else -exit_info.si_status)
 
-    def forget(self, status: int) -> None:
+    def kill_and_reap(self, status: int) -> None:
         """Kills the agent of a socket whose other end is closed."""
         if (pid := self._running.pop(status, None)) is not None:
             _kill(pid)
         else:
-            pid = self._ended.pop(status)
+            pid = self._exited.pop(status)
         os.close(status)
         os.waitpid(pid, 0)
 
     def kill_all(self) -> None:
-        for status in (*self._running, *self._ended):
-            self.forget(status)
+        for status in (*self._running, *self._exited):
+            self.kill_and_reap(status)
 
-    def leave(self) -> None:
+    def close_in_child(self) -> None:
         """Closes the inherited descriptors and resets the signal handling. Called in a newly forked agent."""
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        for descriptor in (self.wakeup, self._signals, *self._running, *self._ended):
+        for descriptor in (self.wakeup, self._signals, *self._running, *self._exited):
             os.close(descriptor)
         self._running.clear()
-        self._ended.clear()
+        self._exited.clear()
 
 
 def _send(status: int, number: int) -> None:
-    with contextlib.suppress(OSError):  # nobody reads it any more; ``forget`` follows
+    with contextlib.suppress(OSError):  # nobody reads it any more; ``kill_and_reap`` follows
         os.write(status, b"%d" % number)
 
 

@@ -30,11 +30,11 @@ class ForkServer:
         theirs.close()
 
     def start(
-        self, directory: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int], **more: Any
+        self, directory: Path, environment: Mapping[str, str], arguments: Sequence[str], standard: Sequence[int], **extra: Any
     ) -> Forked:
         """Runs ``rostra ARGUMENTS`` in ``directory``. ``standard`` are its standard input, output and error, which the caller must still
-        close. ``more`` is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has exited."""
-        request = json.dumps({"folder": str(directory), "environment": dict(environment), "arguments": list(arguments), **more})
+        close. ``extra`` is for the fork server's ``prepare``. Raises ``OSError`` if the fork server has exited."""
+        request = json.dumps({"folder": str(directory), "environment": dict(environment), "arguments": list(arguments), **extra})
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs, contextlib.suppress(OSError):  # the fork server has exited; ``Forked`` then raises
             socket.send_fds(self._requests, [request.encode()], [*standard, theirs.fileno()])

@@ -19,7 +19,7 @@ from rostra.testing.forked import Forked, ForkServer
 from rostra.testing.spawned import Spawned, Spawner
 
 FLAGS: Final = ("-dev", "-log-level=debug")
-_OF_AGENTS: Final = ("CONSUL_", "ROSTRA_", "NOTIFY_SOCKET", "WATCHDOG_")
+_AGENT_VARIABLE_PREFIXES: Final = ("CONSUL_", "ROSTRA_", "NOTIFY_SOCKET", "WATCHDOG_")
 """Variables of this process that would configure an agent."""
 
 
@@ -31,7 +31,7 @@ class Launcher:
         self._addresses = addresses(network)
         self._numbers = itertools.count(1)
         self._directory = Path(tempfile.mkdtemp(prefix="rostra-test-"))
-        self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_OF_AGENTS)}
+        self._environment = {name: value for name, value in os.environ.items() if not name.startswith(_AGENT_VARIABLE_PREFIXES)}
         self._errors = self._directory / "errors"
         command = [sys.executable, "-P", "-m", "rostra.testing.fork_server", str(self._directory)]
         with self._errors.open("wb") as errors:

@@ -27,7 +27,7 @@ def rostra_agent(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
     from rostra.testing.run import run_of
 
     run = run_of(request.config)
-    with run.agent(request.node) as agent, run.first(agent, monkeypatch):
+    with run.agent(request.node) as agent, run.redirect_clients(agent, monkeypatch):
         yield agent
 
 
@@ -42,7 +42,7 @@ def rostra_cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPat
         def start(servers: int = 3, *flags: str, clients: int = 0, token: str = "") -> Cluster:
             run = run_of(request.config)
             cluster = clusters.enter_context(run.cluster(servers, clients, flags, token))
-            clusters.enter_context(run.first((cluster.clients or cluster.servers)[0], monkeypatch))
+            clusters.enter_context(run.redirect_clients((cluster.clients or cluster.servers)[0], monkeypatch))
             return cluster
 
         yield start

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote
 
-LIMIT_S: Final = 10.0
+TIMEOUT_S: Final = 10.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,10 +25,10 @@ class JsonResponse:
 
 
 def send_request(
-    address: tuple[str, int], method: str, path: str, body: object = None, *, token: str = "", within_s: float = LIMIT_S
+    address: tuple[str, int], method: str, path: str, body: object = None, *, token: str = "", timeout_s: float = TIMEOUT_S
 ) -> JsonResponse:
     """Returns the response, whatever its status. Raises ``OSError`` if there is none in time."""
-    connection = http.client.HTTPConnection(*address, timeout=within_s)
+    connection = http.client.HTTPConnection(*address, timeout=timeout_s)
     try:
         headers = {"X-Consul-Token": token} if token else {}
         connection.request(method, quote(path, safe="/?&=:"), None if body is None else json.dumps(body), headers)

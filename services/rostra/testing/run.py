@@ -16,7 +16,7 @@ from rostra.common.system import RUNS_AGENTS
 from rostra.testing.agent import Agent, AgentFailed
 from rostra.testing.cluster import Cluster
 from rostra.testing.launcher import Launcher
-from rostra.testing.pointing import pointed_to
+from rostra.testing.redirect import redirected_to
 
 MARKER: Final = "rostra"
 LINES_MAX: Final = 200
@@ -49,9 +49,9 @@ class Run:
             pytest.fail(f"rostra_network: {error}", pytrace=False)
         config.add_cleanup(self._close)
         self._in_use: list[Agent] = []
-        self._is_pointed = False
-        self._ahead: tuple[Options, Agent] | None = None
-        self._next: Options | None = None
+        self._is_redirected = False
+        self._prestarted: tuple[Options, Agent] | None = None
+        self._next_options: Options | None = None
         """The options of the next test's agent, if it needs one."""
 
     @contextmanager
@@ -61,48 +61,48 @@ class Run:
             options = options_of(item)
         except ValueError as error:
             pytest.fail(str(error), pytrace=False)
-        if self._ahead is not None and self._ahead[0] == options:
-            agent, self._ahead = self._ahead[1], None
+        if self._prestarted is not None and self._prestarted[0] == options:
+            agent, self._prestarted = self._prestarted[1], None
         else:
             agent = self._start(options)
-        with self._used([agent]):
+        with self._using([agent]):
             agent.wait_until_ready()
-            if self._ahead is None and self._next is not None:
-                self._ahead = self._next, self._start(self._next)
+            if self._prestarted is None and self._next_options is not None:
+                self._prestarted = self._next_options, self._start(self._next_options)
             yield agent
 
     @contextmanager
     def cluster(self, servers: int, clients: int, flags: tuple[str, ...], token: str) -> Iterator[Cluster]:
         """Yields a new cluster for one test."""
         cluster = Cluster(self._launcher, servers, clients, flags, token)
-        with self._used(cluster.agents):
+        with self._using(cluster.agents):
             cluster.wait_until_ready()
             yield cluster
 
     @contextmanager
-    def first(self, agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
+    def redirect_clients(self, agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
         """Redirects the application under test to ``agent``, unless it is already redirected to another agent of this test."""
-        if self._is_pointed:
+        if self._is_redirected:
             yield
             return
-        with pointed_to(agent, patch):
-            self._is_pointed = True
+        with redirected_to(agent, patch):
+            self._is_redirected = True
             try:
                 yield
             finally:
-                self._is_pointed = False
+                self._is_redirected = False
 
     def _start(self, options: Options) -> Agent:
         flags, token = options
         return self._launcher.start(flags, token=token)
 
     def _close(self) -> None:
-        for agent in (*self._in_use, *((self._ahead[1],) if self._ahead is not None else ())):
+        for agent in (*self._in_use, *((self._prestarted[1],) if self._prestarted is not None else ())):
             agent.close()
         self._launcher.close()
 
     @contextmanager
-    def _used(self, agents: Sequence[Agent]) -> Iterator[None]:
+    def _using(self, agents: Sequence[Agent]) -> Iterator[None]:
         self._in_use += agents
         try:
             yield
@@ -118,17 +118,17 @@ class Run:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, nextitem: pytest.Item | None) -> None:
         """Records which agent the next test needs."""
-        self._next = None
+        self._next_options = None
         if nextitem is not None and "rostra_agent" in getattr(nextitem, "fixturenames", ()):
             with suppress(ValueError):  # reported when the test requests its agent
-                self._next = options_of(nextitem)
+                self._next_options = options_of(nextitem)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Adds the logs to the report of a failed test."""
         report = yield
         if report.failed:
-            report.sections += [(f"Log of the rostra agent {agent.name}", end_of(agent.log)) for agent in self._in_use]
+            report.sections += [(f"Log of the rostra agent {agent.name}", log_tail(agent.log)) for agent in self._in_use]
         return report
 
 
@@ -145,7 +145,7 @@ def options_of(item: pytest.Item) -> Options:
     return tuple(flags), token
 
 
-def end_of(log: str) -> str:
+def log_tail(log: str) -> str:
     lines = log.splitlines()
     left_out = len(lines) - LINES_MAX
     return "\n".join([f"({left_out} earlier lines)", *lines[-LINES_MAX:]] if left_out > 0 else lines)

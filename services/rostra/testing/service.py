@@ -11,7 +11,7 @@ from typing import Final
 
 from rostra.testing.requests import JsonResponse
 
-SEEN_LIMIT_S: Final = 10.0
+VISIBLE_TIMEOUT_S: Final = 10.0
 _TTL: Final = "24h"
 """Longer than any test: only the test changes the health."""
 
@@ -26,7 +26,7 @@ class Service:
         self._request = request
         self._check = f"service:{instance}"
         check = {"CheckID": self._check, "TTL": _TTL, "Status": "passing"}
-        self._must("/v1/agent/service/register", {"Name": name, "ID": instance, "Check": check, **more})
+        self._put_or_raise("/v1/agent/service/register", {"Name": name, "ID": instance, "Check": check, **more})
         self._node = request("GET", "/v1/agent/checks").value[self._check]["Node"]
         self._wait_for("passing")
 
@@ -43,20 +43,20 @@ class Service:
 
     def remove(self) -> None:
         """Deregisters the instance."""
-        self._must(f"/v1/agent/service/deregister/{self.id}")
+        self._put_or_raise(f"/v1/agent/service/deregister/{self.id}")
         self._wait_for("")
 
     @contextlib.contextmanager
     def flapping(self, pause_s: float = 0.02) -> Iterator[None]:
         """In this block, the instance fails and recovers repeatedly, ``pause_s`` after each change. It is healthy at the end."""
-        end = threading.Event()
+        stop = threading.Event()
         errors: list[Exception] = []
 
         def flap() -> None:
             try:
-                while not end.wait(pause_s):
+                while not stop.wait(pause_s):
                     self.fail("flapping")
-                    end.wait(pause_s)
+                    stop.wait(pause_s)
                     self.recover()
             except Exception as error:  # re-raised after the block, instead of being lost with the thread
                 errors.append(error)
@@ -66,23 +66,23 @@ class Service:
         try:
             yield
         finally:
-            end.set()
+            stop.set()
             thread.join()
         for error in errors:
             raise error
 
     def _set(self, status: str, output: str) -> None:
-        self._must(f"/v1/agent/check/update/{self._check}", {"Status": status, "Output": output})
+        self._put_or_raise(f"/v1/agent/check/update/{self._check}", {"Status": status, "Output": output})
         self._wait_for(status)
 
-    def _must(self, path: str, body: object = None) -> None:
+    def _put_or_raise(self, path: str, body: object = None) -> None:
         response = self._request("PUT", path, body)
         if response.status != HTTPStatus.OK:
             raise ValueError(f"{path}: {response.status} {response.text}")
 
     def _wait_for(self, status: str) -> None:
         """Waits until the catalog shows this status for the instance. With an empty status, waits until the instance is gone."""
-        deadline = time.monotonic() + SEEN_LIMIT_S
+        deadline = time.monotonic() + VISIBLE_TIMEOUT_S
         index = 0
         while True:
             response = self._request("GET", f"/v1/health/checks/{self.name}?index={index}&wait=1s")
@@ -90,5 +90,5 @@ class Service:
             if found == [status][: bool(status)]:
                 return
             if time.monotonic() > deadline:
-                raise TimeoutError(f"{self.id} is {found or 'not there'} after {SEEN_LIMIT_S:.0f} s, not {status or 'removed'}")
+                raise TimeoutError(f"{self.id} is {found or 'not there'} after {VISIBLE_TIMEOUT_S:.0f} s, not {status or 'removed'}")
             index = response.index

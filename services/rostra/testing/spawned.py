@@ -55,7 +55,7 @@ def main() -> int:
 
     faults.install_clock()
     faults.install_network()
-    faults.obey()
+    faults.accept_commands()
     from rostra.agent.workers import PARENT_VARIABLE
     from rostra.cli.entry import main as run
     from rostra.common.telemetry import logs

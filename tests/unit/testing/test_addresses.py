@@ -7,7 +7,7 @@ from itertools import islice
 
 import pytest
 
-from rostra.testing.addresses import USUAL, Ports, addresses
+from rostra.testing.addresses import DEFAULT_PORTS, Ports, addresses
 
 
 def test_each_agent_has_an_address_of_its_own_until_the_network_is_used_up() -> None:
@@ -24,9 +24,9 @@ def test_a_network_must_be_a_large_part_of_loopback(network: str) -> None:
 
 def test_an_agent_has_the_usual_ports_unless_one_is_taken() -> None:
     host = next(addresses("127.34.0.0/16"))
-    assert Ports.free(host) == USUAL
-    with socket.create_server((host, USUAL.http)):
+    assert Ports.free(host) == DEFAULT_PORTS
+    with socket.create_server((host, DEFAULT_PORTS.http)):
         ports = Ports.free(host)
-    assert ports.http != USUAL.http
-    assert ports.dns == USUAL.dns
+    assert ports.http != DEFAULT_PORTS.http
+    assert ports.dns == DEFAULT_PORTS.dns
     assert f"-http-port={ports.http}" in ports.flags()

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.testing import plugin
 from rostra.testing.cluster import Cluster
-from rostra.testing.run import LINES_MAX, end_of, options_of
+from rostra.testing.run import LINES_MAX, log_tail, options_of
 
 pytestmark = pytest.mark.rostra("-datacenter=east", token="module")
 
@@ -32,8 +32,8 @@ def test_what_is_no_flag_is_refused(request: pytest.FixtureRequest) -> None:
 
 def test_a_long_log_is_shown_from_its_end() -> None:
     lines = [str(number) for number in range(LINES_MAX + 3)]
-    assert end_of("\n".join(lines)).splitlines() == ["(3 earlier lines)", *lines[3:]]
-    assert end_of("one\ntwo") == "one\ntwo"
+    assert log_tail("\n".join(lines)).splitlines() == ["(3 earlier lines)", *lines[3:]]
+    assert log_tail("one\ntwo") == "one\ntwo"
 
 
 def test_pytest_finds_the_plugin() -> None:

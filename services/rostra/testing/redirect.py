@@ -22,11 +22,11 @@ import pytest
 from rostra.client import settings
 from rostra.client.client import Client
 from rostra.client.settings import Settings
-from rostra.testing.agent import END_LIMIT_S, Agent
+from rostra.testing.agent import EXIT_TIMEOUT_S, Agent
 
 ADDRESS: Final = "CONSUL_HTTP_ADDR"
 TOKEN: Final = "CONSUL_HTTP_TOKEN"  # noqa: S105 - the name of a variable
-_OF_ANOTHER_AGENT: Final = ("CONSUL_HTTP_", "CONSUL_GRPC_", "CONSUL_CA", "CONSUL_CLIENT_", "CONSUL_TLS_")
+_CLIENT_VARIABLE_PREFIXES: Final = ("CONSUL_HTTP_", "CONSUL_GRPC_", "CONSUL_CA", "CONSUL_CLIENT_", "CONSUL_TLS_")
 
 
 class _Variables(ChainMap[str, str]):
@@ -38,34 +38,34 @@ class _Variables(ChainMap[str, str]):
 
 
 @contextmanager
-def pointed_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
+def redirected_to(agent: Agent, patch: pytest.MonkeyPatch) -> Iterator[None]:
     """Redirects all clients without an explicit address to ``agent`` during the block. ``patch`` must be the test's own, so that the test's
     changes to the same variables are undone in the right order."""
-    outside = os.environ.get(ADDRESS)
-    for name in [name for name in os.environ if name.startswith(_OF_ANOTHER_AGENT)]:
+    original_address = os.environ.get(ADDRESS)
+    for name in [name for name in os.environ if name.startswith(_CLIENT_VARIABLE_PREFIXES)]:
         if (name, os.environ[name]) != (TOKEN, agent.token):  # a project may have set the variable to the token in its ``rostra`` marker
             patch.delenv(name)
     for name, value in agent.environment.items():
         if name != TOKEN:
             patch.setenv(name, value)
     variables = _Variables(os.environ, {TOKEN: agent.token})
-    make = Settings.__init__
+    original_init = Settings.__init__
 
-    def make_for_the_test(self: Settings, address: str = "", **more: Any) -> None:
-        make(self, address, **(more if address else {"environ": variables, **more}))
+    def patched_init(self: Settings, address: str = "", **more: Any) -> None:
+        original_init(self, address, **(more if address else {"environ": variables, **more}))
 
-    patch.setattr(Settings, "__init__", make_for_the_test)
-    found = [client for client in _clients() if _has_no_address(client._http._settings, outside)]
+    patch.setattr(Settings, "__init__", patched_init)
+    found = [client for client in _clients() if _has_no_address(client._http._settings, original_address)]
     before = {client: (client._http._settings, client._http._tls, client._http._token) for client in found}
     for client, (old, _, _) in before.items():
         new = copy.copy(old)
         new.address, new.agent, new._environ = agent.http_address, settings.AgentAddress(agent.url, is_tls_required=False), variables
-        _move(client, new, None, new.read_token())
+        _reconfigure(client, new, None, new.read_token())
     try:
         yield
     finally:
-        for client, way in before.items():
-            _move(client, *way)
+        for client, original in before.items():
+            _reconfigure(client, *original)
 
 
 def _clients() -> list[Client]:
@@ -76,15 +76,15 @@ def _clients() -> list[Client]:
     return [each for each in gc.get_referrers(*kinds) if type(each) in kinds and hasattr(each, "_chooser")]
 
 
-def _has_no_address(old: Settings, outside: str | None) -> bool:
+def _has_no_address(old: Settings, original_address: str | None) -> bool:
     """Whether the client was created without an explicit address. ``is`` distinguishes the default from an argument with the same text."""
-    return isinstance(old._environ, _Variables) or old.address is settings.DEFAULT_ADDRESS or old.address == outside
+    return isinstance(old._environ, _Variables) or old.address is settings.DEFAULT_ADDRESS or old.address == original_address
 
 
-def _move(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str) -> None:
+def _reconfigure(client: Client, new: Settings, tls: ssl.SSLContext | None, token: str) -> None:
     """Gives a client new settings, and discards its connections, its list of avoided instances and the data of its watches."""
     http, pool = client._http, client._http._pool
-    parts = [part for part in vars(client).values() if part is not http and _is_ours(part) and hasattr(part, "close")]
+    parts = [part for part in vars(client).values() if part is not http and _is_rostra_component(part) and hasattr(part, "close")]
 
     async def forget() -> None:
         await asyncio.gather(*(part.close() for part in parts))
@@ -107,9 +107,9 @@ def _run(work: Coroutine[Any, Any, None], loop: asyncio.AbstractEventLoop) -> No
     if asyncio._get_running_loop() is None:
         if not loop.is_running():
             loop.run_until_complete(asyncio.wrap_future(done, loop=loop))
-        done.result(END_LIMIT_S)
+        done.result(EXIT_TIMEOUT_S)
 
 
-def _is_ours(part: object) -> bool:
+def _is_rostra_component(part: object) -> bool:
     """Whether an attribute of a client belongs to rostra. A subclass of ``Client`` may have others."""
     return type(part).__module__.startswith("rostra.client.")
