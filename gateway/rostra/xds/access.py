@@ -26,7 +26,7 @@ class Access:
     def refusal(self, token: str, service: str) -> str:
         """Returns why the token cannot find any instance of the service, or an empty string if it can. The result does not reveal whether
         the service exists."""
-        permissions = self._callers.permissions_now(token or self._for_dns())
+        permissions = self._callers.cached_permissions(token or self._for_dns())
         if permissions is None:
             return ""
         caller = permissions.caller

@@ -228,7 +228,7 @@ class Assignments(Part):
         """Returns a value that identifies the contents of a view. For an empty view, it is the reason for a denial, or an empty string. It
         then has no index, because a name that does not exist gets a new view from time to time."""
         view = reading.views[0]
-        return (view.loads, view.index) if len(view) else self._refusal(key.token, topic.name)
+        return (view.snapshot_number, view.index) if len(view) else self._refusal(key.token, topic.name)
 
     async def _find(self, key: Key, tag: str, reading: Reading | None) -> Endpoints:
         """Returns the endpoints in ``reading``, or an empty list without one. Those of a large service are computed without blocking the

@@ -109,7 +109,7 @@ class Responder:
         """Applies new settings, from the next message on."""
         self.core = core
         self.remote_routes.clear()
-        core.finds_addresses = lambda: self._reader.finds_addresses
+        core.finds_addresses = lambda: self._reader.supports_address_topics
         self._unusable = core.unusable
         self.set_distances(self._distance)
         self.settings = core.settings
@@ -405,7 +405,7 @@ class Responder:
     def _read_failed(self, missing: MissingView, error: RostraError, message: bytes, transport: Transport, client: str) -> Outcome:
         if missing.topics[0].kind is not TopicKind.ADDRESS or missing.parsed is None:
             return self._fail(message, transport, _reason(error), client)
-        if not self._reader.finds_addresses:  # the hub has moved to an older server meanwhile
+        if not self._reader.supports_address_topics:  # the hub has moved to an older server meanwhile
             return self._respond(message, transport, self._view_getter({}), client)
         return self.core.fail_reverse(missing.parsed[0], transport, _reason(error), recursion=self._recursion.serves(client))
 

@@ -15,7 +15,7 @@ from rostra.common.telemetry.logs import LEVELS
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.local.credentials import OwnTokens
 from rostra.v1 import agent_pb2, common_pb2
-from rostra.views.access.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, current_caller
 
 
 class Agent(Protocol):
@@ -131,7 +131,7 @@ class ControlServicer:
             return ALLOW_ALL
         if level is Level.WRITE:  # the catalog cannot refuse the change later: anti-entropy may send it with another token
             await self._callers.refresh(TOKEN.get())
-        return Guard(await present_caller(self._callers))
+        return Guard(await current_caller(self._callers))
 
     async def _require_agent(self, level: Level) -> None:
         """Raises ``PermissionDenied`` if the current request may not read or change the agent itself."""

@@ -10,7 +10,7 @@ from rostra.common.agent_api.guard import Guard
 from rostra.common.model.proto import event_to_proto
 from rostra.local.events import EventLog
 from rostra.v1 import event_pb2, event_pb2_grpc
-from rostra.views.access.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, current_caller
 
 
 class EventServicer(event_pb2_grpc.EventServiceServicer):
@@ -23,7 +23,7 @@ class EventServicer(event_pb2_grpc.EventServiceServicer):
     async def WatchEvents(self, request: event_pb2.WatchEventsRequest, context: Any) -> AsyncIterator[event_pb2.WatchEventsResponse]:
         last_may_hide: bool | None = None  # the value in the last message
         async for arrived in self._log.follow(request.name, request.after_id):
-            guard = Guard(await present_caller(self._callers))
+            guard = Guard(await current_caller(self._callers))
             events, hides = guard.visible_events(arrived.events), guard.may_hide(Resource.EVENT, request.name)
             if events or arrived.lost or hides != last_may_hide:
                 yield event_pb2.WatchEventsResponse(

@@ -535,7 +535,7 @@ def _drain(keys: deque[str]) -> Iterator[str]:
 def _snapshot_and_owner(reading: Reading) -> tuple[int, _NodeOwner] | None:
     """Returns the snapshot number of this node's view and the owner of its entry, or None if the catalog has no entry."""
     owner = _node_owner(reading.views[0])
-    return None if owner is None else (reading.views[0].loads, owner)
+    return None if owner is None else (reading.views[0].snapshot_number, owner)
 
 
 def _node_owner(view: View) -> _NodeOwner | None:

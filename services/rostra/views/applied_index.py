@@ -7,7 +7,7 @@ import heapq
 import itertools
 from typing import Final
 
-FEW: Final = 16
+MAX_CANCELLED: Final = 16
 """This many cancelled waits may always stay in the queue."""
 
 
@@ -20,7 +20,7 @@ class AppliedIndex:
         """Whether ``index`` may belong to a log that was replaced. While it is set, new waits last until the next ``advance``."""
         self._order = itertools.count()
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-        self._gave_up = 0
+        self._cancelled = 0
 
     def __len__(self) -> int:
         """Returns the number of waiting tasks, including a few that were cancelled."""
@@ -32,7 +32,7 @@ class AppliedIndex:
         while self._waiting and self._waiting[0][0] <= index:
             future = heapq.heappop(self._waiting)[2]
             if future.cancelled():
-                self._gave_up -= 1
+                self._cancelled -= 1
             elif not future.done():
                 future.set_result(None)
 
@@ -50,12 +50,12 @@ class AppliedIndex:
                 await future
             finally:
                 if future.cancelled():
-                    self._forget_some()
+                    self._count_cancellation()
 
-    def _forget_some(self) -> None:
+    def _count_cancellation(self) -> None:
         """Counts a cancelled wait. Cancelled waits are removed together once there are many, so that each costs little."""
-        self._gave_up += 1
-        if self._gave_up > FEW and self._gave_up * 2 > len(self._waiting):
+        self._cancelled += 1
+        if self._cancelled > MAX_CANCELLED and self._cancelled * 2 > len(self._waiting):
             self._waiting = [waiting for waiting in self._waiting if not waiting[2].cancelled()]
             heapq.heapify(self._waiting)
-            self._gave_up = 0
+            self._cancelled = 0

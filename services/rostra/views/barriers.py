@@ -31,14 +31,14 @@ class Barrier(msgspec.Struct, frozen=True):
     """Proof of freshness: the server had applied ``index``, and no write that was acknowledged before the barrier was sent has a higher
     index.
 
-    ``sent_at`` and ``reached_at`` are the sequence numbers of the request and of its response. They are not times: they only order the
+    ``sent_seq`` and ``reached_seq`` are the sequence numbers of the request and of its response. They are not times: they only order the
     events on the hub's streams.
     """
 
     consistency: Consistency
     index: int
-    sent_at: int
-    reached_at: int
+    sent_seq: int
+    reached_seq: int
 
 
 class Batch(msgspec.Struct, Generic[T]):
@@ -61,7 +61,7 @@ class _Lane(msgspec.Struct, Generic[T]):
     in_flight: list[Batch[T]] = msgspec.field(default_factory=list)
     number: int = 0
     """The number of the barrier in flight, or 0 if there is none."""
-    sent_at: int = 0
+    sent_seq: int = 0
     in_flight_since: float = 0.0
     """The time at which that barrier was sent."""
     retry_at: float = 0.0
@@ -69,15 +69,15 @@ class _Lane(msgspec.Struct, Generic[T]):
     def close_batch(self) -> None:
         self.in_flight, self.waiting, self.filling = self.waiting, [], None
 
-    def take_back(self) -> None:
+    def requeue_in_flight(self) -> None:
         self.waiting, self.in_flight, self.number = self.in_flight + self.waiting, [], 0
 
 
 class Barriers(Generic[T]):
-    """The barriers of a hub. ``positions`` yields the sequence numbers of events, and is shared with the hub's subscriptions."""
+    """The barriers of a hub. ``sequence`` yields the sequence numbers of events, and is shared with the hub's subscriptions."""
 
-    def __init__(self, positions: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:
-        self._positions = positions
+    def __init__(self, sequence: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:
+        self._sequence = sequence
         self._hold_s = hold_s
         self._new_future = new_future
         self._last_number = 0
@@ -106,7 +106,7 @@ class Barriers(Generic[T]):
             if lane.waiting and not lane.number and lane.retry_at <= now:
                 lane.close_batch()
                 self._last_number += 1
-                lane.number, lane.sent_at = self._last_number, next(self._positions)
+                lane.number, lane.sent_seq = self._last_number, next(self._sequence)
                 lane.in_flight_since, timeout_s = now, max(0.0, lane.in_flight[-1].deadline - now)
                 served = sum(batch.requests for batch in lane.in_flight)
                 return BarrierRequest(lane.number, lane.consistency, timeout_s), served
@@ -118,39 +118,39 @@ class Barriers(Generic[T]):
         ``get_index`` is called synchronously. It returns the index that the server has reached, or 0 if the server must contact other
         servers first. In that case this method returns None, and the caller must use ``join``.
         """
-        sent_at = next(self._positions)
+        sent_seq = next(self._sequence)
         index = get_index(consistency)
         if not index:
             return None
         self.leaderless = False
-        return Barrier(consistency, index, sent_at, next(self._positions))
+        return Barrier(consistency, index, sent_seq, next(self._sequence))
 
-    def reached(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
+    def on_response(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
         """Handles the response to a barrier. Returns the proof and the futures that it resolves, or None if the barrier was abandoned."""
         self.leaderless = False
         lane = self._find(number)
         if lane is None:
             return None
-        barrier = Barrier(lane.consistency, index, lane.sent_at, next(self._positions))
+        barrier = Barrier(lane.consistency, index, lane.sent_seq, next(self._sequence))
         futures = [batch.future for batch in lane.in_flight]
         lane.in_flight, lane.number = [], 0
         lane.back_off.reset()
         return barrier, futures
 
-    def failed(self, number: int, now: float) -> float:
+    def on_failure(self, number: int, now: float) -> float:
         """Handles the failure of a barrier, which will be sent again. Returns the delay in seconds."""
         lane = self._find(number)
         if lane is None:
             return 0.0
-        lane.take_back()
+        lane.requeue_in_flight()
         delay_s = lane.back_off.next_delay_s()
         lane.retry_at = now + delay_s
         return delay_s
 
-    def lost(self) -> None:
+    def on_stream_lost(self) -> None:
         """Requeues the barriers in flight, so that they are sent again on the next stream."""
         for lane in self._lanes.values():
-            lane.take_back()
+            lane.requeue_in_flight()
             lane.retry_at = 0.0
 
     def leader_seen(self) -> None:
@@ -163,9 +163,9 @@ class Barriers(Generic[T]):
         if deadline is None or deadline > now:
             return ()
         self.leaderless = True
-        return self.give_up()
+        return self.remove_all()
 
-    def give_up(self) -> Sequence[T]:
+    def remove_all(self) -> Sequence[T]:
         """Removes all batches and returns their futures."""
         futures: list[T] = []
         for lane in self._lanes.values():

@@ -62,7 +62,7 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
 from rostra.errors import Busy, NoLeader, NotReady, PermissionDenied, RostraError, ViewLate, ViewLoading
-from rostra.views.access.agreement import Agreement
+from rostra.views.access.agreement import AccessModeCheck
 from rostra.views.access.callers import Callers, DownPolicy
 from rostra.views.barriers import Barrier
 from rostra.views.failover.connection import Connection
@@ -73,7 +73,7 @@ from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
 from rostra.views.reader import CatalogWriter, InProcessTopics, ReadCallback, Reading
 from rostra.views.reads.node_names import NodeNames
 from rostra.views.reads.one_shot_reads import LATE_S, OneShotRead, OneShotReads
-from rostra.views.reads.topic_resolver import Found, TopicResolver
+from rostra.views.reads.topic_resolver import ResolvedTopic, TopicResolver
 from rostra.views.reads.waiting_readers import WaitingReaders
 from rostra.views.streams.watch_driver import WatchDriver
 from rostra.views.streams.write_driver import WriteDriver
@@ -84,10 +84,10 @@ FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""
 ONE_SHOT_TIMEOUT_S: Final = 2.5
 """How long a stale read waits for one service or node. That is enough time to try two other servers."""
-RECALL_S: Final = (1.5, 0.5)
+CACHE_FALLBACK_S: Final = (1.5, 0.5)
 """How long a stale read waits before it falls back to a cached response, provided that the other servers were tried. The first value
 applies while the hub has a server, which may only be busy. The second is counted from the loss of the server."""
-MAX_IN_LINE_S: Final = 60.0
+MAX_QUEUE_WAIT_S: Final = 60.0
 """How much longer than the hold time a read of keys or sessions may be queued behind other subscriptions."""
 
 CATCH_UP_S: Final = 1.0
@@ -95,11 +95,11 @@ CATCH_UP_S: Final = 1.0
 need all of it."""
 IN_PROCESS_TURNS: Final = 20
 """Event loop iterations within which a message from an in-process catalog arrives. The next message may take a second."""
-WORD_S: Final = 0.050
+WATCH_MESSAGE_WAIT_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
 a barrier."""
 
-Limit = contextlib.AbstractAsyncContextManager[object]
+TimeLimit = contextlib.AbstractAsyncContextManager[object]
 
 
 class Hub:
@@ -156,22 +156,22 @@ class Hub:
         self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint, home=self.home)
         self._write_driver = WriteDriver(connect, self._watch_driver, rng)
         self._subscriptions = self._watch_driver.subscriptions
-        self._failover_driver = self._watch_driver.driver
+        self._failover_driver = self._watch_driver.failover_driver
         self._activity = self._watch_driver.activity
         self._subscriptions.translate = translate
         self._resolver = TopicResolver(self._subscriptions)
         self._node_names = NodeNames(self._subscriptions, upstreams.population, limits.idle_s)
         self.callers = self._make_callers(datacenter or identity.datacenter, down_policy)
         self._subscriptions.token_of = self.callers.token_of
-        self._watch_driver.on_loss = self.callers.lost
-        self._watch_driver.on_other_log = self.callers.forget_all
-        self.callers.switch(is_on=access.has_tokens or expects_tokens)
-        agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
-        self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.follow
+        self._watch_driver.on_loss = self.callers.on_server_lost
+        self._watch_driver.on_log_replaced = self.callers.forget_all
+        self.callers.set_enabled(is_on=access.has_tokens or expects_tokens)
+        agreement = AccessModeCheck(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
+        self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.adopt_mode
         self._write_driver.on_hello = agreement.check
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.in_flight_since)
-        self._one_shot_reads = OneShotReads(self._watch_driver, self._reading_of, self._go_on)
-        self._written = 0
+        self._one_shot_reads = OneShotReads(self._watch_driver, self._one_shot_result, self._finish_slow_read)
+        self._last_write_index = 0
         """The highest log index of any write made by this process."""
         if not datacenter:
             self._watch_driver.check_cluster = lambda upstream, cluster_id: upstream.check_cluster(cluster_id)
@@ -191,14 +191,15 @@ class Hub:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
             self._one_shot_reads.stop()
-            self._waiting_readers.refuse(NotReady("the views have stopped"))
+            self._waiting_readers.fail_all(NotReady("the views have stopped"))
 
-    def follow_datacenters(self, take: Callable[[Sequence[Datacenter] | None], None]) -> None:
-        """Calls ``take`` with ``WatchStream.datacenters`` at each heartbeat of the server. The list is the same object until it changes."""
-        self._watch_driver.on_datacenters = take
+    def follow_datacenters(self, callback: Callable[[Sequence[Datacenter] | None], None]) -> None:
+        """Calls ``callback`` with ``WatchStream.datacenters`` at each heartbeat of the server. The list is the same object until it
+        changes."""
+        self._watch_driver.on_datacenters = callback
 
     def _drop_views(self) -> None:
-        self._subscriptions.forget()
+        self._subscriptions.invalidate_all()
         self.callers.forget_all()
 
     @cached_property
@@ -212,14 +213,14 @@ class Hub:
         return self._watch_driver.ready
 
     @property
-    def is_wired(self) -> bool:
+    def has_reached_own_catalog(self) -> bool:
         """Whether a configured or discovered catalog has responded. A fallback does not count, because it would hide a wrong address."""
         return self.ready and (self.home is None or self.home.has_responded)
 
     @property
-    def is_away(self) -> bool:
+    def is_on_fallback(self) -> bool:
         """Whether the hub has fallen back from its server's own catalog to another server."""
-        return self.home is not None and self.home.is_away
+        return self.home is not None and self.home.is_on_fallback
 
     @property
     def has_old_server(self) -> bool:
@@ -236,8 +237,8 @@ class Hub:
         return self._subscriptions.changes + self.callers.changes + near_index
 
     @property
-    def finds_addresses(self) -> bool:
-        return self._subscriptions.finds_addresses
+    def supports_address_topics(self) -> bool:
+        return self._subscriptions.supports_address_topics
 
     @property
     def marks_merged_deltas(self) -> bool:
@@ -261,8 +262,8 @@ class Hub:
         """Waits for ``connection``."""
         return await self._failover_driver.connected()
 
-    def use(self) -> None:
-        self._activity.use()
+    def mark_used(self) -> None:
+        self._activity.mark_used()
 
     def is_former_index(self, index: int) -> bool:
         """Whether the index is known to be from before a rebuild or a rollback of the cluster."""
@@ -286,7 +287,7 @@ class Hub:
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Returns the figures for ``rostra info``."""
-        numbers = {
+        figures = {
             "upstream": self._watch_driver.upstream,
             "cluster_id": self._subscriptions.cluster_id,
             "topics": str(len(self._subscriptions)),
@@ -294,7 +295,7 @@ class Hub:
             "tokens": str(len(self._watch_driver.tokens)),
             "reconnects": str(self._failover_driver.reconnects),
         }
-        return {"views": numbers}
+        return {"views": figures}
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         return self._watch_driver.barrier(consistency)
@@ -307,64 +308,70 @@ class Hub:
         return self._watch_driver.barrier_at_once(consistency, requests)
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
-        self._activity.use()
+        self._activity.mark_used()
         now = self._loop.time()
         views: list[View] = []
         for topic in topics:
             source = self._subscriptions.get(topic, now)
-            if source is None and (name := self._name_in(topics)) is not None:
+            if source is None and (name := self._one_shot_topic(topics)) is not None:
                 source = None if name is topic else self._subscriptions.get(name, now)
                 if source is None:
                     return self._peek_in_process(name, barrier, now)
             view, source = (source.view, source) if source is not None else self._find(topic, now)
-            if source.loaded and (not self._lacks_write(source, now) if barrier is None else self._subscriptions.covers(barrier, source)):
+            if source.loaded and (
+                not self._may_lack_own_write(source, now) if barrier is None else self._subscriptions.covers(barrier, source)
+            ):
                 views.append(view)
         return self._reading(tuple(views), barrier) if len(views) == len(topics) else None
 
     def peek_node(self, topic: Topic) -> View | None:
         now = self._loop.time()
         nodes = self._node_names.list_for(topic, now)
-        if nodes is not None and not self._lacks_write(nodes, now):
-            self._activity.use()
+        if nodes is not None and not self._may_lack_own_write(nodes, now):
+            self._activity.mark_used()
             return nodes.view
         if self._subscriptions.has_requests:
             self._watch_driver.wake()
         reading = self.peek((topic,))
         return None if reading is None else reading.views[0]
 
-    def _find(self, topic: Topic, now: float) -> Found:
+    def _find(self, topic: Topic, now: float) -> ResolvedTopic:
         """Returns the view of a topic and its subscription. Wakes the sender if the subscription is new."""
         found = self._resolver.find(topic, now)
         if self._subscriptions.has_requests:
             self._watch_driver.wake()
         return found
 
-    def _lacks_write(self, source: TopicSubscription, now: float) -> bool:
+    def _may_lack_own_write(self, source: TopicSubscription, now: float) -> bool:
         """Whether the topic is reloading its snapshot, and may not show the last write of this process yet.
 
         A write does not wait for such a topic. Stale reads of the topic wait instead, for at most the same time.
         """
-        return source.reloads_at is not None and self._written > source.view.index and now < source.reloads_at + CATCH_UP_S
+        return (
+            source.reload_started_at is not None
+            and self._last_write_index > source.view.index
+            and now < source.reload_started_at + CATCH_UP_S
+        )
 
     def _reading(self, views: tuple[View, ...], barrier: Barrier | None) -> Reading:
         return Reading(views, self._watch_driver.contact, barrier.consistency if barrier else Consistency.STALE)
 
-    def _name_in(self, topics: Sequence[Topic]) -> Topic | None:
+    def _one_shot_topic(self, topics: Sequence[Topic]) -> Topic | None:
         """Returns the topic for a one-shot read if ``topics`` is a single service or node, otherwise None."""
-        return self._resolver.name_of(topics[0]) if len(topics) == 1 else None
+        return self._resolver.one_shot_topic(topics[0]) if len(topics) == 1 else None
 
     def _peek_in_process(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
         """Reads one service or node directly from the catalog in this process. Returns None if the stream must be used instead."""
         subscriptions = self._subscriptions
         if self._in_process_topics is None or not self._watch_driver.is_in_process or subscriptions.history.unconfirmed_index:
             return None
-        if barrier is not None and not subscriptions.is_of_stream(barrier):
+        if barrier is not None and not subscriptions.is_from_current_stream(barrier):
             return None
         view = subscriptions.read_in_process(name, self._in_process_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
     def read_once(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
-        name, now = self._resolver.name_of(topic), self._loop.time()
+        name, now = self._resolver.one_shot_topic(topic), self._loop.time()
         if name is None or not self._can_read_once(name, now):
             return False
         if consistency is Consistency.STALE or self._needs_no_barrier:
@@ -377,7 +384,7 @@ class Hub:
         return True
 
     def subscribe(self, topics: Sequence[Topic]) -> None:
-        if not self._reads_in_process and (name := self._name_in(topics)) is not None:
+        if not self._reads_in_process and (name := self._one_shot_topic(topics)) is not None:
             with contextlib.suppress(Busy):  # the read reports it
                 self._find(name, self._loop.time())
 
@@ -399,14 +406,14 @@ class Hub:
     def _start_one_shot_read(
         self, name: Topic, on_done: ReadCallback, consistency: Consistency, barrier: Barrier | None, started_at: float, timeout_s: float
     ) -> None:
-        since = self._subscriptions.position()
+        start_seq = self._subscriptions.next_sequence_number()
         subscription = self._subscriptions.request_once(name, self._loop.time(), consistency if barrier is None else Consistency.STALE)
-        self._one_shot_reads.add(OneShotRead(subscription, consistency, barrier, on_done, since, started_at, timeout_s))
+        self._one_shot_reads.add(OneShotRead(subscription, consistency, barrier, on_done, start_seq, started_at, timeout_s))
 
-    def _read_after_barrier(self, name: Topic, on_done: ReadCallback, started_at: float, reached: asyncio.Future[Barrier]) -> None:
+    def _read_after_barrier(self, name: Topic, on_done: ReadCallback, started_at: float, barrier_future: asyncio.Future[Barrier]) -> None:
         """Continues a one-shot read when its barrier is done, and passes the result or the error to ``on_done``."""
         try:
-            barrier = reached.result()
+            barrier = barrier_future.result()
             if (reading := self.peek((name,), barrier)) is None:
                 self._start_one_shot_read(name, on_done, barrier.consistency, barrier, started_at, self.hold_s)
                 return
@@ -415,46 +422,46 @@ class Hub:
         else:
             on_done(reading)
 
-    def _reading_of(self, one_shot: OneShotRead) -> Reading | None:
+    def _one_shot_result(self, one_shot: OneShotRead) -> Reading | None:
         """Returns the result of a one-shot read, or None if no response that is fresh enough has arrived."""
         subscription, barrier, consistency = one_shot.subscription, one_shot.barrier, one_shot.consistency
         if barrier is not None or consistency is Consistency.STALE:
-            return self._response_since(one_shot.since, subscription, barrier) or self.peek((subscription.topic,), barrier)
-        if subscription.response_seq <= one_shot.since or subscription.response_consistency is not consistency:
+            return self._response_since(one_shot.start_seq, subscription, barrier) or self.peek((subscription.topic,), barrier)
+        if subscription.response_seq <= one_shot.start_seq or subscription.response_consistency is not consistency:
             return None
         self._watch_driver.count_fresh_response(consistency)
         return Reading((subscription.view,), self._watch_driver.contact, consistency)
 
-    async def _go_on(self, one_shot: OneShotRead) -> Reading:
+    async def _finish_slow_read(self, one_shot: OneShotRead) -> Reading:
         """Completes a one-shot read whose response is late or not fresh enough, with the timeouts and fallbacks of ``read``."""
         topics, barrier, consistency = (one_shot.subscription.topic,), one_shot.barrier, one_shot.consistency
-        if reading := self._reading_of(one_shot):
+        if reading := self._one_shot_result(one_shot):
             return reading
         if consistency is Consistency.STALE:
-            return await self._first(topics, None, one_shot)
+            return await self._load_for_stale_read(topics, None, one_shot)
         deadline = one_shot.started_at + one_shot.timeout_s
         if barrier is not None:
-            return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, one_shot)
-        reached = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
-        if self._subscriptions.is_open(one_shot.subscription):
-            coming = self._watch_driver.coming(one_shot.subscription)
+            return await self._read_fresh(topics, consistency, asyncio.timeout_at(deadline), barrier, one_shot)
+        barrier_future = self.barrier(consistency)  # distinguishes a distant server from one that is silent or has no leader
+        if self._subscriptions.is_pending_one_shot(one_shot.subscription):
+            live_future = self._watch_driver.live_future(one_shot.subscription)
             try:
-                await asyncio.wait((reached, coming), timeout=deadline - self._loop.time(), return_when=asyncio.FIRST_COMPLETED)
+                await asyncio.wait((barrier_future, live_future), timeout=deadline - self._loop.time(), return_when=asyncio.FIRST_COMPLETED)
             finally:
-                self._watch_driver.forget_coming(one_shot.subscription, coming)
-            if coming.done():
-                coming.result()
-            if reading := self._reading_of(one_shot):
+                self._watch_driver.discard_live_future(one_shot.subscription, live_future)
+            if live_future.done():
+                live_future.result()
+            if reading := self._one_shot_result(one_shot):
                 return reading
-        await asyncio.wait((reached,), timeout=deadline - self._loop.time())
-        if not reached.done():
+        await asyncio.wait((barrier_future,), timeout=deadline - self._loop.time())
+        if not barrier_future.done():
             raise self.no_leader_error()
-        barrier = reached.result()
-        return self.peek(topics, barrier) or await self._fresh(topics, consistency, asyncio.timeout_at(deadline), barrier)
+        barrier = barrier_future.result()
+        return self.peek(topics, barrier) or await self._read_fresh(topics, consistency, asyncio.timeout_at(deadline), barrier)
 
-    async def _read_name(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
+    async def _try_one_shot_read(self, topics: Sequence[Topic], consistency: Consistency, timeout_s: float) -> Reading | None:
         """Returns the response to a one-shot read that carries its consistency, or None if the read needs a barrier."""
-        name, now = self._name_in(topics), self._loop.time()
+        name, now = self._one_shot_topic(topics), self._loop.time()
         if name is None or timeout_s < 2 * LATE_S or not (self._needs_no_barrier and self._can_read_once(name, now)):
             return None
         result: asyncio.Future[Reading | RostraError | None] = self._loop.create_future()
@@ -467,18 +474,20 @@ class Hub:
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         if consistency is Consistency.STALE:
-            return self.peek(topics) or await self._first(topics, timeout_s)
-        if reading := await self._read_name(topics, consistency, self.hold_s if timeout_s is None else timeout_s):
+            return self.peek(topics) or await self._load_for_stale_read(topics, timeout_s)
+        if reading := await self._try_one_shot_read(topics, consistency, self.hold_s if timeout_s is None else timeout_s):
             return reading
         deadline = self._loop.time() + (self.hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.
             barrier = self.immediate_barrier(consistency, 1) or await asyncio.shield(self.barrier(consistency))
-            return self.peek(topics, barrier) or await self._fresh(topics, consistency, self._hold(topics, deadline), barrier)
-        return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), None)
+            return self.peek(topics, barrier) or await self._read_fresh(
+                topics, consistency, self._default_time_limit(topics, deadline), barrier
+            )
+        return await self._read_fresh(topics, consistency, asyncio.timeout_at(deadline), None)
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
-        with self._activity.kept():
+        with self._activity.keep_active():
             return await self._waiting_readers.wait(tuple(topics), changed, timeout_s)
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
@@ -488,25 +497,25 @@ class Hub:
             count_request(error)
             raise
         count_request()
-        if not self.shows(index):
-            await self.show(index)
+        if not self.is_visible(index):
+            await self.wait_until_visible(index)
         return index
 
-    async def show(self, index: int) -> None:
+    async def wait_until_visible(self, index: int) -> None:
         """Waits briefly until the views show the write with this log index."""
         if self._watch_driver.is_in_process:
             for _ in range(IN_PROCESS_TURNS):
                 await asyncio.sleep(0)
-                if self.shows(index):
+                if self.is_visible(index):
                     return
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(WORD_S):
+            async with asyncio.timeout(WATCH_MESSAGE_WAIT_S):
                 await self._watch_driver.applied.wait_for(index)
         await self.caught_up(index, timeout_s=CATCH_UP_S)
 
-    def shows(self, index: int) -> bool:
+    def is_visible(self, index: int) -> bool:
         """Whether the views show the write with this log index. Also records the index as a write of this process."""
-        self._written = max(self._written, index)
+        self._last_write_index = max(self._last_write_index, index)
         driver = self._watch_driver
         if driver.applied.index < index:
             driver.update_applied()
@@ -528,7 +537,7 @@ class Hub:
         It uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
         process has usually applied the write already; then no barrier is needed.
         """
-        if not self.shows(index):
+        if not self.is_visible(index):
             try:
                 async with asyncio.timeout(timeout_s):
                     while self._watch_driver.applied.index < index:
@@ -543,8 +552,8 @@ class Hub:
         now = self._loop.time()
         found = [self._find(topic, now) for topic in topics]
         sources = [source for _, source in found]
-        is_whole = all(source.loaded and not self._lacks_write(source, now) for source in sources)
-        return self._reading(tuple(view for view, _ in found), None) if is_whole else None, sources
+        are_all_loaded = all(source.loaded and not self._may_lack_own_write(source, now) for source in sources)
+        return self._reading(tuple(view for view, _ in found), None) if are_all_loaded else None, sources
 
     def subscription(self, topic: Topic) -> TopicSubscription:
         return self._resolver.find(topic, self._loop.time())[1]
@@ -553,56 +562,61 @@ class Hub:
         """Whether the hub still follows the changes of this subscription."""
         return self._subscriptions.holds(subscription) and not subscription.is_one_shot
 
-    async def _first(self, topics: Sequence[Topic], timeout_s: float | None, one_shot: OneShotRead | None = None) -> Reading:
+    async def _load_for_stale_read(self, topics: Sequence[Topic], timeout_s: float | None, one_shot: OneShotRead | None = None) -> Reading:
         """Serves a stale read that ``peek`` could not serve, by waiting for the first snapshot or for a one-shot response."""
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
-        if reading := await self._reloaded(topics, self._loop.time() + longest_s):
+        if reading := await self._wait_for_reload(topics, self._loop.time() + longest_s):
             return reading
-        if (name := self._name_in(topics)) is not None and (reading := await self._read_once_or_cached(name, timeout_s, one_shot)):
+        if (name := self._one_shot_topic(topics)) is not None and (reading := await self._read_once_or_cached(name, timeout_s, one_shot)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
             longest_s = max(longest_s, self.hold_s)  # they may be large, or wait behind thousands of others
         deadline = self._loop.time() + longest_s
-        limit = self._hold(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
+        limit = self._default_time_limit(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
         with Pins() as pins:
             try:
                 async with limit:  # only this wait raises the error if the server refuses a topic
-                    await self._live([topic for topic in topics if not self.subscription(topic).loaded], pins)
+                    await self._wait_until_live([topic for topic in topics if not self.subscription(topic).loaded], pins)
             except TimeoutError:
                 if any(source.parts is not None and not source.loaded for source in pins):
                     raise ViewLoading from None
         return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
 
-    def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
+    def _default_time_limit(self, topics: Sequence[Topic], deadline: float) -> TimeLimit:
         """Returns the time limit for a read whose caller has set none."""
-        is_in_line = any(topic.kind in KEYS_AND_SESSIONS for topic in topics)
-        return timeout_in_steps(self._steps_in_line(deadline)) if is_in_line else asyncio.timeout_at(deadline)
+        may_be_queued = any(topic.kind in KEYS_AND_SESSIONS for topic in topics)
+        return timeout_in_steps(self._queue_timeout_steps(deadline)) if may_be_queued else asyncio.timeout_at(deadline)
 
-    def _steps_in_line(self, deadline: float) -> Iterator[float]:
+    def _queue_timeout_steps(self, deadline: float) -> Iterator[float]:
         """Yields the time until the deadline, and then extensions for as long as the queue of key subscriptions makes progress."""
-        clock, passed = self._loop.time, self._subscriptions.keys_passed
+        clock, passed = self._loop.time, self._subscriptions.key_queue_progress
         yield deadline - clock()
-        while self._subscriptions.keys_passed > passed and clock() < deadline + MAX_IN_LINE_S:
-            passed = self._subscriptions.keys_passed
+        while self._subscriptions.key_queue_progress > passed and clock() < deadline + MAX_QUEUE_WAIT_S:
+            passed = self._subscriptions.key_queue_progress
             yield self.hold_s
 
-    async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
+    async def _wait_for_reload(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
         """Waits for the topics that may lack a write of this process, and returns the reading. Returns None if there are no such topics, or
         if other topics are missing."""
         now = self._loop.time()
-        sources = (self._subscriptions.get(self._resolver.name_of(topic) or topic, now) for topic in topics)
-        behind = [source for source in sources if source is not None and self._lacks_write(source, now)]
+        sources = (self._subscriptions.get(self._resolver.one_shot_topic(topic) or topic, now) for topic in topics)
+        behind = [source for source in sources if source is not None and self._may_lack_own_write(source, now)]
         if not behind:
             return None
         with Pins() as pins, contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(deadline):
-                await self._live([source.topic for source in behind], pins)
+                await self._wait_until_live([source.topic for source in behind], pins)
         for source in behind:
-            source.reloads_at = None
+            source.reload_started_at = None
         return self.peek(topics)
 
-    async def _fresh(
-        self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None, one_shot: OneShotRead | None = None
+    async def _read_fresh(
+        self,
+        topics: Sequence[Topic],
+        consistency: Consistency,
+        limit: TimeLimit,
+        barrier: Barrier | None,
+        one_shot: OneShotRead | None = None,
     ) -> Reading:
         """Serves a default or consistent read: waits alternately for the topics to be live and for a barrier, until one barrier covers all
         topics."""
@@ -611,8 +625,8 @@ class Hub:
                 async with limit:
                     while True:
                         if barrier is not None:
-                            if (name := self._name_in(topics)) is None:
-                                await self._live(topics, pins)
+                            if (name := self._one_shot_topic(topics)) is None:
+                                await self._wait_until_live(topics, pins)
                             elif reading := await self._request_once(name, barrier, pins, one_shot):
                                 return reading
                             if reading := self.peek(topics, barrier):
@@ -631,43 +645,43 @@ class Hub:
         Returns None if the topic was subscribed instead and is now live, or if the barrier belongs to another stream.
         """
         subscriptions = self._subscriptions
-        if one_shot is not None and subscriptions.is_open(one_shot.subscription):
-            since, subscription = one_shot.since, pins.add(one_shot.subscription)
+        if one_shot is not None and subscriptions.is_pending_one_shot(one_shot.subscription):
+            start_seq, subscription = one_shot.start_seq, pins.add(one_shot.subscription)
         else:
-            since, subscription = subscriptions.position(), pins.add(subscriptions.request_once(name, self._loop.time()))
+            start_seq, subscription = subscriptions.next_sequence_number(), pins.add(subscriptions.request_once(name, self._loop.time()))
         try:
-            await self._watch_driver.live(subscription)
+            await self._watch_driver.wait_until_live(subscription)
         except asyncio.CancelledError:
             if subscription.is_one_shot:
                 pins.remove(subscription)
-                subscriptions.give_up(subscription)
+                subscriptions.cancel_one_shot(subscription)
             raise
-        return self._response_since(since, subscription, barrier)
+        return self._response_since(start_seq, subscription, barrier)
 
-    def _response_since(self, since: int, subscription: TopicSubscription, barrier: Barrier | None) -> Reading | None:
-        """Returns the one-shot response if its request was sent after the sequence number ``since``, otherwise None."""
-        is_fresh = subscription.response_seq > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
+    def _response_since(self, start_seq: int, subscription: TopicSubscription, barrier: Barrier | None) -> Reading | None:
+        """Returns the one-shot response if its request was sent after the sequence number ``start_seq``, otherwise None."""
+        is_fresh = subscription.response_seq > start_seq and (barrier is None or self._subscriptions.is_from_current_stream(barrier))
         return self._reading((subscription.view,), barrier) if is_fresh else None
 
     async def _read_once_or_cached(self, name: Topic, timeout_s: float | None, one_shot: OneShotRead | None) -> Reading | None:
         """Serves a stale read of one service or node. If no server responds, returns the cached response, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
         started_at = loop.time() if one_shot is None else one_shot.started_at
-        end = started_at + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
+        deadline = started_at + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
 
         def is_exhausted() -> bool:
             """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
             lags = bool(self.upstream and self._subscriptions.history.unconfirmed_index)
-            return driver.failover.is_exhausted and (lags or not driver.failover.has_choice)
+            return driver.failover.is_exhausted and (lags or not driver.failover.has_alternative)
 
         def left_s() -> float:
             """Returns how long it is still worth waiting. A cached response may be outdated, so the other servers are tried first."""
-            is_served = self.upstream and not self._subscriptions.history.unconfirmed_index
-            if not is_exhausted() or (is_served and (driver.failover.attempts or not self._recall(name))):
-                return end - loop.time()
-            longest_s = RECALL_S[not is_served] if self._recall(name) else FIRST_SNAPSHOT_S
+            has_usable_server = self.upstream and not self._subscriptions.history.unconfirmed_index
+            if not is_exhausted() or (has_usable_server and (driver.failover.attempts or not self._cached_reading(name))):
+                return deadline - loop.time()
+            longest_s = CACHE_FALLBACK_S[not has_usable_server] if self._cached_reading(name) else FIRST_SNAPSHOT_S
             # A newly chosen server also gets the full wait, even if it knows no leader.
-            return min(end, max(min(started_at, driver.lost_at or started_at), driver.failover.moved_at) + longest_s) - loop.time()
+            return min(deadline, max(min(started_at, driver.lost_at or started_at), driver.failover.moved_at) + longest_s) - loop.time()
 
         def steps_s() -> Iterator[float]:
             while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:
@@ -681,40 +695,40 @@ class Hub:
                     if reading or not self._subscriptions.history.unconfirmed_index:
                         return reading
                     has_response = True  # from a lagging server, whose response only counts as a cached one
-        if (has_response or is_exhausted()) and (reading := self._recall(name)):
+        if (has_response or is_exhausted()) and (reading := self._cached_reading(name)):
             return reading
         raise NotReady("no catalog has answered yet")
 
-    def _recall(self, name: Topic) -> Reading | None:
+    def _cached_reading(self, name: Topic) -> Reading | None:
         """Returns the cached response with its age, or None. An empty response is not served, because the name may exist by now."""
-        kept = self._subscriptions.kept(name)
-        valid_at = None if kept is None else self._subscriptions.confirmations.valid_at(kept)
-        if kept is None or valid_at is None or not len(kept.view) or not self._may_still_see(kept):
+        cached = self._subscriptions.get_cached(name)
+        valid_at = None if cached is None else self._subscriptions.confirmations.valid_at(cached)
+        if cached is None or valid_at is None or not len(cached.view) or not self._may_still_see(cached):
             return None
-        if self._in_process_topics is not None and self._in_process_topics.version(name)[0] > kept.view.index:
+        if self._in_process_topics is not None and self._in_process_topics.version(name)[0] > cached.view.index:
             return None
         contact, age_ms = self.contact, round((self._loop.time() - valid_at) * 1000)
         contact = replace(contact, known_leader=False, last_contact_ms=max(contact.last_contact_ms, age_ms))
-        return Reading((kept.view,), contact, Consistency.STALE)
+        return Reading((cached.view,), contact, Consistency.STALE)
 
-    def _may_still_see(self, kept: TopicSubscription) -> bool:
+    def _may_still_see(self, cached: TopicSubscription) -> bool:
         """Whether the reader's permissions still match the cached response.
 
         Only the anonymous token needs this check. The topics of other tokens include a name for their permissions (the visible set), so
         they become different topics when the permissions change.
         """
-        if kept.topic.visible_set or not self.callers.is_on:
+        if cached.topic.visible_set or not self.callers.is_on:
             return True
-        permissions = self.callers.permissions_now("")
+        permissions = self.callers.cached_permissions("")
         seen = None if permissions is None else permissions.caller.visible_set(Resource.NODE, Resource.SERVICE)
-        return seen == kept.visible_set or (not kept.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
+        return seen == cached.visible_set or (not cached.view.hides and seen == unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
 
-    async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:
+    async def _wait_until_live(self, topics: Sequence[Topic], pins: Pins) -> None:
         """Waits until all topics are live, and pins them so that they are not released. Otherwise, reads that need more topics than the
         limit allows would evict each other's topics forever."""
         for topic in topics:
-            while pins.add(source := self.subscription(topic)).live_at is None:
-                await self._watch_driver.live(source)
+            while pins.add(source := self.subscription(topic)).live_seq is None:
+                await self._watch_driver.wait_until_live(source)
 
     async def _sweep(self) -> None:
         """Periodically releases idle topics. Before an idle node list is released, caches the nodes that were looked up in it."""
@@ -722,15 +736,15 @@ class Hub:
             await asyncio.sleep(self._limits.idle_s / 8)
             self._node_names.sweep(self._loop.time())
             self._subscriptions.sweep(self._loop.time())
-            self._watch_driver.settle()
-            while self.upstream and (nodes := self._node_names.due(self._loop.time())):
-                if not all(await asyncio.gather(*map(self._keep_node, nodes))):
+            self._watch_driver.flush_pending()
+            while self.upstream and (nodes := self._node_names.nodes_to_fetch(self._loop.time())):
+                if not all(await asyncio.gather(*map(self._cache_node, nodes))):
                     break
 
-    async def _keep_node(self, node: Topic) -> bool:
+    async def _cache_node(self, node: Topic) -> bool:
         """Caches a node that was served from the node list, for use in an outage. Returns False if the next sweep must try again."""
         try:
-            if self._subscriptions.kept(node) is None:
+            if self._subscriptions.get_cached(node) is None:
                 await self.read((node,), Consistency.STALE)
         except PermissionDenied:
             pass  # the token no longer sees this list

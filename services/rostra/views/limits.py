@@ -31,7 +31,7 @@ class HubLimits(Struct, frozen=True):
     rebalance_s: float = 10.0
     """Processes move to a new server, or to a new leader, within this time."""
 
-    leader_seats: int = 32
+    leader_connections: int = 32
     """About this many processes of a fleet connect to the leader, in addition to its normal share. Their default reads and writes take one
     hop less. Each of them may have a barrier and a batch of writes in flight, which cost the leader 0.1 ms of CPU time each."""
 
@@ -46,7 +46,7 @@ class HubLimits(Struct, frozen=True):
     """Memory for the views of keys and sessions, and as much for all others. If those in use need more, the largest is refused with
     ``Busy``. Idle ones are released to make room, the least recently used first."""
 
-    kept_bytes: int = 64 * 1024 * 1024
+    cache_bytes: int = 64 * 1024 * 1024
     """Memory for cached responses about services and nodes that are not subscribed. They are served while no server responds."""
 
     max_pending_writes: int = 4096

@@ -63,7 +63,7 @@ class LinkHub(Hub):
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Reads with the token of the current task, even if the same read would need no token locally: a link has no public topics."""
         if not all(topic.visible_set for topic in topics):
-            topics = (await self.callers.permissions(TOKEN.get())).see(topics)
+            topics = (await self.callers.permissions(TOKEN.get())).scope_topics(topics)
         return await super().read(topics, consistency, timeout_s=timeout_s)
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
@@ -74,7 +74,7 @@ class LinkHub(Hub):
 
     def _follow_provider(self, stream: WatchStream) -> None:
         self.callers.set_datacenter(stream.server.datacenter)
-        self.callers.switch(is_on=True)
+        self.callers.set_enabled(is_on=True)
 
     async def _wait_until_closed(self) -> None:
         await self._closed.wait()
@@ -99,7 +99,7 @@ class LinkCallers(Callers):
             self._pending_lookups.pop().reschedule(0)
 
     async def _catalog_permissions(self, secret: str) -> TokenPermissions:
-        self._require_use(await self._home.callers.permissions(secret))
+        self._require_link_permission(await self._home.callers.permissions(secret))
         try:
             return await self._look_up(secret)
         except (TokenUnchecked, TimeoutError):
@@ -107,7 +107,7 @@ class LinkCallers(Callers):
         except UnknownToken:
             # The server may have seen a change of the token before this process did.
             await asyncio.shield(self._home.barrier(Consistency.DEFAULT))
-            self._require_use(await self._home.callers.permissions(secret))
+            self._require_link_permission(await self._home.callers.permissions(secret))
             raise NoPath.of_link(self._name, "has not accepted the token yet") from None
 
     async def _look_up(self, secret: str) -> TokenPermissions:
@@ -118,20 +118,20 @@ class LinkCallers(Callers):
             finally:
                 self._pending_lookups.discard(interruption)
 
-    async def _keep(self, secret: str, grants: TokenGrants) -> None:
-        at_home = self._home.callers.permissions_now(secret)
-        if at_home is None:
-            self._require_use(await self._home.callers.permissions(secret))
+    async def _cache_permissions(self, secret: str, grants: TokenGrants) -> None:
+        local_permissions = self._home.callers.cached_permissions(secret)
+        if local_permissions is None:
+            self._require_link_permission(await self._home.callers.permissions(secret))
             return  # the grants may have changed meanwhile
-        self._require_use(at_home)
-        await super()._keep(secret, grants)
+        self._require_link_permission(local_permissions)
+        await super()._cache_permissions(secret, grants)
         if (permissions := self._known.get(secret)) is not None:
-            stop_listening = at_home.listen(partial(self._forget, secret))
+            stop_listening = local_permissions.listen(partial(self._forget, secret))
             permissions.listen(stop_listening)
 
-    def _require_use(self, at_home: TokenPermissions) -> None:
+    def _require_link_permission(self, local_permissions: TokenPermissions) -> None:
         if self._close_reason:
             raise NoPath.of_link(self._name, self._close_reason)
-        if at_home is EVERYBODY:  # the down policy "allow" does not open another cluster's data
+        if local_permissions is EVERYBODY:  # the down policy "allow" does not open another cluster's data
             raise TokenUnchecked
-        require_link_use(at_home.caller)
+        require_link_use(local_permissions.caller)

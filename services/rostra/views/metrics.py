@@ -40,7 +40,7 @@ def count_request(outcome: object = None) -> None:
 
 class BarrierTally:
     """Counts the read barriers of one consistency, and the reads that they served. Every read updates the counts, so they are plain
-    numbers; ``show`` adds them to the metrics periodically."""
+    numbers; ``flush`` adds them to the metrics periodically."""
 
     __slots__ = ("_consistency", "barriers", "reads", "saved_reads")
 
@@ -50,7 +50,7 @@ class BarrierTally:
         self.reads = 0
         self.saved_reads = 0
 
-    def show(self) -> None:
+    def flush(self) -> None:
         """Adds the counts since the last call to the metrics."""
         BARRIERS.labels(self._consistency).inc(self.barriers)
         BARRIER_READS.labels(self._consistency).inc(self.reads)

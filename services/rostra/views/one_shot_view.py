@@ -10,7 +10,7 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Final, TypeVar
 
 from rostra.common.model.topics import Entry, Topic, Value
-from rostra.views.view import LOADS, View
+from rostra.views.view import SNAPSHOT_NUMBERS, View
 
 RECORD_BYTES: Final = 1500
 """About how much memory an entry of a response takes besides its texts."""
@@ -33,13 +33,13 @@ class OneShotView(View):
 
     __slots__ = ("_entries", "_size", "renders")
 
-    lasts = False
+    is_full_view = False
 
     def __init__(self, topic: Topic, history: str = "", index: int = 0, entries: Sequence[Entry] = (), size: int = 0) -> None:
         self.topic = topic
         self.history = history
         self.index = index
-        self.loads = next(LOADS) if history else 0
+        self.snapshot_number = next(SNAPSHOT_NUMBERS) if history else 0
         self.hides = False
         self.renders = 0
         self._entries = entries
@@ -50,7 +50,7 @@ class OneShotView(View):
         view = View(self.topic)
         if self.history:
             view.load(self.history, self.index, self._entries)
-        view.loads, view.hides = self.loads, self.hides
+        view.snapshot_number, view.hides = self.snapshot_number, self.hides
         return view
 
     def load_from(self, other: View) -> bool:
@@ -91,7 +91,7 @@ class OneShotView(View):
         self.renders += 1
         return render(entry)
 
-    def missing(self, render: Callable[[Entry], object]) -> int:
+    def count_unrendered(self, render: Callable[[Entry], object]) -> int:
         return len(self._entries)
 
     def memo(self, key: Hashable, make: Callable[[], T]) -> T:
@@ -101,5 +101,5 @@ class OneShotView(View):
         """Never calls the listener, because a response does not change."""
         return lambda: None
 
-    def announce(self) -> None:
+    def notify_listeners(self) -> None:
         """Does nothing: a reader that waits for changes gets a full view."""

@@ -24,7 +24,7 @@ from rostra.views.view import View
 MAX_SERVICES: Final = 5000
 MAX_INSTANCES: Final = 10_000
 """Services beyond either limit are read on demand, as on a client agent."""
-BATCH: Final = 32
+BATCH_SIZE: Final = 32
 """The number of views that load at a time. A lookup waits behind no more than these."""
 INTERVAL_S: Final = 1.0
 """A burst of registrations costs one pass over the service list in this time, instead of one for each."""
@@ -79,7 +79,7 @@ class Preloader(Part):
 
     async def _update(self, permissions: TokenPermissions) -> None:
         self._unpin_released(permissions)
-        services, nodes = permissions.see((SERVICES, NODES))
+        services, nodes = permissions.scope_topics((SERVICES, NODES))
         await self._load((services, nodes))
         if (listed := self._pinned.get(services)) is None or not listed.loaded:
             return
@@ -117,8 +117,8 @@ class Preloader(Part):
 
     async def _load(self, topics: Sequence[Topic]) -> None:
         missing = [topic for topic in topics if topic not in self._pinned and topic not in self._retry_at]
-        for start in range(0, len(missing), BATCH):
-            batch = [topic for topic in missing[start : start + BATCH] if self._pin(topic)]
+        for start in range(0, len(missing), BATCH_SIZE):
+            batch = [topic for topic in missing[start : start + BATCH_SIZE] if self._pin(topic)]
             with suppress(Busy):
                 await self._hub.read(batch, Consistency.STALE, timeout_s=self._hub.hold_s)
 

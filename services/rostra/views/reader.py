@@ -54,11 +54,11 @@ class Reader(Protocol):
         ...
 
     @property
-    def finds_addresses(self) -> bool:
+    def supports_address_topics(self) -> bool:
         """Whether the server has a topic for each address. Servers up to version 0.6 have none."""
         ...
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         """Records a request that was served from a cache, so that the hub does not become idle. The other methods do so themselves; reading
         a property does not."""
         ...

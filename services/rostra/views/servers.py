@@ -34,9 +34,9 @@ from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream, Upstreams
 from rostra.views.hub import CATCH_UP_S, Hub
 from rostra.views.metrics import count_request
-from rostra.views.streams.writes import NOT_DONE
+from rostra.views.streams.writes import NOT_APPLIED
 
-MAY_BE_DONE: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
+MAY_BE_APPLIED: Final = "the request was sent, but no result arrived in time; it may or may not have been applied"
 
 Server = TypeVar("Server")
 T = TypeVar("T")
@@ -57,11 +57,11 @@ class Servers(ServerChoice):
         """Whether the hub is connected to a catalog."""
         return self._views.connection is not None
 
-    async def connection(self, end: float | None = None) -> Connection:
+    async def connection(self, deadline: float | None = None) -> Connection:
         """Waits for a catalog, as every write does, because an agent that has just started has none yet."""
-        self._views.use()
+        self._views.mark_used()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(end or asyncio.get_running_loop().time() + self.hold_s):
+            async with asyncio.timeout_at(deadline or asyncio.get_running_loop().time() + self.hold_s):
                 return await self._views.connected()
         raise self._views.no_leader_error()
 
@@ -76,44 +76,44 @@ class Servers(ServerChoice):
         return response
 
     async def _call_with_retries(self, attempt: Attempt[T], repeat: RetryPolicy) -> T:
-        self._views.use()
+        self._views.mark_used()
         if repeat is RetryPolicy.AT_EACH_SERVER:
             return await self._try_each_server(attempt)
         clock = asyncio.get_running_loop().time
-        end = clock() + self.hold_s
-        back_off, may_be_done = None, False
+        deadline = clock() + self.hold_s
+        back_off, may_be_applied = None, False
         try:
             while True:
-                connection = self._views.connection or await self.connection(end)
+                connection = self._views.connection or await self.connection(deadline)
                 try:
-                    response = attempt(connection.upstream.channel, end - clock())
+                    response = attempt(connection.upstream.channel, deadline - clock())
                     if repeat is RetryPolicy.NEVER:  # any result is better than an unknown outcome
-                        return await connection.follow(response, Reason.SILENT)
+                        return await connection.await_call(response, Reason.SILENT)
                     # Only the first attempt gets the result of a large transaction, so a write stays at a healthy server.
-                    return await connection.follow(response, Reason.BEHIND, end, outlasts_choice=repeat is RetryPolicy.WITH_ID)
+                    return await connection.await_call(response, Reason.BEHIND, deadline, survives_rebalance=repeat is RetryPolicy.WITH_ID)
                 except Refused:
                     raise
                 except Unavailable as error:
                     if isinstance(error, UnknownOutcome) and FORGOTTEN in str(error):
-                        may_be_done = False  # the error itself says that the write was applied, and no server knows more
+                        may_be_applied = False  # the error itself says that the write was applied, and no server knows more
                         raise
-                    if not isinstance(error, NOT_DONE):
+                    if not isinstance(error, NOT_APPLIED):
                         if repeat is RetryPolicy.NEVER:
                             raise
-                        may_be_done |= repeat is RetryPolicy.WITH_ID
+                        may_be_applied |= repeat is RetryPolicy.WITH_ID
                     if isinstance(error, NoLeader):
-                        await self._wait_for_leader(end)
+                        await self._wait_for_leader(deadline)
                     back_off = back_off or BackOff(self._rng)
-                    await asyncio.sleep(min(back_off.next_delay_s(), end - clock()))
-                    if isinstance(error, NoPath) or clock() >= end:
+                    await asyncio.sleep(min(back_off.next_delay_s(), deadline - clock()))
+                    if isinstance(error, NoPath) or clock() >= deadline:
                         raise
         except Busy:
-            if may_be_done:  # the refusal says nothing about the earlier attempt
-                raise UnknownOutcome(MAY_BE_DONE) from None
+            if may_be_applied:  # the refusal says nothing about the earlier attempt
+                raise UnknownOutcome(MAY_BE_APPLIED) from None
             raise
         except Unavailable as error:
             # The text of ``error`` is left out if it would make the client repeat what may have been done.
-            raise UnknownOutcome(MAY_BE_DONE) if may_be_done else _for_clients(error) from None
+            raise UnknownOutcome(MAY_BE_APPLIED) if may_be_applied else _as_retryable(error) from None
 
     async def catch_up(self, index: int) -> None:
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
@@ -131,18 +131,18 @@ class Servers(ServerChoice):
         def call(catalog: Upstream) -> Awaitable[T]:
             response = attempt(catalog.channel, self.hold_s)
             if connection is not None and connection.upstream.address == catalog.address:
-                return connection.follow(response, Reason.SILENT)
+                return connection.await_call(response, Reason.SILENT)
             return response
 
         try:
             return await try_in_turn(catalogs, call, NoServers(self._catalogs.searched_addresses()))
         except Unavailable as error:
-            raise _for_clients(error) from None
+            raise _as_retryable(error) from None
 
-    async def _wait_for_leader(self, end: float) -> None:
+    async def _wait_for_leader(self, deadline: float) -> None:
         """Waits for a barrier, which all waiting requests share."""
         with contextlib.suppress(TimeoutError, RostraError):
-            async with asyncio.timeout_at(end):
+            async with asyncio.timeout_at(deadline):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
 
 
@@ -159,6 +159,6 @@ async def try_in_turn(servers: Iterable[Server], call: Callable[[Server], Awaita
     raise error
 
 
-def _for_clients(error: Unavailable) -> RostraError:
+def _as_retryable(error: Unavailable) -> RostraError:
     """Converts a connection failure to an error whose text makes clients retry. Returns any other error unchanged."""
     return NotServed(f"no catalog answers this agent: {error.why}") if isinstance(error, NotConnected) else error

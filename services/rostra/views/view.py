@@ -24,13 +24,13 @@ from rostra.common.model.topics import Entry, Topic, Value, weight
 MAX_MEMOS: Final = 256
 """Maximum number of results that ``memo`` caches for a view. When it is reached, all are dropped."""
 
-SHORT_NAME: Final = 256
+MAX_SHORT_NAME: Final = 256
 """The memory of a name up to this length is included in the fixed cost of its topic."""
 
 T = TypeVar("T")
 
-LOADS: Final = itertools.count(1)
-"""The source of ``View.loads``."""
+SNAPSHOT_NUMBERS: Final = itertools.count(1)
+"""The source of ``View.snapshot_number``."""
 
 
 class _Content:
@@ -51,7 +51,7 @@ class _Content:
 
     def copy(self) -> _Content:
         copied = _Content(self.entries.copy(), self.size)
-        copied.fragments = {render: known.copy() for render, known in self.fragments.items()}
+        copied.fragments = {render: cache.copy() for render, cache in self.fragments.items()}
         return copied
 
     def apply(self, entries: Iterable[Entry]) -> None:
@@ -68,16 +68,16 @@ class _Content:
                     insort(self.keys, entry.key)
             elif old is not None:
                 del self.keys[bisect_left(self.keys, entry.key)]
-                for known in self.fragments.values():
-                    known.pop(entry.key, None)
+                for cache in self.fragments.values():
+                    cache.pop(entry.key, None)
 
 
 class View:
     """The entries of one topic."""
 
-    __slots__ = ("__weakref__", "_content", "_listeners", "delta", "hides", "history", "index", "loads", "topic")
+    __slots__ = ("__weakref__", "_content", "_listeners", "delta", "hides", "history", "index", "snapshot_number", "topic")
 
-    lasts: ClassVar[bool] = True
+    is_full_view: ClassVar[bool] = True
     """False for a one-shot response (``rostra.views.one_shot_view``), which caches nothing."""
 
     def __init__(self, topic: Topic) -> None:
@@ -87,7 +87,7 @@ class View:
         """The log index of the last change, deletions included."""
         self.history = ""
         """The name of the log that ``index`` belongs to. Empty while the view has no snapshot."""
-        self.loads = 0
+        self.snapshot_number = 0
         """Increases with each snapshot, and is unique among all views of the process."""
         self.hides = False
         """Whether the topic has entries that the readers' token may not see."""
@@ -139,28 +139,28 @@ class View:
 
         ``render`` is the cache key: pass a long-lived function, such as a module-level one, not one that is created for the call.
         """
-        known = self._known_fragments(render)
+        cache = self._fragment_cache(render)
         fragments: list[T] = []
         for entry in self.entries():
-            held = known.get(entry.key)
-            if held is None or held[0] is not entry:
-                held = known[entry.key] = (entry, render(entry))
-            fragments.append(held[1])
+            cached = cache.get(entry.key)
+            if cached is None or cached[0] is not entry:
+                cached = cache[entry.key] = (entry, render(entry))
+            fragments.append(cached[1])
         return fragments
 
     def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
         """Returns ``render(entry)`` for one entry of the view, cached as by ``fragments``."""
-        known = self._known_fragments(render)
-        held = known.get(entry.key)
-        if held is None or held[0] is not entry:
-            held = known[entry.key] = (entry, render(entry))
-        return cast("T", held[1])
+        cache = self._fragment_cache(render)
+        cached = cache.get(entry.key)
+        if cached is None or cached[0] is not entry:
+            cached = cache[entry.key] = (entry, render(entry))
+        return cast("T", cached[1])
 
-    def missing(self, render: Callable[[Entry], object]) -> int:
+    def count_unrendered(self, render: Callable[[Entry], object]) -> int:
         """Returns how many entries ``fragments`` would have to render."""
-        return len(self) - len(self._known_fragments(render))
+        return len(self) - len(self._fragment_cache(render))
 
-    def _known_fragments(self, render: Callable[[Entry], object]) -> dict[str, tuple[Entry, Any]]:
+    def _fragment_cache(self, render: Callable[[Entry], object]) -> dict[str, tuple[Entry, Any]]:
         return self._content.fragments.setdefault(render, {})
 
     def memo(self, key: Hashable, make: Callable[[], T]) -> T:
@@ -188,44 +188,45 @@ class View:
         """Like ``load``, with the current state of another view. Both views then share their content."""
         return self._load(other.history, other.index, other._content)
 
-    def apply(self, index: int, entries: Sequence[Entry], alike: Sequence[View] = ()) -> bool:
+    def apply(self, index: int, entries: Sequence[Entry], identical: Sequence[View] = ()) -> bool:
         """Applies a delta: an entry without value is deleted, any other is inserted or replaced. Returns False, and drops the delta, if it
-        is not newer than the view. The delta is also applied to the views ``alike``, which have the same index and entries as this one."""
+        is not newer than the view. The delta is also applied to the views ``identical``, which have the same index and entries as this
+        one."""
         if index <= self.index:
             return False
-        views, content = (self, *alike), self._content
-        if content.users > 1 + sum(view._content is content for view in alike):
+        views, content = (self, *identical), self._content
+        if content.users > 1 + sum(view._content is content for view in identical):
             content = content.copy()
         content.apply(entries)
         for view in views:
             view.index = index
-            view._take(content)
+            view._set_content(content)
         for view in views:
             view.delta = entries
-            view.announce()
+            view.notify_listeners()
             view.delta = ()
         return True
 
     def drop(self) -> None:
         """Forgets everything, because the readers may no longer see it."""
         self.index, self.history = 0, ""
-        self._take(_Content({}, 0))
-        self.announce()
+        self._set_content(_Content({}, 0))
+        self.notify_listeners()
 
     def _load(self, history: str, index: int, content: _Content) -> bool:
         if history == self.history and index < self.index:
             return False
-        self.history, self.index, self.loads = history, index, next(LOADS)
-        self._take(content)
-        self.announce()
+        self.history, self.index, self.snapshot_number = history, index, next(SNAPSHOT_NUMBERS)
+        self._set_content(content)
+        self.notify_listeners()
         return True
 
-    def _take(self, content: _Content) -> None:
+    def _set_content(self, content: _Content) -> None:
         self._content.users -= 1
         self._content = content
         content.users += 1
 
-    def announce(self) -> None:
+    def notify_listeners(self) -> None:
         """Calls the listeners. Without a change, this signals that the view may be read again."""
         for listener in tuple(self._listeners):
             listener()
@@ -233,12 +234,12 @@ class View:
 
 def name_bytes(topic: Topic) -> int:
     """Returns the approximate memory in bytes of a long topic name and its copies; 0 for a short name. Clients can request any name."""
-    return 0 if len(topic.name) <= SHORT_NAME else 2 * len(topic.name) * (1 if topic.name.isascii() else 4)
+    return 0 if len(topic.name) <= MAX_SHORT_NAME else 2 * len(topic.name) * (1 if topic.name.isascii() else 4)
 
 
 def size_of(views: Iterable[View]) -> int:
     """Returns the approximate memory in bytes of the views' entries. Shared entries count once."""
-    return sum({id(view._content if view.lasts else view.entries()): view.size for view in views}.values())
+    return sum({id(view._content if view.is_full_view else view.entries()): view.size for view in views}.values())
 
 
 class FrozenView(View):
@@ -246,7 +247,7 @@ class FrozenView(View):
 
     def __init__(self, live: View) -> None:
         super().__init__(live.topic)
-        self.index, self.history, self.loads, self.hides = live.index, live.history, live.loads, live.hides
+        self.index, self.history, self.snapshot_number, self.hides = live.index, live.history, live.snapshot_number, live.hides
         self._live = live
         self._in_order = live.entries()
 
@@ -267,14 +268,14 @@ class FrozenView(View):
 
     def rendered(self, render: Callable[[Entry], T]) -> Iterable[tuple[Entry, T]]:
         """Renders one entry at a time, when the caller takes it."""
-        known = self._live._known_fragments(render)
+        cache = self._live._fragment_cache(render)
         for entry in self._in_order:
-            held = known.get(entry.key)
-            if held is None or held[0] is not entry:
-                held = (entry, render(entry))
+            cached = cache.get(entry.key)
+            if cached is None or cached[0] is not entry:
+                cached = (entry, render(entry))
                 if self._live.get(entry.key) is entry:
-                    known[entry.key] = held
-            yield entry, held[1]
+                    cache[entry.key] = cached
+            yield entry, cached[1]
 
     @cached_property
     def _by_key(self) -> dict[str, Entry]:

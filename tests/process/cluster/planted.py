@@ -22,7 +22,7 @@ def build() -> Program:
 
 def main() -> int:
     """In a process of that build."""
-    start, take, reported, serve = CommandWriter.start, WatchDriver._take, WatchDriver._reported, DnsDriver.serve
+    start, take, reported, serve = CommandWriter.start, WatchDriver._dispatch, WatchDriver._on_report, DnsDriver.serve
 
     def is_planted(fault):
         return Path(fault).exists()
@@ -50,5 +50,5 @@ def main() -> int:
         serve(self)
 
     CommandWriter.start, DnsDriver.serve = faulty_start, faulty_serve
-    WatchDriver._take, WatchDriver._reported = deaf(take), deaf(reported)
+    WatchDriver._dispatch, WatchDriver._on_report = deaf(take), deaf(reported)
     return run()

@@ -347,7 +347,7 @@ class Hub:
     def lost(self) -> None:
         self._stream = None
         self.subscriptions.close()
-        self.barriers.lost()
+        self.barriers.on_stream_lost()
         self.world.after(self.world.some(0.1), self.connect)
 
     def read(self, topics: Sequence[Topic]) -> None:
@@ -401,12 +401,12 @@ class Hub:
                 self.subscriptions.history.reached(event)
             case BarrierResponse(error=None) if self.subscriptions.history.is_rolled_back(event.index):
                 self.drops += 1
-                self.subscriptions.forget()
+                self.subscriptions.invalidate_all()
                 self.break_off()
             case BarrierResponse(error=None):
-                self._reached(self.barriers.reached(event.number, event.index))
+                self._reached(self.barriers.on_response(event.number, event.index))
             case BarrierResponse():
-                self.barriers.failed(event.number, self.world.now)
+                self.barriers.on_failure(event.number, self.world.now)
                 self.break_off()
         self._send()
 

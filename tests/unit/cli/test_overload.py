@@ -6,12 +6,12 @@ import pytest
 
 from rostra.cli import http_api
 from rostra.errors import OVERLOADED
-from rostra.views.servers import MAY_BE_DONE
+from rostra.views.servers import MAY_BE_APPLIED
 
 from .conftest import FakeAgent, Rostra
 
 
-@pytest.mark.parametrize(("text", "code", "requests"), [(OVERLOADED, 0, 3), (MAY_BE_DONE, 1, 1)])
+@pytest.mark.parametrize(("text", "code", "requests"), [(OVERLOADED, 0, 3), (MAY_BE_APPLIED, 1, 1)])
 def test_an_import_repeats_only_refused_writes(
     rostra: Rostra, agent: FakeAgent, monkeypatch: pytest.MonkeyPatch, text: str, code: int, requests: int
 ) -> None:

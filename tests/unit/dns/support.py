@@ -51,7 +51,7 @@ class Catalog:
         self.nodes: dict[str, Node] = {}
         self.instances: dict[tuple[str, str], ServiceInstance] = {}
         self.index = 1
-        self.finds_addresses = True
+        self.supports_address_topics = True
         self.contact = Contact(known_leader=True, caught_up=ready)
         self.ready = ready
         self.reads: list[tuple[Topic, ...]] = []
@@ -83,7 +83,7 @@ class Catalog:
             return None
         return self._view(topic)
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         pass
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:

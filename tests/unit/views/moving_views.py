@@ -30,7 +30,7 @@ class Views:
         return found and self._connections.setdefault(found.address, Connection(found))
 
     def leave(self, reason: Reason) -> None:
-        self._connections.pop(self.upstream).end(reason)
+        self._connections.pop(self.upstream).close(reason)
         self.upstream = "second"
 
     async def connected(self) -> Connection | None:

@@ -31,7 +31,7 @@ def test_requests_that_came_before_the_barrier_was_sent_share_it(barriers: Barri
     assert barriers.join(Consistency.DEFAULT, 0.0) == barriers.join(Consistency.DEFAULT, 0.0) == 1
     number, served = send(barriers, 0.0)
     assert served == 2
-    reached = barriers.reached(number, 40)
+    reached = barriers.on_response(number, 40)
     assert reached is not None
     assert reached[0].index == 40
     assert reached[1] == [1]
@@ -41,12 +41,12 @@ def test_a_request_that_came_after_the_barrier_was_sent_waits_for_the_next(barri
     barriers.join(Consistency.DEFAULT, 0.0)
     number, _ = send(barriers, 0.0)
     late = barriers.join(Consistency.DEFAULT, 0.1)
-    reached = barriers.reached(number, 40)
+    reached = barriers.on_response(number, 40)
     assert reached is not None
     assert late not in reached[1]
     number, served = send(barriers, 0.2)
     assert served == 1
-    assert barriers.reached(number, 41) is not None
+    assert barriers.on_response(number, 41) is not None
 
 
 def test_one_is_in_flight_and_one_fills_for_each_mode(barriers: Barriers[int]) -> None:
@@ -64,12 +64,12 @@ def test_a_barrier_that_failed_is_sent_again_with_all_who_came_meanwhile(barrier
     first = barriers.join(Consistency.DEFAULT, 0.0)
     number, _ = send(barriers, 0.0)
     second = barriers.join(Consistency.DEFAULT, 0.5)
-    delay_s = barriers.failed(number, 1.0)
+    delay_s = barriers.on_failure(number, 1.0)
     assert 0.010 <= delay_s <= 0.500
     assert barriers.take(1.0) is None, "not before the back-off"
     number, served = send(barriers, 1.0 + delay_s)
     assert served == 2
-    reached = barriers.reached(number, 3)
+    reached = barriers.on_response(number, 3)
     assert reached is not None
     assert reached[1] == [first, second]
 
@@ -77,10 +77,10 @@ def test_a_barrier_that_failed_is_sent_again_with_all_who_came_meanwhile(barrier
 def test_a_barrier_whose_stream_broke_is_sent_again_at_once_on_the_next(barriers: Barriers[int]) -> None:
     barriers.join(Consistency.DEFAULT, 0.0)
     old, _ = send(barriers, 0.0)
-    barriers.lost()
+    barriers.on_stream_lost()
     new, served = send(barriers, 0.0)
     assert (new, served) == (old + 1, 1)
-    assert barriers.reached(old, 3) is None, "an answer to the old one means nothing"
+    assert barriers.on_response(old, 3) is None, "an answer to the old one means nothing"
 
 
 def test_after_the_hold_time_everybody_is_given_up_and_new_requests_are_refused_until_a_leader_is_seen(barriers: Barriers[int]) -> None:
@@ -101,7 +101,7 @@ def test_a_server_is_given_the_time_that_the_requests_have(barriers: Barriers[in
     closed = barriers.take(0.0)
     assert closed is not None
     assert closed[0].timeout_s == HOLD_S
-    barriers.lost()
+    barriers.on_stream_lost()
     closed = barriers.take(6.0)
     assert closed is not None
     assert closed[0].timeout_s == 1.0

@@ -7,7 +7,7 @@ import pytest
 from rostra.common.model.consistency import Consistency
 from rostra.errors import NoLeader, NotConnected
 from rostra.v1 import catalog_stream_pb2 as pb
-from rostra.views.failover.causes import Causes
+from rostra.views.failover.causes import FailureCauses
 from tests.support.waiting import until
 
 from .conftest import World, only_old
@@ -40,14 +40,14 @@ async def test_a_topic_that_holds_the_barriers_up_is_no_missing_leader_and_is_no
 
 
 def test_servers_that_cannot_be_reached_do_not_hide_that_the_others_have_no_leader() -> None:
-    causes = Causes()
-    causes.note("a:8300", NoLeader())
-    causes.note("b:8300", NotConnected("b:8300", "Connection refused"))
+    causes = FailureCauses()
+    causes.record("a:8300", NoLeader())
+    causes.record("b:8300", NotConnected("b:8300", "Connection refused"))
     assert str(causes.error(["a:8300", "b:8300"])) == "No cluster leader"
     assert str(causes.error(["b:8300"])).endswith("no catalog answers this agent: b:8300 cannot be reached: Connection refused")
 
 
 def test_no_client_is_told_the_path_of_a_socket() -> None:
-    causes, address = Causes(), "unix:/var/lib/rostra/catalog.sock"
-    causes.note(address, NotConnected(address, "Connection refused"))
+    causes, address = FailureCauses(), "unix:/var/lib/rostra/catalog.sock"
+    causes.record(address, NotConnected(address, "Connection refused"))
     assert str(causes.error([address])).endswith(": the catalog role of this node cannot be reached: Connection refused")

@@ -98,11 +98,11 @@ async def test_a_write_does_not_wait_for_a_message_behind_the_one_that_is_on_its
     await world.add_catalog()
     hub = await world.add_hub()
     index = await hub.write(registration("n1"))
-    monkeypatch.setattr(hub_module, "WORD_S", 60.0)
+    monkeypatch.setattr(hub_module, "WATCH_MESSAGE_WAIT_S", 60.0)
     arrives = iter([False, False, False, True])
-    monkeypatch.setattr(hub, "shows", lambda _: next(arrives))
+    monkeypatch.setattr(hub, "is_visible", lambda _: next(arrives))
     async with asyncio.timeout(60):
-        await hub.show(index + 1)
+        await hub.wait_until_visible(index + 1)
 
 
 @pytest.mark.ci

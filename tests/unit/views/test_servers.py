@@ -248,7 +248,7 @@ async def test_what_needs_no_leader_leaves_a_silent_server_if_there_is_another(r
     connection = views.connection
 
     async def attempt(channel: Any, hold_s: float) -> Any:
-        connection.end(reason)
+        connection.close(reason)
         await asyncio.sleep(1.0)
         return channel
 

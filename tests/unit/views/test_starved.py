@@ -88,7 +88,7 @@ async def test_the_timeout_grows_with_moves_in_a_row_and_only_for_a_while() -> N
 async def test_a_read_of_a_key_waits_longer_than_the_hold_time_only_in_a_line_that_moves(
     consistency: Consistency, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("rostra.views.subscriptions.outbox.MAX_COMING", 1)
+    monkeypatch.setattr("rostra.views.subscriptions.outbox.MAX_KEYS_IN_FLIGHT", 1)
     async with running(hold_s=1.0) as (world, hub):
         await hub.read([WEB], Consistency.DEFAULT)
         catalog, clock = world.serving(), asyncio.get_running_loop().time

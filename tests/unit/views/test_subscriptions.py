@@ -16,7 +16,7 @@ from rostra.common.role_clients.messages import Delta, Ended, KeptNotice, Resume
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
 from rostra.views.subscriptions.confirmations import MAX_IN_FLIGHT, RECENT_S
-from rostra.views.subscriptions.kept import MAX_MISSING
+from rostra.views.subscriptions.response_cache import MAX_MISSING
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
@@ -116,7 +116,7 @@ def test_on_the_next_stream_a_topic_is_resumed_where_it_was(subscriptions: Subsc
     subscriptions.open(CLUSTER)
     make_live(subscriptions, nodes_of(subscriptions), 7)
     subscriptions.close()
-    assert nodes_of(subscriptions).live_at is None
+    assert nodes_of(subscriptions).live_seq is None
     subscriptions.open(CLUSTER)
     nodes = nodes_of(subscriptions)
     assert Subscribe(nodes.number, NODES, 7, CLUSTER) in sent(subscriptions)
@@ -238,14 +238,14 @@ def answer(subscriptions: Subscriptions, topic: Topic, *keys: str, now: float = 
 
 
 def test_kept_answers_are_bounded_in_bytes_and_random_names_displace_none(line: Line) -> None:
-    subscriptions = Subscriptions(line, max_topics=4, idle_s=600.0, kept_bytes=20_000)
+    subscriptions = Subscriptions(line, max_topics=4, idle_s=600.0, cache_bytes=20_000)
     subscriptions.open(CLUSTER)
     topics = [Topic(TopicKind.SERVICE, f"s{number}") for number in range(MAX_MISSING + 30)]
     for topic in topics[:20]:
         answer(subscriptions, topic, "a")
     for topic in topics[20:]:
         answer(subscriptions, topic)
-    kept = [subscriptions.kept(topic) is not None for topic in topics]
+    kept = [subscriptions.get_cached(topic) is not None for topic in topics]
     assert (any(kept[:11]), all(kept[15:20])) == (False, True)
     assert kept[20:] == [False] * 10 + [True] * MAX_MISSING
     assert len(subscriptions) == 0
@@ -263,7 +263,7 @@ def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscript
     web = subscriptions.request_once(WEB, 0.0)
     subscriptions.request_once(WEB, 0.0)
     (first,) = sent(subscriptions)
-    since = subscriptions.position()
+    since = subscriptions.next_sequence_number()
     subscriptions.request_once(WEB, 0.0)
     assert subscriptions.snapshot(SnapshotPart(first.subscription, 10, (), once=True)) is None
     assert subscriptions.snapshot(SnapshotPart(sent(subscriptions)[-1].subscription, 10, (), once=True)) is web
@@ -274,13 +274,13 @@ def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     subscriptions.confirmations.heard_at = RECENT_S
-    assert subscriptions.kept(WEB) is not None
+    assert subscriptions.get_cached(WEB) is not None
     subscriptions.confirmations.heard_at = RECENT_S + 1
-    assert subscriptions.kept(WEB) is None
+    assert subscriptions.get_cached(WEB) is None
     web = subscriptions.request_once(WEB, RECENT_S + 1)
-    assert subscriptions.kept(WEB) is None, "a question without an answer does not renew it"
+    assert subscriptions.get_cached(WEB) is None, "a question without an answer does not renew it"
     subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
-    assert subscriptions.kept(WEB) is web
+    assert subscriptions.get_cached(WEB) is web
 
 
 def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> TopicSubscription:
@@ -305,10 +305,10 @@ def test_the_answer_of_a_server_that_lags_is_kept_unless_the_one_that_is_here_is
 ) -> None:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
-    since, web = subscriptions.position(), ask_a_server_that_lags(subscriptions)
+    since, web = subscriptions.next_sequence_number(), ask_a_server_that_lags(subscriptions)
     assert subscriptions.snapshot(SnapshotPart(web.number, index, tuple(entry(key, index) for key in keys), once=True)) is web
-    assert subscriptions.kept(WEB) is web
-    assert ([each.key for each in web.view.entries()], web.kept_at) == ([wanted], kept_at)
+    assert subscriptions.get_cached(WEB) is web
+    assert ([each.key for each in web.view.entries()], web.cached_at) == ([wanted], kept_at)
     assert web.response_seq < since, "it is not fresh"
 
 
@@ -332,7 +332,7 @@ def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_ca
     web = ask_a_server_that_lags(subscriptions, topic)
     assert DENIALS[denial](subscriptions, web.number) is None
     assert (questions(subscriptions), web.loaded, list(subscriptions.dropped)) == ([], False, [])
-    assert subscriptions.kept(topic) is web
+    assert subscriptions.get_cached(topic) is web
     assert [each.key for each in web.view.entries()] == ([] if denial == "empty" else ["a"]), "a removed instance does not return"
     subscriptions.history.reached(LogPosition(50, 1))
     assert questions(subscriptions) == [topic]
@@ -361,10 +361,10 @@ def test_nothing_is_kept_of_another_log(subscriptions: Subscriptions, relations:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     for relation in relations:
-        assert subscriptions.kept(WEB) is not None
+        assert subscriptions.get_cached(WEB) is not None
         subscriptions.close()
         subscriptions.open(CLUSTER, relation)
-    assert subscriptions.kept(WEB) is None
+    assert subscriptions.get_cached(WEB) is None
 
 
 def test_what_is_under_way_for_a_topic_that_was_let_go_is_passed_over(subscriptions: Subscriptions) -> None:
@@ -415,10 +415,10 @@ def test_a_snapshot_like_a_view_that_is_gone_or_ahead_is_asked_for_again(example
 def test_a_server_that_lags_does_not_bring_back_an_answer_that_is_known_to_have_changed(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER, has_change_notices=True)
     answer(subscriptions, WEB, "a")
-    subscriptions.notice(KeptNotice(subscriptions.kept(WEB).mark, changed_index=20))
+    subscriptions.on_cache_notice(KeptNotice(subscriptions.get_cached(WEB).mark, changed_index=20))
     web = ask_a_server_that_lags(subscriptions)
     subscriptions.resumed(Resumed(web.number, 10, once=True))
-    assert subscriptions.kept(WEB) is None
+    assert subscriptions.get_cached(WEB) is None
 
 
 def test_a_name_that_is_read_faster_than_it_is_answered_is_subscribed_despite_random_names(
@@ -437,9 +437,9 @@ def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(su
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     subscriptions.close()
-    assert subscriptions.request_once(WEB, 0.0) is subscriptions.kept(WEB)
+    assert subscriptions.request_once(WEB, 0.0) is subscriptions.get_cached(WEB)
     subscriptions.open(OTHER_CLUSTER)
-    assert subscriptions.kept(WEB) is None
+    assert subscriptions.get_cached(WEB) is None
 
 
 def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_tells_no_changes(subscriptions: Subscriptions) -> None:
@@ -448,7 +448,7 @@ def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_tells_no_
     subscriptions.confirmations.heard_at = 10 * RECENT_S
     subscriptions.close()
     subscriptions.open(CLUSTER)
-    assert subscriptions.kept(WEB) is not None
+    assert subscriptions.get_cached(WEB) is not None
 
 
 def test_confirmations_that_a_lost_server_owes_are_requested_from_the_next(subscriptions: Subscriptions) -> None:

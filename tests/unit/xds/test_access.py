@@ -18,7 +18,7 @@ def refusal(levels: dict[str, Level]) -> str:
     rules = [Rule(Resource.SERVICE, name.rstrip("*"), name.endswith("*"), level) for name, level in levels.items()]
     policy = Policy("p", [*rules, Rule(Resource.NODE, "", is_prefix=True, level=Level.READ)])
     permissions = SimpleNamespace(caller=Caller("a", Permissions([policy], datacenter="dc1", default=Level.DENY)))
-    return Access(None, SimpleNamespace(permissions_now=lambda token: permissions), str).refusal("", "web")
+    return Access(None, SimpleNamespace(cached_permissions=lambda token: permissions), str).refusal("", "web")
 
 
 @pytest.mark.parametrize("name", ["web", "Web", "WE*", "*"])
@@ -36,7 +36,7 @@ def test_other_tokens_get_an_error(levels: dict[str, Level]) -> None:
 
 def test_a_name_in_use_gets_the_dns_token_when_the_servers_enable_access_control() -> None:
     topics, permissions = (Topic(TopicKind.SERVICE, "web"),), {"dns": EVERYBODY}
-    callers = SimpleNamespace(is_on=False, permissions_now=permissions.get)
+    callers = SimpleNamespace(is_on=False, cached_permissions=permissions.get)
     reader = Access(SimpleNamespace(peek=tuple), callers, lambda: "dns").reader_for("")
     assert reader.peek(topics) == topics
     callers.is_on, permissions["dns"] = True, TokenPermissions(EVERYBODY.caller, {TopicKind.SERVICE: "of dns"})

@@ -54,7 +54,7 @@ class NodeMap(EndpointGroup):
         """Lists the nodes that have a coordinate and that the token may see, in order of name."""
         datacenter, caller = self._remote_datacenter(request), request.permissions.caller
         coordinates, states, reader = await (self._read_remote(datacenter) if datacenter else self._read_local())
-        nodes = (await reader.read(request.permissions.see((NODES,)), Consistency.STALE)).views[0].values()
+        nodes = (await reader.read(request.permissions.scope_topics((NODES,)), Consistency.STALE)).views[0].values()
         zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await start_request()) if isinstance(node, Node)}
         rows = [
             _row(name, coordinate, states.get(name, ""), zones.get(name, ""))

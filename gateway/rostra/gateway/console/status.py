@@ -150,7 +150,7 @@ class StatusEndpoint(EndpointGroup):
             return {}
         try:
             (view,) = (
-                await self._backends.reader.read(request.permissions.see((RUNNERS,)), Consistency.STALE, timeout_s=QUERY_TIMEOUT_S)
+                await self._backends.reader.read(request.permissions.scope_topics((RUNNERS,)), Consistency.STALE, timeout_s=QUERY_TIMEOUT_S)
             ).views
         except RostraError:
             return {"external": verdicts.query_failed("no server has listed the check runners")}

@@ -67,7 +67,7 @@ class CallReader(ABC):
         self._timeout_s = timeout_ms / 1000 or None
         self._token = TOKEN.get()
         self._permissions = EVERYBODY
-        self._topics = self._permissions.see((topic,))
+        self._topics = self._permissions.scope_topics((topic,))
         self._is_watch = False
         """Whether losing the leader interrupts a wait. A blocking read keeps waiting instead."""
         self.is_partitioned = False
@@ -105,7 +105,7 @@ class CallReader(ABC):
         """Reads with the requested consistency, and reads again if the permissions have changed meanwhile."""
         while True:
             self._permissions = await self._hub.callers.permissions(self._secret)
-            self._topics = self._permissions.see((self._topic,))
+            self._topics = self._permissions.scope_topics((self._topic,))
             self._authorize(self._permissions.caller)
             if subscribes:
                 self._hub.subscribe(self._topics)

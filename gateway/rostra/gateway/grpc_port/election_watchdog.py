@@ -96,7 +96,9 @@ class ElectionWatchdog:
         while await self._leads.wait():
             connection = self._home.in_use
             try:
-                await connection.follow(asyncio.Future() if self._is_in_use else self._watch_key(connection.upstream.channel), min(Reason))
+                await connection.await_call(
+                    asyncio.Future() if self._is_in_use else self._watch_key(connection.upstream.channel), min(Reason)
+                )
             except Unavailable:  # the views have moved
                 continue
             except aio.AioRpcError as error:

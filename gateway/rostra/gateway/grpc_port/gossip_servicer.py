@@ -21,7 +21,7 @@ from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_rpc
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
-from rostra.views.access.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, current_caller
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")
@@ -40,7 +40,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
         return await _call(self._role.GetStatus, request, context)
 
     async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
-        caller = await present_caller(self._callers)
+        caller = await current_caller(self._callers)
         hides = _may_hide(caller, request.name)
         while True:
             page = await _call(self._role.ListMembers, request, context)
@@ -51,7 +51,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             request = gossip_pb2.ListMembersRequest(pool=request.pool, status=request.status, paged=True, after=page.members[-1].name)
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
-        caller = await present_caller(self._callers)
+        caller = await current_caller(self._callers)
         while True:
             page = await _call(self._role.ListCoordinates, request, context)
             visible = [each for each in page.coordinates if _sees(caller, each.name)]
@@ -80,7 +80,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
 
     async def _require(self, resource: Resource, name: str | None = None) -> None:
         """Raises ``PermissionDenied`` if the token may not read the resource with this name, or with every name if it is None."""
-        caller = await present_caller(self._callers)
+        caller = await current_caller(self._callers)
         if caller is None:
             return
         if name is None:

@@ -88,6 +88,6 @@ async def follow(connection: Connection, response: Awaitable[Any], abort_reason:
     """Awaits a response, unless the views leave ``connection`` for ``abort_reason`` or a more severe reason. In that case, raises the gRPC
     error of a broken connection."""
     try:
-        return await (response if abort_reason is None else connection.follow(response, abort_reason))
+        return await (response if abort_reason is None else connection.await_call(response, abort_reason))
     except Unavailable as error:
         raise aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata(), str(error)) from None

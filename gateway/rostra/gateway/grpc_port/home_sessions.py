@@ -121,4 +121,4 @@ async def _close_on_loss(watchdog: ElectionWatchdog, connection: Connection) -> 
     try:
         await watchdog.wait_for_loss()
     finally:  # a winner must not continue without a watchdog
-        connection.end(Reason.SILENT)
+        connection.close(Reason.SILENT)

@@ -78,4 +78,4 @@ class HubReader(CallReader):
 
 
 def _version(reading: Reading) -> tuple[int, int]:
-    return reading.views[0].loads, reading.views[0].index
+    return reading.views[0].snapshot_number, reading.views[0].index

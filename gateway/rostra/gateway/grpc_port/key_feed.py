@@ -194,7 +194,7 @@ class KeyFeed:
 
     def _on_change(self) -> None:
         view, recent = self.view, self._recent
-        if view.loads != self._loads or not view.history:
+        if view.snapshot_number != self._loads or not view.history:
             self._restart()
         elif view.index != recent.end:
             self._up_to_date.clear()
@@ -211,7 +211,7 @@ class KeyFeed:
         visible_set = self._subscription.visible_set if self.view.topic.kind is TopicKind.KEYS else ""
         self.scope = f"{self._hub.cluster_id}/{visible_set}" if visible_set else self._hub.cluster_id
         self.history = self.view.history
-        self._loads: int = self.view.loads
+        self._loads: int = self.view.snapshot_number
         self._lost_index = -1
         self._up_to_date.clear()
         self._free()

@@ -124,8 +124,10 @@ class KeyWatch(CallReader):
         self.position = position
 
     async def _wait_for_change(self, view: View) -> Reading | None:
-        version = view.loads, view.index
-        return await self._wait(lambda new: (new.views[0].loads, new.views[0].index) != version, min(MAX_WAIT_S, self._progress.left_s))
+        version = view.snapshot_number, view.index
+        return await self._wait(
+            lambda new: (new.views[0].snapshot_number, new.views[0].index) != version, min(MAX_WAIT_S, self._progress.left_s)
+        )
 
 
 def _in_parts(view: View) -> Iterator[tuple[list[bytes], bool]]:

@@ -91,7 +91,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
         ready |= dict.fromkeys(("rostra.v1.GossipService", "rostra.v1.AgentService"), backends.servers.is_known)
     gossip = PublicGossip(channels.held("gossip"), hub.callers, identity.name)  # type: ignore[abstract] # only the public methods
     handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
-    PublicConsensus(backends.raft, hub.use, identity, backends.rates).add_to(handlers)
+    PublicConsensus(backends.raft, hub.mark_used, identity, backends.rates).add_to(handlers)
     handlers = with_view_reads(handlers, hub, identity.datacenter, backends.datacenters, has_catalog=channels.is_here("catalog"))
     handlers = with_rates(guarded(handlers, ListenerKind.GRPC_PORT), backends.rates, for_clients=True)
     if backends.tokens is not None:
@@ -134,7 +134,7 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
         targets["catalog"] = cast("aio.Channel", catalog_channel)
         ready |= {f"rostra.v1.{service}": backends.servers.is_known for service in SERVICES_BY_ROLE["catalog"]}
     elif home is not None:
-        catalog_channel = HomeChannel(home, backends.hub.use)
+        catalog_channel = HomeChannel(home, backends.hub.mark_used)
         targets["catalog"] = cast("aio.Channel", HeldChannel(cast("aio.Channel", catalog_channel), "catalog", backends.servers.hold_s))
     if home is not None and catalog_channel is not None:
         targets["catalog"] = cast("aio.Channel", HomeSessions(targets["catalog"], catalog_channel.admit_stream, home, backends.identity))
@@ -149,7 +149,7 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
 def _is_ready(backends: GrpcBackends, own_catalog_ready: Callable[[], bool | Awaitable[bool]]) -> bool | Awaitable[bool]:
     """Returns the health of a service that another server can provide. After a failover to another server, the health of this server's own
     catalog does not count."""
-    return backends.servers.is_known() and backends.hub.is_wired if backends.hub.is_away else own_catalog_ready()
+    return backends.servers.is_known() and backends.hub.has_reached_own_catalog if backends.hub.is_on_fallback else own_catalog_ready()
 
 
 def _with_client_address(forwarded: Handlers) -> Handlers:

@@ -25,8 +25,8 @@ from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
 from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
-from rostra.views.servers import MAY_BE_DONE, Servers
-from rostra.views.streams.writes import NOT_DONE
+from rostra.views.servers import MAY_BE_APPLIED, Servers
+from rostra.views.streams.writes import NOT_APPLIED
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300
@@ -80,7 +80,7 @@ class ServerChannel:
             try:
                 return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY if is_read else RetryPolicy.NEVER)
             except Unavailable as error:  # applications retry a call after this status
-                raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
+                raise error if is_read or isinstance(error, NOT_APPLIED) else UnknownOutcome(MAY_BE_APPLIED) from None
 
     def _slots_for(self, path: str, request: bytes) -> _CallSlots:
         """Returns the slots that a call counts against. Blocking reads last for minutes, so they must leave room for writes; beyond that,
@@ -138,7 +138,7 @@ class _Stream:
         async with self._channel.admit_stream() as connection:
             self._call = self._start_call(connection.upstream.channel)
             self._started.set()
-            while (response := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:
+            while (response := await connection.await_call(self._call.read(), Reason.BEHIND)) is not aio.EOF:
                 yield response
 
 

@@ -180,7 +180,7 @@ class Reads:
     ) -> Read:
         """Prepares a read. ``filter_text`` is a filter expression, and ``match`` its compiled form, or None if the lookup applies it.
         ``permissions`` decide what the response shows."""
-        topics = permissions.see(lookup.topics)
+        topics = permissions.scope_topics(lookup.topics)
         render = (lookup.render_all or lookup.render) if match is None else partial(lookup.render, match=match)
         key_bytes = len(repr((lookup.key, filter_text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
         results = self.results.get((topics, lookup.key, filter_text), render, lookup.wake_index, lookup.earlier_index, key_bytes)
@@ -344,7 +344,7 @@ class Reads:
         if reading is None or not self.can_render_now(read, reading):
             return b""
         # Do not cache the first response of a one-shot view: it would be valid for at most a second, and few names repeat so soon.
-        if is_first and not reading.views[0].lasts:
+        if is_first and not reading.views[0].is_full_view:
             return self._encode(read, reading, date, extra)
         encoded = self.encoded_response(read, reading, date, extra)
         read.results.encoded_responses[read.variant].generation = generation

@@ -64,7 +64,7 @@ Versions: TypeAlias = tuple[tuple[str, int, int], ...]
 """The history, index and load number of each view at one time. The history identifies the log, and the load number the snapshot that the
 view has loaded. No two views share a load number, so the views themselves need not be retained."""
 
-_version: Final = attrgetter("history", "index", "loads")
+_version: Final = attrgetter("history", "index", "snapshot_number")
 _index: Final = itemgetter(1)
 
 
@@ -196,7 +196,7 @@ class ResultSet:
 
     def has_same_snapshots(self, views: Sequence[View]) -> bool:
         """Whether the body was rendered from an earlier state of these views, and they have loaded no new snapshot since."""
-        return [loads for _, _, loads in self._versions] == [view.loads for view in views]
+        return [loads for _, _, loads in self._versions] == [view.snapshot_number for view in views]
 
     def is_as_new_as(self, wanted: Versions) -> bool:
         """Whether the body is present, and rendered from these versions of the views or later ones."""

@@ -65,7 +65,7 @@ class Guard:
 
     def permissions_now(self, secret: str) -> TokenPermissions | None:
         """Returns the cached permissions of a token in this datacenter, or None if they must be looked up first."""
-        return EVERYBODY if self._callers is None else self._callers.permissions_now(secret)
+        return EVERYBODY if self._callers is None else self._callers.cached_permissions(secret)
 
     def admit_now(self, route: Route, request: Request) -> Request | None:
         """Checks the request without waiting, and returns it with its token and permissions. Returns None if these must be looked up first.
@@ -75,7 +75,7 @@ class Guard:
             return request
         needed = route.permissions_for(request)
         callers = self._callers_for(route, request) if needed else None
-        permissions = EVERYBODY if callers is None else callers.permissions_now(secret)
+        permissions = EVERYBODY if callers is None else callers.cached_permissions(secret)
         return None if permissions is None else self._admit(request, needed, secret, permissions)
 
     async def act_for(self, route: Route, request: Request, work: Callable[[Request], Awaitable[T]]) -> T:

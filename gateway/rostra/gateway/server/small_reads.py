@@ -166,7 +166,7 @@ class SmallReads:
                 cycle.serve_in_task()
             elif isinstance(outcome, RostraError):
                 self._fail_name(cycle, template, outcome)
-            elif len(view := outcome.views[0]) <= SMALL_VIEW_ENTRIES or (not view.lasts and try_start_request()):
+            elif len(view := outcome.views[0]) <= SMALL_VIEW_ENTRIES or (not view.is_full_view and try_start_request()):
                 cycle.send(template.render(topic, view, outcome.contact, permissions))
             else:
                 cycle.serve_in_task()

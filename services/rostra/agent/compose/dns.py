@@ -48,7 +48,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
         for_callers=Readers(LimitedReader(hub, hub.callers, TOKEN.get), LimitedDatacenters(views.datacenters, TOKEN.get)),
         queries=QueryRunner(views.queries, process.identity.name, token),
         ports=process.ports("dns"),
-        knows_token=lambda: not has_acl or hub.callers.permissions_now(token()) is not None,
+        knows_token=lambda: not has_acl or hub.callers.cached_permissions(token()) is not None,
         first_lookups=FirstLookups(hub) if _preloads(process) else None,
     )
     process.reloader.register(lambda new: replace(settings, **asdict(new.dns)), prepare=role.prepare)
@@ -77,7 +77,7 @@ def _preloads(process: ProcessContext) -> bool:
 
 def _build_preloader(process: ProcessContext, hub: Hub) -> Preloader:
     def permissions() -> TokenPermissions | None:
-        return EVERYBODY if process.tokens is None else hub.callers.permissions_now(process.dns_token())
+        return EVERYBODY if process.tokens is None else hub.callers.cached_permissions(process.dns_token())
 
     # Without stale reads, each lookup needs the catalog anyway.
     return Preloader(hub, permissions, is_useful=lambda: process.reloader.loaded.settings.dns.allow_stale)

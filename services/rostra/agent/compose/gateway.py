@@ -47,7 +47,7 @@ from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, processes_pb2_grpc
-from rostra.views.access.callers import present_caller
+from rostra.views.access.callers import current_caller
 from rostra.views.servers import Servers
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
     local, agent = _reach_local(process, colocated, handlers)
     role = build_http(process, colocated, local=local, replica=agent)
     xds = _build_xds(process, views, handlers)
-    node = NodeServicer(control.node, process.identity.name, partial(present_caller, views.hub.callers))
+    node = NodeServicer(control.node, process.identity.name, partial(current_caller, views.hub.callers))
     handlers.add(processes_pb2_grpc.add_NodeServiceServicer_to_server, node)
     if settings.ports.grpc <= 0:
         return Gateway(role=role, parts=(xds, role), handlers=handlers)

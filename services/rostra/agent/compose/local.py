@@ -62,7 +62,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views, control:
         before_sync=partial(_wait_until_writable, process, hub) if process.identity.server else None,
         before_repair=None
         if process.wiring.is_here("gossip")
-        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_away),
+        else partial(wait_while_replaced, process.wiring.channel("gossip"), control.node.own.describe(), lambda: hub.is_on_fallback),
     )
     hub.callers.listen(count_change)  # the service list is filtered by token, so changed permissions change it
     count_change()

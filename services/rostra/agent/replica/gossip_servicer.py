@@ -59,7 +59,7 @@ class ServersGossip:
         async with aclosing(messages):
             while message is not None:
                 yield message
-                message = await connection.follow(anext(messages, None), min(Reason))
+                message = await connection.await_call(anext(messages, None), min(Reason))
 
     async def _first_response(self, connection: Connection, call: Callable[[GossipServiceAsyncStub], Awaitable[T]]) -> T:
         first = connection.upstream

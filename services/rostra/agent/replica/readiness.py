@@ -58,7 +58,7 @@ class Readiness(Part):
                 self._check_datacenter(connection)
                 self._has_server = True
                 with contextlib.suppress(Unavailable):  # the views have left this server
-                    await connection.follow(asyncio.Event().wait(), min(Reason))
+                    await connection.await_call(asyncio.Event().wait(), min(Reason))
 
     async def drain(self, on_drain: Callable[[], None] | None) -> None:
         """Marks the replica as not ready, and returns once a load balancer has had time to notice."""

@@ -219,7 +219,7 @@ class RaftByConsensus(RaftSource):
         self._fallback = fallback
 
     async def leader(self) -> Leader:
-        if not self._views.is_away:
+        if not self._views.is_on_fallback:
             with suppress(RostraError):
                 leadership = (await self._consensus.get_status(QUICK_TIMEOUT_S)).leadership
                 return Leader(leadership.leader, leadership.leader_address)
@@ -228,12 +228,12 @@ class RaftByConsensus(RaftSource):
     async def peers(self) -> Sequence[str]:
         try:
             configuration = await (
-                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.is_away else self._held.get_configuration()
+                self._consensus.get_configuration(QUICK_TIMEOUT_S) if self._views.is_on_fallback else self._held.get_configuration()
             )
-            if configuration.members or not self._views.is_away:
+            if configuration.members or not self._views.is_on_fallback:
                 return sorted(member.address for member in configuration.members)
         except RostraError:
-            if not self._views.is_away:
+            if not self._views.is_on_fallback:
                 raise
         return await self._fallback.peers()
 

@@ -45,7 +45,7 @@ class OwnCatalogFirst(Part):
     @property
     def ready(self) -> bool:
         """False while only other servers have responded, so that a rolling update does not spread a wrong ``-catalog``."""
-        return self._state.has_responded or not self._state.is_away
+        return self._state.has_responded or not self._state.is_on_fallback
 
     async def run(self) -> None:
         await self._servers.run()
@@ -82,7 +82,7 @@ class OwnCatalogFirst(Part):
 
 def _report_fallback(home: Home, service: str) -> None:
     """Reports a problem while ``service`` uses another server."""
-    if home.is_away:
+    if home.is_on_fallback:
         troubles.report("catalog_fallback", f"{service} uses {home.in_use.upstream.address} instead of {home.upstream.address}.")
     else:
         troubles.clear("catalog_fallback")

@@ -175,7 +175,7 @@ class DatacenterRoute:
 
     def _note_use(self) -> None:
         if self._is_unused():
-            self._failover.woke(self._clock())
+            self._failover.on_active(self._clock())
             self._driver.wake()
         self._used_at = self._clock()
         self._used.set()
@@ -225,7 +225,7 @@ class DatacenterRoute:
 
     def _leave(self, address: str, reason: Reason) -> None:
         if (connection := self._connections.pop(address, None)) is not None:
-            connection.end(reason)
+            connection.close(reason)
 
     # Upstreams
 
@@ -247,7 +247,9 @@ class DatacenterRoute:
         """
         waits = self._failover.state is not State.STAYING
         lacks_server = not self.server or (waits and self._failover.reason is Reason.SILENT)
-        return Demand(is_idle=self._is_unused() and not lacks_server, waits=waits, oldest_at=self._unconfirmed_at, may_choose=False)
+        return Demand(
+            is_idle=self._is_unused() and not lacks_server, has_waiters=waits, oldest_request_at=self._unconfirmed_at, may_rebalance=False
+        )
 
     def new_stream(self, upstream: Upstream) -> WatchStream:
         return CatalogStreamClient(upstream.channel, self._identity, "catalog", self._datacenter).watch()
@@ -319,9 +321,9 @@ class DatacenterRoute:
 
     async def _receive(self, stream: WatchStream, event: object, barrier_done: asyncio.Event) -> None:
         while True:
-            self._driver.heard(self._clock())
+            self._driver.on_message(self._clock())
             if isinstance(event, Contact):
-                self._driver.reported(event, self._clock())
+                self._driver.on_report(event, self._clock())
             elif isinstance(event, BarrierResponse):
                 barrier_done.set()
                 if event.error is None:

@@ -148,7 +148,7 @@ class DatacenterRouter:
         return [*(each for each in wan if not self.is_link(each.name)), *(route.describe() for route in links)]
 
     def _announce(self) -> None:
-        """Passes a changed list to the callback of ``follow``. Links do not wait for gossip."""
+        """Passes a changed list to the callback of ``await_call``. Links do not wait for gossip."""
         if self._on_change is None or not (self._wan or self._links or self._announced):
             return
         found = self._with_links(self._wan or [Datacenter(self.own)], self._links.values())
@@ -334,10 +334,10 @@ async def _await_on_route(connection: Connection, kind: CallKind, response: Awai
     """Awaits the response. Raises an error, depending on ``kind``, if the route leaves the server first."""
     match kind:
         case CallKind.REPEATABLE:
-            return await connection.follow(response, Reason.ENDED)
+            return await connection.await_call(response, Reason.ENDED)
         case CallKind.WRITE:
             try:  # a stopping server closes the route's stream, but still completes its open requests
-                return await connection.follow(response, Reason.LATE)
+                return await connection.await_call(response, Reason.LATE)
             except Unavailable as error:
                 if type(error) is not Unavailable:  # the subclasses say whether the write happened
                     raise

@@ -79,7 +79,7 @@ def answer_selection(question: Question, selection: Selection, ttl_s: float) -> 
 
 def select(view: View, render: Render, tag: str = "", port: str = "") -> Selection:
     """Returns the selection among the instances in the view of a service. Without a tag, all instances match."""
-    if not view.lasts:
+    if not view.is_full_view:
         return selection_of(view.fragments(render), tag, port)
     return view.memo((render, tag, port), lambda: selection_of(view.fragments(render), tag, port))
 

@@ -40,15 +40,15 @@ class MissingView(Exception):
 
 
 class ViewDependency(Struct, frozen=True, gc=False):
-    """The answer depends on a whole view. ``loads`` and ``index`` identify its state. There is no reference to the view, so that the hub
-    can release it."""
+    """The answer depends on a whole view. ``snapshot_number`` and ``index`` identify its state. There is no reference to the view, so that
+    the hub can release it."""
 
     topic: Topic
     loads: int
     index: int
 
     def is_current(self, view: View) -> bool:
-        return view.loads == self.loads and view.index == self.index
+        return view.snapshot_number == self.loads and view.index == self.index
 
 
 class NodeDependency(Struct, frozen=True, gc=False):
@@ -82,13 +82,13 @@ class ViewReader:
     def view(self, topic: Topic) -> View:
         """Returns the view of a topic. Raises ``MissingView`` if this process does not have it."""
         view = self._nodes if topic is NODES and self._nodes is not None else self._get(topic)
-        self.dependencies.append(ViewDependency(topic, view.loads, view.index))
+        self.dependencies.append(ViewDependency(topic, view.snapshot_number, view.index))
         return view
 
     def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
         """Returns the view of a topic. Also raises ``MissingView`` if more than ``MAX_RENDER_BATCH`` entries have yet to be rendered."""
         view = self.view(topic)
-        if view.lasts and len(view) > MAX_RENDER_BATCH and view.missing(render) > MAX_RENDER_BATCH:
+        if view.is_full_view and len(view) > MAX_RENDER_BATCH and view.count_unrendered(render) > MAX_RENDER_BATCH:
             raise MissingView((topic,), render)
         return view
 

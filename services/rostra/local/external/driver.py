@@ -268,7 +268,7 @@ def _now() -> float:
 def _version(reading: Reading) -> object:
     """Returns a value that changes with the views. It includes the snapshot number, because new permissions or a restore bring a new
     snapshot whose index may be the same."""
-    return [(view.loads, view.index, view.hides) for view in reading.views]
+    return [(view.snapshot_number, view.index, view.hides) for view in reading.views]
 
 
 def _differs(seen: object, reading: Reading) -> bool:

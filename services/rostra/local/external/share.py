@@ -45,10 +45,10 @@ class ChangedNodes:
     def take(self, nodes: View) -> set[str] | None:
         """Returns the keys that have changed since the last call, or None if any may have."""
         keys, self._keys = self._keys, set()
-        if nodes.loads == self._snapshot_number and nodes.history:
+        if nodes.snapshot_number == self._snapshot_number and nodes.history:
             return keys
         self.reset()
-        self._snapshot_number = nodes.loads
+        self._snapshot_number = nodes.snapshot_number
         self._stop_listening = nodes.listen(lambda: self._keys.update(entry.key for entry in nodes.delta))
         return None
 

@@ -18,7 +18,7 @@ from rostra.views.failover.upstreams import Upstreams
 log = logging.getLogger("rostra.views")
 
 
-class Greeting(Protocol):
+class CatalogHello(Protocol):
     """The fields of the Hello message with which a catalog opens a stream. ``refusal`` is set if the catalog rejects this process."""
 
     peer: str
@@ -26,15 +26,15 @@ class Greeting(Protocol):
     refusal: str
 
 
-class Agreement:
+class AccessModeCheck:
     """Accepts or refuses catalogs by their access control mode.
 
-    ``own`` is the mode of this process, and ``name`` describes the process in messages. ``drop_views`` discards all data copied from the
-    catalog; it is called when every known catalog has been refused.
+    ``own_mode`` is the mode of this process, and ``name`` describes the process in messages. ``drop_views`` discards all data copied from
+    the catalog; it is called when every known catalog has been refused.
     """
 
-    def __init__(self, own: AccessMode, name: str, upstreams: Upstreams, callers: Callers, drop_views: Callable[[], None]) -> None:
-        self._own = own
+    def __init__(self, own_mode: AccessMode, name: str, upstreams: Upstreams, callers: Callers, drop_views: Callable[[], None]) -> None:
+        self._own_mode = own_mode
         self._name = name
         self._upstreams = upstreams
         self._callers = callers
@@ -46,32 +46,32 @@ class Agreement:
         """Whether access control is on, according to the last catalog that reported a mode. Until then, the initial setting of the
         process."""
 
-    def check(self, greeting: Greeting) -> None:
+    def check(self, hello: CatalogHello) -> None:
         """Raises ``NotServed`` if the catalog must not be used."""
-        if refusal := self._refusal(greeting):
+        if refusal := self._refusal(hello):
             raise NotServed(refusal)
 
-    def accept(self, address: str, greeting: Greeting) -> None:
+    def accept(self, address: str, hello: CatalogHello) -> None:
         """Like ``check``, for a Watch stream. Also remembers which catalogs were refused."""
-        if refusal := self._refusal(greeting):
+        if refusal := self._refusal(hello):
             self._refuse(address, refusal)
             raise NotServed(refusal)
         self._refusals.pop(address, None)
 
-    def follow(self, greeting: Greeting) -> None:
+    def adopt_mode(self, hello: CatalogHello) -> None:
         """Applies the mode of the catalog that the hub has chosen to this process."""
-        if greeting.access is not AccessMode.UNKNOWN:
-            self._is_on = greeting.access.has_tokens
-        if greeting.access.has_tokens and self._own is AccessMode.OFF and not self._has_warned:
+        if hello.access is not AccessMode.UNKNOWN:
+            self._is_on = hello.access.has_tokens
+        if hello.access.has_tokens and self._own_mode is AccessMode.OFF and not self._has_warned:
             self._has_warned = True
-            about = {"who": self._name, "catalog": greeting.peer}
+            about = {"who": self._name, "catalog": hello.peer}
             log.warning("this process lacks the acl block: it follows its catalog, but has no tokens of its own", extra=about)
-        self._callers.switch(is_on=self._is_on)
+        self._callers.set_enabled(is_on=self._is_on)
 
-    def _refusal(self, greeting: Greeting) -> str:
-        if not greeting.refusal and self._own is AccessMode.ON and greeting.access is AccessMode.OFF:
-            return disagreement(greeting.peer, self._name)
-        return greeting.refusal
+    def _refusal(self, hello: CatalogHello) -> str:
+        if not hello.refusal and self._own_mode is AccessMode.ON and hello.access is AccessMode.OFF:
+            return disagreement(hello.peer, self._name)
+        return hello.refusal
 
     def _refuse(self, address: str, refusal: str) -> None:
         """Records the refusal of a catalog, which then counts as unreachable. Once all catalogs are refused, drops all views and rejects
@@ -82,4 +82,4 @@ class Agreement:
         self._refusals = {each: text for each, text in self._refusals.items() if each in addresses} | {address: refusal}
         if addresses <= self._refusals.keys():
             self._drop_views()
-            self._callers.switch(is_on=True, refusal=refusal)
+            self._callers.set_enabled(is_on=True, refusal=refusal)

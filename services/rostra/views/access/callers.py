@@ -76,7 +76,7 @@ class TokenPermissions:
         self.visible = visible
         self._listeners: set[Callable[[], None]] = set()
 
-    def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
+    def scope_topics(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
         """Returns the topics with this token's visible sets, so that reading them yields only what the token may see."""
         if not self.visible:
             return tuple(topics)
@@ -91,7 +91,7 @@ class TokenPermissions:
     def has_listeners(self) -> bool:
         return bool(self._listeners)
 
-    def end(self) -> None:
+    def invalidate(self) -> None:
         """Marks these permissions as outdated, and calls the listeners."""
         self.is_current = False
         listeners, self._listeners = self._listeners, set()
@@ -118,22 +118,22 @@ class RecoveryPermissions(TokenPermissions):
     """The permissions of the recovery token alone: to operate the agent of ``node``, and to see all nodes that this agent knows. They allow
     no read from the catalog.
 
-    ``unanswered_ns`` is when a lookup of the secret last got no response. It is 0 if the catalog does not know the secret.
+    ``lookup_failed_at_ns`` is when a lookup of the secret last got no response. It is 0 if the catalog does not know the secret.
     """
 
-    __slots__ = ("node", "unanswered_ns")
+    __slots__ = ("lookup_failed_at_ns", "node")
 
     def __init__(self, node: str) -> None:
         rules = [Rule(Resource.AGENT, node, False, Level.WRITE), Rule(Resource.NODE, "", True, Level.READ)]
         permissions = Permissions([Policy("recovery token", rules)], datacenter="", default=Level.DENY)
         super().__init__(Caller("recovery token", permissions), {TopicKind.NODES: "recovery token"})
         self.node = node
-        self.unanswered_ns = 0
+        self.lookup_failed_at_ns = 0
 
-    def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
-        raise TokenUnchecked if self.unanswered_ns else UnknownToken()
+    def scope_topics(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
+        raise TokenUnchecked if self.lookup_failed_at_ns else UnknownToken()
 
-    def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> TokenPermissions:
+    def combined_with(self, caller: Caller, visible: Mapping[TopicKind, str]) -> TokenPermissions:
         """Returns these permissions combined with those of a catalog token that has the same secret. Only the catalog token's visible sets
         apply."""
         permissions = TokenPermissions(JointCaller(caller, self.caller), visible)
@@ -151,7 +151,7 @@ class Tokens(Protocol):
     @property
     def upstream(self) -> str: ...
 
-    async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None: ...
+    async def look_up(self, secret: str, *, is_fresh: bool, timeout_s: float, waits_for_server: bool) -> TokenGrants | None: ...
 
     def release(self, secret: str) -> None: ...
 
@@ -161,8 +161,8 @@ class Tokens(Protocol):
 class Callers:
     """The permissions of all tokens that are used in this process.
 
-    Without ``down_policy``, access control is off until ``switch`` turns it on: this process allows everything, and only the catalog checks
-    tokens. ``report`` receives the log lines of report mode, in which missing permissions are logged instead of enforced.
+    Without ``down_policy``, access control is off until ``set_enabled`` turns it on: this process allows everything, and only the catalog
+    checks tokens. ``report`` receives the log lines of report mode, in which missing permissions are logged instead of enforced.
     """
 
     def __init__(
@@ -191,7 +191,7 @@ class Callers:
         self._expiries: dict[str, asyncio.TimerHandle] = {}
         self._groups: dict[tuple[str, ...], dict[str, None]] = {}
         """The secrets of the cached tokens, grouped by their visible sets."""
-        self._holders: dict[tuple[TopicKind, str], dict[tuple[str, ...], dict[str, None]]] = {}
+        self._groups_by_visible_set: dict[tuple[TopicKind, str], dict[tuple[str, ...], dict[str, None]]] = {}
         """For each kind of topic and visible set, the entries of ``_groups`` that have it."""
         self._recovery: dict[str, RecoveryPermissions] = {}
         """The permissions of the recovery token, if there is one."""
@@ -214,7 +214,7 @@ class Callers:
     def _new_grants(self) -> Mapping[Level, Grants]:
         return {level: Grants(self._datacenter, level, self._report, attrgetter("secret_id")) for level in (Level.DENY, Level.WRITE)}
 
-    def switch(self, *, is_on: bool, refusal: str = "") -> None:
+    def set_enabled(self, *, is_on: bool, refusal: str = "") -> None:
         """Turns access control on or off, and invalidates all permissions if that is a change. With ``refusal``, no token can be looked
         up."""
         self.refusal = refusal
@@ -229,17 +229,17 @@ class Callers:
         for each in (*former, *self._recovery):
             self._forget(each)
         for permissions in former.values():
-            permissions.end()
+            permissions.invalidate()
 
     def token_of(self, topic: Topic, refused: Container[str] = ()) -> str:
         """Returns the secret of the newest token that may see the topic and is not in ``refused``, or an empty string if there is none."""
-        for secrets in reversed(self._holders.get((topic.kind, topic.visible_set), {}).values()):
+        for secrets in reversed(self._groups_by_visible_set.get((topic.kind, topic.visible_set), {}).values()):
             for secret in reversed(secrets):
                 if secret not in refused:
                     return secret
         return ""
 
-    def permissions_now(self, secret: str) -> TokenPermissions | None:
+    def cached_permissions(self, secret: str) -> TokenPermissions | None:
         """Returns the cached permissions of a token. Returns None if there are none; the caller must then await ``permissions``."""
         if not self.is_on:
             return self._unchecked(secret) if secret else EVERYBODY
@@ -265,23 +265,23 @@ class Callers:
         else:
             self._forget(secret)
 
-    def lost(self) -> None:
+    def on_server_lost(self) -> None:
         """Invalidates all permissions if the down policy is ``DENY``."""
         if self.is_on and self._down_policy is DownPolicy.DENY:
             self.forget_all()
 
     def forget_all(self) -> None:
         """Invalidates the permissions of all tokens of the catalog. They are looked up again when the token is used again."""
-        ended = [self._remove(secret) for secret in tuple(self._known)]
+        removed = [self._remove(secret) for secret in tuple(self._known)]
         self._tokens.forget()
         self._notify()
-        for permissions in ended:  # last, so that no listener finds any of them
-            permissions.end()
+        for permissions in removed:  # last, so that no listener finds any of them
+            permissions.invalidate()
 
     async def permissions(self, secret: str) -> TokenPermissions:
         """Returns the permissions of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server
         responds."""
-        if cached := self.permissions_now(secret):
+        if cached := self.cached_permissions(secret):
             return cached
         if secret in self._recovery:
             return await self._recovery_permissions(secret)
@@ -296,7 +296,7 @@ class Callers:
             return
         await self.permissions(secret)
         try:
-            await self._tokens.look_up(secret, is_fresh=True, patience_s=LOOKUP_TIMEOUT_S, holds=is_strict)
+            await self._tokens.look_up(secret, is_fresh=True, timeout_s=LOOKUP_TIMEOUT_S, waits_for_server=is_strict)
         except (Unavailable, Timeout):
             if is_strict:
                 raise TokenUnchecked from None
@@ -306,25 +306,27 @@ class Callers:
 
         If a lookup gets no response, further requests skip it until this process has a server and ``LOOKUP_TIMEOUT_S`` has passed.
         """
-        alone = self._recovery[secret]
-        if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < LOOKUP_TIMEOUT_S * 1e9):
-            return alone
+        recovery = self._recovery[secret]
+        if recovery.lookup_failed_at_ns and (
+            not self._tokens.upstream or abs(self._clock_ns() - recovery.lookup_failed_at_ns) < LOOKUP_TIMEOUT_S * 1e9
+        ):
+            return recovery
         try:
             if (permissions := await self._catalog_permissions(secret)) is not EVERYBODY:
                 return permissions
             has_response = False
         except (PermissionDenied, Unavailable, Timeout) as error:
             has_response = isinstance(error, UnknownToken)
-        alone.unanswered_ns = 0 if has_response else self._clock_ns()
-        return alone if alone.is_current else await self.permissions(secret)
+        recovery.lookup_failed_at_ns = 0 if has_response else self._clock_ns()
+        return recovery if recovery.is_current else await self.permissions(secret)
 
     async def _catalog_permissions(self, secret: str) -> TokenPermissions:
         """Returns the permissions of a token, and looks them up in the catalog unless they are cached."""
-        while (found := self.permissions_now(secret)) is None:
+        while (found := self.cached_permissions(secret)) is None:
             try:
                 is_fresh = self._down_policy is DownPolicy.DENY
                 grants = await self._tokens.look_up(
-                    secret, is_fresh=is_fresh, patience_s=LOOKUP_TIMEOUT_S, holds=secret not in self._recovery
+                    secret, is_fresh=is_fresh, timeout_s=LOOKUP_TIMEOUT_S, waits_for_server=secret not in self._recovery
                 )
             except BadRequest:  # a server that does not know how to watch tokens
                 raise PermissionDenied(TOO_OLD) from None
@@ -344,7 +346,7 @@ class Callers:
                 self._forget(secret)
                 self._tokens.release(secret)
                 raise UnknownToken()
-            await self._keep(secret, grants)
+            await self._cache_permissions(secret, grants)
         return found
 
     async def while_current(self, secret: str, work: Callable[[TokenPermissions], Awaitable[T]]) -> T:
@@ -357,14 +359,14 @@ class Callers:
             limit = asyncio.timeout(None)  # used to cancel the work, which therefore needs no task of its own
             try:
                 async with limit:
-                    forget = permissions.listen(partial(limit.reschedule, 0))
+                    stop_listening = permissions.listen(partial(limit.reschedule, 0))
                     try:
                         result = await work(permissions)
                     finally:
-                        forget()
+                        stop_listening()
                         # A cancelled task keeps this frame, and both names lead back to the task. After a long wait, the garbage collector
                         # would find that cycle only hours later (``rostra.common.telemetry.garbage``).
-                        del limit, forget
+                        del limit, stop_listening
             except Exception:
                 if permissions.is_current:
                     raise
@@ -372,7 +374,7 @@ class Callers:
                 if permissions.is_current:
                     return result
 
-    async def _keep(self, secret: str, grants: TokenGrants) -> None:
+    async def _cache_permissions(self, secret: str, grants: TokenGrants) -> None:
         """Caches the permissions of a token, until they change or it expires."""
         parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
         token = replace(grants.token, secret_id=secret)
@@ -384,9 +386,9 @@ class Callers:
         caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
         visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
         token_permissions = TokenPermissions(caller, visible)
-        if (alone := self._recovery.get(secret)) is not None:
-            token_permissions = alone.added_to(caller, visible)
-            self.set_recovery(secret, alone.node)  # invalidates the recovery-only permissions of this secret
+        if (recovery := self._recovery.get(secret)) is not None:
+            token_permissions = recovery.combined_with(caller, visible)
+            self.set_recovery(secret, recovery.node)  # invalidates the recovery-only permissions of this secret
         self._forget(secret)
         self._known[secret] = token_permissions
         self.changes += 1
@@ -397,13 +399,13 @@ class Callers:
             if names not in self._groups:
                 self._groups[names] = {}
                 for kind_and_set in visible.items():
-                    self._holders.setdefault(kind_and_set, {})[names] = self._groups[names]
+                    self._groups_by_visible_set.setdefault(kind_and_set, {})[names] = self._groups[names]
             self._groups[names][secret] = None
 
     def _forget(self, secret: str) -> None:
         """Invalidates the permissions of a token. They are looked up again when the token is used again."""
         if secret in self._known:
-            self._remove(secret).end()
+            self._remove(secret).invalidate()
 
     def _forget_grants(self, secret: str) -> None:
         for grants in self._grants.values():
@@ -420,13 +422,13 @@ class Callers:
             if not self._groups[names]:
                 del self._groups[names]
                 for kind_and_set in permissions.visible.items():
-                    del self._holders[kind_and_set][names]
-                    if not self._holders[kind_and_set]:
-                        del self._holders[kind_and_set]
+                    del self._groups_by_visible_set[kind_and_set][names]
+                    if not self._groups_by_visible_set[kind_and_set]:
+                        del self._groups_by_visible_set[kind_and_set]
         return permissions
 
 
-async def present_caller(callers: Callers | None) -> Caller | None:
+async def current_caller(callers: Callers | None) -> Caller | None:
     """Returns the caller of the current task, or None if access control is off. Raises ``PermissionDenied`` if the token is unknown."""
     if callers is None or not callers.is_on:
         return None

@@ -31,25 +31,27 @@ class LimitedReader:
         return self._reader.changes
 
     @property
-    def finds_addresses(self) -> bool:
-        return self._reader.finds_addresses
+    def supports_address_topics(self) -> bool:
+        return self._reader.supports_address_topics
 
-    def use(self) -> None:
-        self._reader.use()
+    def mark_used(self) -> None:
+        self._reader.mark_used()
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
-        permissions = self._callers.permissions_now(self._secret())
-        return None if permissions is None else self._reader.peek(permissions.see(topics))
+        permissions = self._callers.cached_permissions(self._secret())
+        return None if permissions is None else self._reader.peek(permissions.scope_topics(topics))
 
     def peek_node(self, topic: Topic) -> View | None:
-        permissions = self._callers.permissions_now(self._secret())
-        return None if permissions is None else self._reader.peek_node(permissions.see((topic,))[0])
+        permissions = self._callers.cached_permissions(self._secret())
+        return None if permissions is None else self._reader.peek_node(permissions.scope_topics((topic,))[0])
 
     def read_once(self, topic: Topic, on_done: ReadCallback) -> bool:
-        permissions = self._callers.permissions_now(self._secret())
+        permissions = self._callers.cached_permissions(self._secret())
         if permissions is None:
             return False
-        return self._reader.read_once(permissions.see((topic,))[0], lambda outcome: on_done(outcome if permissions.is_current else None))
+        return self._reader.read_once(
+            permissions.scope_topics((topic,))[0], lambda outcome: on_done(outcome if permissions.is_current else None)
+        )
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Reads with the token's permissions, and reads again if they have changed meanwhile."""
@@ -57,7 +59,7 @@ class LimitedReader:
         while True:
             permissions = await self._callers.permissions(secret)
             try:
-                reading = await self._reader.read(permissions.see(topics), consistency, timeout_s=timeout_s)
+                reading = await self._reader.read(permissions.scope_topics(topics), consistency, timeout_s=timeout_s)
             except RostraError:
                 if permissions.is_current:
                     raise
@@ -67,9 +69,9 @@ class LimitedReader:
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
         clock = asyncio.get_running_loop().time
-        end = clock() + timeout_s
+        deadline = clock() + timeout_s
 
         async def wait(permissions: TokenPermissions) -> Reading:
-            return await self._reader.wait(permissions.see(topics), changed, timeout_s=max(0.0, end - clock()))
+            return await self._reader.wait(permissions.scope_topics(topics), changed, timeout_s=max(0.0, deadline - clock()))
 
         return await self._callers.while_current(self._secret(), wait)

@@ -14,7 +14,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN, Token
 if TYPE_CHECKING:
     from rostra.views.access.callers import Callers, TokenPermissions
 
-KEPT_S: Final = 60.0
+CACHE_TTL_S: Final = 60.0
 """How long a deleted token can stay exempt in ``ResolvedSenders``. Its requests are still refused."""
 
 
@@ -26,7 +26,7 @@ class CachedSenders:
         self._default = default
 
     def is_exempt(self, secret: str) -> bool:
-        permissions = self._callers.permissions_now(secret or self._default())
+        permissions = self._callers.cached_permissions(secret or self._default())
         return permissions is not None and _exempts(permissions, secret)
 
     async def look_up(self, secret: str) -> bool:
@@ -58,5 +58,5 @@ class ResolvedSenders:
         if token.accessor_id == ANONYMOUS_TOKEN or token.links == Token("").links:
             return False
         self._valid.add(secret)
-        asyncio.get_running_loop().call_later(KEPT_S, self._valid.discard, secret)
+        asyncio.get_running_loop().call_later(CACHE_TTL_S, self._valid.discard, secret)
         return True

@@ -51,7 +51,7 @@ class Driver(Protocol):
 
     upstream: str
 
-    def need(self) -> None: ...
+    def mark_needed(self) -> None: ...
 
     def wake(self) -> None: ...
 
@@ -60,7 +60,7 @@ class Driver(Protocol):
     def no_leader_error(self) -> RostraError: ...
 
 
-class _Shared:
+class _SharedGrants:
     """Parsed grants that several tokens share. ``users`` counts these tokens."""
 
     __slots__ = ("data", "grants", "size", "users")
@@ -77,7 +77,6 @@ class _Token:
 
     __slots__ = (
         "accessor_id",
-        "askers",
         "error",
         "expiration_ns",
         "history",
@@ -87,13 +86,14 @@ class _Token:
         "secret",
         "shared",
         "stream",
+        "waiters",
     )
 
     def __init__(self, number: int, secret: str) -> None:
         self.number = number
         """Identifies the token in the messages of the stream."""
         self.secret = secret
-        self.shared: _Shared | None = None
+        self.shared: _SharedGrants | None = None
         """The token's grants. None while the token is not known to be valid."""
         self.accessor_id = ""
         self.expiration_ns = 0
@@ -103,7 +103,7 @@ class _Token:
         """The name of the log that this index belongs to."""
         self.stream = 0
         """The number of the stream on which the server has responded; 0 while a response is awaited."""
-        self.askers = 0
+        self.waiters = 0
         """The number of lookups that wait for this token."""
         self.is_unconfirmed = False
         """Whether the response may be outdated, and counts only after a barrier."""
@@ -122,13 +122,13 @@ class TokenWatch:
         self._driver = driver
         self._history = history
         self._tokens: OrderedDict[str, _Token] = OrderedDict()
-        self._numbered: dict[int, _Token] = {}
+        self._by_number: dict[int, _Token] = {}
         self._numbers = itertools.count(FIRST_NUMBER)
-        self._shared: dict[bytes, _Shared] = {}
+        self._shared: dict[bytes, _SharedGrants] = {}
         self._bytes = 0
         self._streams = itertools.count(1)
         self._stream = 0
-        self._missed_at: float | None = None
+        self._no_server_since: float | None = None
         """When a lookup first found that there is no server; None while there is one."""
         self._as_topics = False
         self._to_add: dict[int, str] = {}
@@ -159,25 +159,25 @@ class TokenWatch:
         return bool(self._lookups)
 
     def server_found(self) -> None:
-        self._missed_at = None
+        self._no_server_since = None
 
-    async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
+    async def look_up(self, secret: str, *, is_fresh: bool, timeout_s: float, waits_for_server: bool) -> TokenGrants | None:
         """Returns the grants of a token, or None if it is not valid.
 
         A token that the server does not know may be new, so that response is confirmed by a barrier. With ``is_fresh``, every response is.
-        The lookup gives up after ``patience_s``. With ``holds``, it waits up to ``hold_s`` instead, unless this process has already had no
-        server for that long.
+        The lookup gives up after ``timeout_s``. With ``waits_for_server``, it waits up to ``hold_s`` instead, unless this process has
+        already had no server for that long.
         """
         token = self._tokens.get(secret)
         if token is None or is_fresh or not token.is_known:
             token = self._start_lookup(secret)
             try:
-                async with timeout_in_steps(self._timeout_steps(patience_s, self._hold_s if holds else patience_s)):
+                async with timeout_in_steps(self._timeout_steps(timeout_s, self._hold_s if waits_for_server else timeout_s)):
                     await self._resolve(token, is_fresh)
             except TimeoutError:
                 raise self._driver.no_leader_error() from None
             finally:
-                self._end(token)
+                self._finish_lookup(token)
         if token.shared is None:
             return None
         grants = token.shared.grants
@@ -186,14 +186,14 @@ class TokenWatch:
     def release(self, secret: str) -> None:
         """Forgets a token, unless it is being looked up."""
         token = self._tokens.get(secret)
-        if token is not None and not token.askers:
+        if token is not None and not token.waiters:
             self._remove(token)
 
     def forget(self) -> None:
         """Forgets everything that servers have reported. Lookups in progress are sent again."""
         self._removed_at = 0
         for token in tuple(self._tokens.values()):
-            if not token.askers:
+            if not token.waiters:
                 self._remove(token)
                 continue
             self._unwatch(token)
@@ -205,9 +205,9 @@ class TokenWatch:
     def open(self, *, as_topics: bool) -> None:
         """Starts a stream, and requests all tokens again. ``as_topics`` is for a server of version 0.2, which watches tokens as topics."""
         self._as_topics = as_topics
-        self._make_room()
+        self._evict()
         self._stream = next(self._streams)
-        self._to_add = {number: token.secret for number, token in self._numbered.items()}
+        self._to_add = {number: token.secret for number, token in self._by_number.items()}
         self.renewing = set(self._to_add)
 
     def close(self) -> None:
@@ -227,7 +227,7 @@ class TokenWatch:
     def on_states(self, event: TokenStates) -> None:
         """Applies the token states that the server has sent, and wakes the lookups that wait for them."""
         for state in event.states:
-            token = self._numbered.get(state.number)
+            token = self._by_number.get(state.number)
             if token is None:
                 continue
             self.renewing.discard(state.number)
@@ -237,14 +237,14 @@ class TokenWatch:
             elif state.is_pending:
                 token.stream = 0
             else:
-                self._take_state(token, state, event.index)
-            if token.askers:
+                self._apply_state(token, state, event.index)
+            if token.waiters:
                 self._lookups[token].set()
             elif token.error is None and not token.is_known:
                 self._remove(token)
-        self._make_room()
+        self._evict()
 
-    def _take_state(self, token: _Token, state: TokenState, index: int) -> None:
+    def _apply_state(self, token: _Token, state: TokenState, index: int) -> None:
         """Stores the state of a token. A lagging server cannot revert a token to an older state, and cannot restore a removed token unless
         a barrier confirms it."""
         token.stream = self._stream
@@ -257,13 +257,13 @@ class TokenWatch:
         self._set(token, state)
         token.index, token.history = index, self._history.name
         # In report mode, an unknown token gets grants with the accessor ID of the anonymous one.
-        is_stranger = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
+        is_unknown_in_report_mode = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
         may_be_gone = bool(self._history.unconfirmed_index) and index < self._removed_at
-        token.is_unconfirmed = is_older or (not was_known and (is_stranger or may_be_gone))
+        token.is_unconfirmed = is_older or (not was_known and (is_unknown_in_report_mode or may_be_gone))
 
     def _set(self, token: _Token, state: TokenState) -> None:
         old = token.shared
-        new = None if state.grants is None else self._shared.get(state.grants) or _Shared(state.grants)
+        new = None if state.grants is None else self._shared.get(state.grants) or _SharedGrants(state.grants)
         if (old, token.accessor_id, token.expiration_ns) == (new, state.accessor_id, state.expiration_time_ns):
             return
         token.shared, token.accessor_id, token.expiration_ns = new, state.accessor_id, state.expiration_time_ns
@@ -287,15 +287,15 @@ class TokenWatch:
             token = self._tokens[secret] = _Token(next(self._numbers), secret)
             self._bytes += TOKEN_BYTES + len(secret)
             self._watch(token)
-        if not token.askers:
+        if not token.waiters:
             self._lookups[token] = asyncio.Event()
-        token.askers += 1
-        self._driver.need()
+        token.waiters += 1
+        self._driver.mark_needed()
         return token
 
-    def _end(self, token: _Token) -> None:
-        token.askers -= 1
-        if not token.askers:
+    def _finish_lookup(self, token: _Token) -> None:
+        token.waiters -= 1
+        if not token.waiters:
             del self._lookups[token]
             if token.error is None and not token.is_known:
                 self._remove(token)
@@ -311,9 +311,9 @@ class TokenWatch:
 
     def _expects_server(self, now: float) -> bool:
         """Whether there is a server, or this process may only be starting or moving to another one."""
-        if not self._driver.upstream and self._missed_at is None:
-            self._missed_at = now
-        return self._missed_at is None or now < self._missed_at + self._hold_s
+        if not self._driver.upstream and self._no_server_since is None:
+            self._no_server_since = now
+        return self._no_server_since is None or now < self._no_server_since + self._hold_s
 
     async def _resolve(self, token: _Token, is_fresh: bool) -> None:
         if not is_fresh:
@@ -341,13 +341,13 @@ class TokenWatch:
             await self._wait_for_response(token)
 
     def _watch(self, token: _Token) -> None:
-        self._numbered[token.number] = token
+        self._by_number[token.number] = token
         if self._stream:
             self._to_add[token.number] = token.secret
             self._driver.wake()
 
     def _unwatch(self, token: _Token) -> None:
-        del self._numbered[token.number]
+        del self._by_number[token.number]
         self.renewing.discard(token.number)
         if self._to_add.pop(token.number, None) is None and self._stream:
             self._to_remove.append(token.number)
@@ -360,10 +360,10 @@ class TokenWatch:
         self._set(token, TokenState(0))
         self.on_removal(token.secret)
 
-    def _make_room(self) -> None:
+    def _evict(self) -> None:
         """Evicts the least recently used tokens until the limits are met. Tokens that are being looked up do not count, so that a flood of
         unknown tokens evicts no others."""
         while (kept := len(self._tokens) - len(self._lookups)) > MIN_TOKENS and (
             self._bytes - len(self._lookups) * TOKEN_BYTES > MAX_BYTES or (self._as_topics and kept > MAX_AS_TOPICS)
         ):
-            self._remove(next(token for token in self._tokens.values() if not token.askers))
+            self._remove(next(token for token in self._tokens.values() if not token.waiters))

@@ -7,13 +7,13 @@ from collections.abc import Collection
 from rostra.errors import NoLeader, NoPath, NotConnected, NotServed, RostraError, Unavailable
 
 
-class Causes:
+class FailureCauses:
     """The last failure of each catalog, by address."""
 
     def __init__(self) -> None:
         self._errors: dict[str, RostraError] = {}
 
-    def note(self, address: str, error: RostraError) -> None:
+    def record(self, address: str, error: RostraError) -> None:
         """Records the latest failure of a catalog."""
         self._errors.pop(address, None)
         self._errors[address] = error

@@ -18,7 +18,7 @@ from rostra.views.failover.upstreams import Upstream
 
 T = TypeVar("T")
 
-WHY: Final = {
+REASON_TEXTS: Final = {
     Reason.ENDED: "the stream of the server has ended",
     Reason.CHOICE: "another server is preferred",
     Reason.LATE: "the server did not answer in time",
@@ -35,38 +35,38 @@ class Connection:
         self.watch_id = watch_id
         self.server = server or Identity("", "", "")
         self._calls: dict[asyncio.Timeout, tuple[Reason, float, bool]] = {}
-        """The calls in progress: the timeout that cancels each, and the arguments that it passed to ``follow``."""
+        """The calls in progress: the timeout that cancels each, and the arguments that it passed to ``await_call``."""
         self._reason: Reason | None = None
         """Why the hub left the server; None until then."""
 
-    async def follow(
-        self, response: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf, *, outlasts_choice: bool = False
+    async def await_call(
+        self, response: Awaitable[T], min_reason: Reason, repeatable_until: float = -math.inf, *, survives_rebalance: bool = False
     ) -> T:
         """Awaits the response of a call, and cancels the call if the hub leaves the server. A paused server keeps its connections open, so
         the call would otherwise hang.
 
-        Raises ``Unavailable`` if the hub leaves for a reason at least as severe as ``ends_at``, or for any reason before the time
-        ``repeatable_until``. With ``outlasts_choice``, the call continues if the hub only prefers another server.
+        Raises ``Unavailable`` if the hub leaves for a reason at least as severe as ``min_reason``, or for any reason before the time
+        ``repeatable_until``. With ``survives_rebalance``, the call continues if the hub only prefers another server.
         """
         timeout = asyncio.timeout(None)
         try:
             async with timeout:
-                self._calls[timeout] = (ends_at, repeatable_until, outlasts_choice)
+                self._calls[timeout] = (min_reason, repeatable_until, survives_rebalance)
                 if self._reason is not None:
-                    self.end(self._reason)
+                    self.close(self._reason)
                 return await response
         except TimeoutError:
-            raise Unavailable(WHY[Reason.SILENT if self._reason is None else self._reason]) from None
+            raise Unavailable(REASON_TEXTS[Reason.SILENT if self._reason is None else self._reason]) from None
         finally:
             self._calls.pop(timeout, None)
             del timeout  # it would form a cycle with a cancelled task, which keeps this frame
 
-    def end(self, reason: Reason) -> None:
+    def close(self, reason: Reason) -> None:
         """Records why the hub leaves the server, and cancels the calls to which that reason applies."""
         self._reason, now = reason, asyncio.get_running_loop().time()
-        for timeout, (ends_at, repeatable_until, outlasts_choice) in tuple(self._calls.items()):
-            if outlasts_choice and reason is Reason.CHOICE:
+        for timeout, (min_reason, repeatable_until, survives_rebalance) in tuple(self._calls.items()):
+            if survives_rebalance and reason is Reason.CHOICE:
                 continue
-            if reason >= ends_at or now < repeatable_until:
+            if reason >= min_reason or now < repeatable_until:
                 del self._calls[timeout]
                 timeout.reschedule(now)

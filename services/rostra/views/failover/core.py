@@ -57,19 +57,19 @@ class Demand(Struct, frozen=True, kw_only=True):
 
     is_idle: bool = False
     """No request has used the hub for a while."""
-    waits: bool = False
+    has_waiters: bool = False
     """A request or a background task waits for a server."""
     barrier_sent_at: float = math.inf
     """When the pending read barrier was sent. While one is pending, the server reports more often."""
-    oldest_at: float = math.inf
+    oldest_request_at: float = math.inf
     """Since when the oldest barrier or write waits."""
-    may_choose: bool = True
+    may_rebalance: bool = True
     """A move would cost little, because the hub has few topics to resume."""
 
     @property
     def is_urgent(self) -> bool:
         """Whether a request waits, not only the agent's own work."""
-        return self.waits and not self.is_idle
+        return self.has_waiters and not self.is_idle
 
 
 class Attempt(Struct):
@@ -98,7 +98,7 @@ class Failover:
         """A report of ``server`` is overdue by the longest timeout, so requests cannot count on it. Its stream is still kept."""
         self.is_exhausted = False
         """All other servers were tried, and none was fresh."""
-        self.has_choice = False
+        self.has_alternative = False
         """Another server responded in the last round."""
         self.heard_at = 0.0
         """When ``server`` last sent anything, plus the time in which this process did not run."""
@@ -109,7 +109,7 @@ class Failover:
         """The timeouts."""
         self._longest_s = MAX_BACKOFF * limits.timeout_s
         """The timeout for silence after all doublings."""
-        self._lot = rng.random()
+        self._jitter = rng.random()
         """A random factor from 0 to 1, which scales the delay before this hub fails over while idle."""
         self._backoff = 1
         """The current factor of the timeouts; from 1 to ``MAX_BACKOFF``."""
@@ -117,7 +117,7 @@ class Failover:
         """The pauses after broken streams."""
         self._preference = Preference(limits, rng)
         """Chooses the server to rebalance to."""
-        self._chosen = ""
+        self._rebalance_target = ""
         """The address of the server to rebalance to; empty if no move is due."""
 
         self._report = Contact()
@@ -137,11 +137,11 @@ class Failover:
         self._used_at: dict[str, float] = {}
         """When each server was last tried or left. The one with the oldest time is tried first."""
 
-    def heard(self, now: float) -> None:
+    def on_message(self, now: float) -> None:
         """Records the arrival of any message from ``server``."""
         self.heard_at = now
 
-    def reported(self, report: Contact, now: float) -> bool:
+    def on_report(self, report: Contact, now: float) -> bool:
         """Records a report of ``server``. Returns whether it may change the result of ``step``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
@@ -158,7 +158,7 @@ class Failover:
         attempt.is_fresh = report.known_leader and not report.barrier_problem and report.last_contact_ms < 1000 * self._limits.election_s
         attempt.applied_index = report.applied_index
 
-    def failed(self, address: str, now: float) -> None:
+    def on_stream_failed(self, address: str, now: float) -> None:
         """Records that the stream to ``server``, or that of an attempt, has failed."""
         self._drop(address, now)
         self._pause_until = now + self._retry.next_delay_s()
@@ -168,11 +168,11 @@ class Failover:
             self.is_lost = False
             self._round_ended_at = -math.inf
 
-    def woke(self, now: float) -> None:
+    def on_active(self, now: float) -> None:
         """Records that the hub is no longer idle. It requests a report, which is therefore due now."""
         self._active_at = now
 
-    def delayed(self, since: float, now: float) -> None:
+    def on_stall(self, since: float, now: float) -> None:
         """Records that this process stalled and missed a step that was due at ``since``. That time does not count as silence of the
         server."""
         self.heard_at = min(now, self.heard_at + max(0.0, now - since))
@@ -188,14 +188,14 @@ class Failover:
             self._drop(address, now)
         next_at, reason = self._next_suspicion(now, demand) if self.server else (now, self.reason)
         if now < next_at:
-            self._stay(now, addresses, population, demand)
+            self._step_while_healthy(now, addresses, population, demand)
         else:
             self.state = State.SUSPECTING if self.server else State.SEARCHING
             self.reason, self._suspected_at = reason, now
-            next_at = self._race(now, addresses, demand)
+            next_at = self._step_while_searching(now, addresses, demand)
         if all(address == self.server for address in addresses):
             self.is_exhausted = True
-            self.has_choice = False
+            self.has_alternative = False
         return min(next_at, lost_at) if now < lost_at else next_at
 
     def _timeout_s(self, demand: Demand) -> float:
@@ -209,43 +209,45 @@ class Failover:
         """Returns how long the server may go on reporting this fault."""
         return self._limits.election_s if report.known_leader else 2 * self._limits.timeout_s
 
-    def _beside_s(self, demand: Demand) -> float:
+    def _parallel_attempt_delay_s(self, demand: Demand) -> float:
         """Returns how long an attempt may be pending before another one starts in parallel."""
         return self._timeout_s(demand) * self._backoff if demand.is_urgent else self._limits.idle_report_s
 
     def _rank(self, address: str) -> bytes:
         return self._preference.rank(address)
 
-    def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
+    def _due_rebalance_target(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
         """Returns the address of the server to rebalance to, or an empty string if no move is due."""
-        wanted = self._preference.wanted(now, addresses, self._report.leader_address, population)
-        return wanted if demand.may_choose else ""
+        wanted = self._preference.preferred_server(now, addresses, self._report.leader_address, population)
+        return wanted if demand.may_rebalance else ""
 
-    def _interval_s(self) -> float:
+    def _report_interval_s(self) -> float:
         return max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
 
-    def _spread_s(self, demand: Demand) -> float:
+    def _idle_jitter_s(self, demand: Demand) -> float:
         """Returns the random delay before an idle hub fails over.
 
         A server announces a long report interval if it has many idle hubs. They all lose it at the same time, but must not all connect to
         the next server at the same time.
         """
-        return 1.5 * self._lot * max(0.0, self._interval_s() - IDLE_REPORT_S) if demand.is_idle and not demand.waits else 0.0
+        return (
+            1.5 * self._jitter * max(0.0, self._report_interval_s() - IDLE_REPORT_S) if demand.is_idle and not demand.has_waiters else 0.0
+        )
 
     def _back_off(self) -> None:
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
 
     def _report_due(self, demand: Demand) -> float:
         """Returns when the next report of ``server`` is due."""
-        announced = self.heard_at + self._interval_s()
+        announced = self.heard_at + self._report_interval_s()
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
     def _next_suspicion(self, now: float, demand: Demand) -> tuple[float, Reason]:
         """Returns when the server becomes suspect unless it recovers, and why. Once the server is silent, that reason takes precedence."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.barrier_sent_at))
-        silent_at += self._silence_s(demand) + self._spread_s(demand)
-        behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
-        late_at = max(demand.oldest_at, self.moved_at) + self._limits.election_s
+        silent_at += self._silence_s(demand) + self._idle_jitter_s(demand)
+        behind_at = math.inf if self._behind_at is None else self._behind_at + self._idle_jitter_s(demand)
+        late_at = max(demand.oldest_request_at, self.moved_at) + self._limits.election_s
         first = min((silent_at, Reason.SILENT), (behind_at, Reason.BEHIND), (late_at, Reason.LATE))
         return (silent_at, Reason.SILENT) if silent_at <= now else first
 
@@ -253,9 +255,9 @@ class Failover:
         self.attempts.pop(address, None)
         self._tried.add(address)
         self._used_at[address] = now
-        self._preference.lost(address, now)
+        self._preference.on_server_lost(address, now)
 
-    def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
+    def _step_while_healthy(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Takes a step while the server is not suspected. The only possible attempt is one to rebalance."""
         dropped: Mapping[str, Attempt] = {}
         if self.attempts and self.state is State.SUSPECTING:  # the server was slow, not dead
@@ -271,17 +273,18 @@ class Failover:
         self._round_ended_at = -math.inf
         if now > self._suspected_at + MAX_BACKOFF * self._longest_s:
             self._backoff = 1
-        if (attempt := self.attempts.get(self._chosen)) is None:
-            self._chosen = self._wanted(now, addresses, population, demand)
-            if self._chosen not in ("", self.server, *dropped):  # the driver must first close a stream that may have reported already
-                self.attempts[self._chosen] = Attempt(now)
+        if (attempt := self.attempts.get(self._rebalance_target)) is None:
+            self._rebalance_target = self._due_rebalance_target(now, addresses, population, demand)
+            # the driver must first close a stream that may have reported already
+            if self._rebalance_target not in ("", self.server, *dropped):
+                self.attempts[self._rebalance_target] = Attempt(now)
         elif attempt.is_fresh:
             self.reason = Reason.CHOICE
-            self._move(self._chosen, now)
+            self._move(self._rebalance_target, now)
         elif attempt.applied_index is not None:
-            self._drop(self._chosen, now)
+            self._drop(self._rebalance_target, now)
 
-    def _race(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
+    def _step_while_searching(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
         """Takes a step while there is no server or it is suspected: moves to a fresh server, starts another attempt, or finishes the round.
         Returns the time of the next step."""
         if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
@@ -296,21 +299,21 @@ class Failover:
             address = min(untried, key=lambda each: (self._used_at[each], self._rank(each)))
             self.attempts[address], self._used_at[address] = Attempt(now), now
             return self._next_attempt_at(demand)
-        has_news = bool(self._tried or self.attempts.keys() - self._pending())
-        self._end_round(now)
-        return now if has_news else now + self._timeout_s(demand)
+        had_results = bool(self._tried or self.attempts.keys() - self._pending())
+        self._finish_round(now)
+        return now if had_results else now + self._timeout_s(demand)
 
     def _next_attempt_at(self, demand: Demand) -> float:
         """Returns when the next attempt may start. It is delayed after a failure, after a round in which no server was fresh, and while
         another attempt has no response yet."""
-        timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
-        beside = (self.attempts[address].started_at + self._beside_s(demand) for address in self._pending())
-        return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
+        timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._idle_jitter_s(demand)
+        after_pending = (self.attempts[address].started_at + self._parallel_attempt_delay_s(demand) for address in self._pending())
+        return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *after_pending)
 
     def _pending(self) -> list[str]:
         return [address for address, attempt in self.attempts.items() if attempt.applied_index is None]
 
-    def _end_round(self, now: float) -> None:
+    def _finish_round(self, now: float) -> None:
         """Finishes a round in which no server was fresh. Moves to the one that lags least, if that is better than the current one."""
         responses = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
         if best := self._least_behind(responses):
@@ -318,7 +321,7 @@ class Failover:
         self.attempts = {address: each for address, each in self.attempts.items() if address not in responses}
         self._tried.clear()
         self.is_exhausted = True
-        self.has_choice = any(address != self.server for address in responses)
+        self.has_alternative = any(address != self.server for address in responses)
         if responses:
             self._round_ended_at = now
             self._back_off()

@@ -19,8 +19,8 @@ from rostra.common.rpc.status import drop_tracebacks
 from rostra.common.telemetry.logs import TRACE
 from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
 from rostra.views import metrics
-from rostra.views.failover.causes import Causes
-from rostra.views.failover.connection import WHY, Connection
+from rostra.views.failover.causes import FailureCauses
+from rostra.views.failover.connection import REASON_TEXTS, Connection
 from rostra.views.failover.core import Demand, Failover, Reason
 from rostra.views.failover.home import Home
 from rostra.views.failover.home_failover import HomeFailover
@@ -30,7 +30,7 @@ from rostra.views.limits import HubLimits
 log = logging.getLogger("rostra.views")
 
 
-class Watcher(Protocol):
+class StreamUser(Protocol):
     """The component that creates the Watch streams, and consumes the one that is chosen."""
 
     def demand(self, now: float) -> Demand: ...
@@ -66,16 +66,16 @@ class FailoverDriver:
     never was one.
     """
 
-    def __init__(self, upstreams: Upstreams, watcher: Watcher, limits: HubLimits, rng: random.Random, home: Home | None = None) -> None:
+    def __init__(self, upstreams: Upstreams, watcher: StreamUser, limits: HubLimits, rng: random.Random, home: Home | None = None) -> None:
         self.failover = Failover(limits, rng) if home is None else HomeFailover(limits, rng, home.upstream.address)
         self._home = home
-        self.causes = Causes()
+        self.causes = FailureCauses()
         self.connection: Connection | None = None
         self.lost_at: float | None = None
         self.reconnects = 0
         self.stream_errors: type[Exception] = RostraError
         """The errors that close only one stream. Any other error is raised by ``run``."""
-        self._is_alarmed = False
+        self._steps_on_message = False
         """Whether the next message of the server may change a decision."""
         self._upstreams = upstreams
         self._watcher = watcher
@@ -88,22 +88,22 @@ class FailoverDriver:
         """The task for each server, and the event that lets it use its stream."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._one_at_a_time = asyncio.Lock()
-        self._served: tuple[Upstream, WatchStream] | None = None
+        self._active_stream: tuple[Upstream, WatchStream] | None = None
 
     def wake(self) -> None:
         """Schedules a step of the failover immediately, because something has happened."""
         self._due_at = min(self._due_at, asyncio.get_running_loop().time())
         self._due.set()
 
-    def heard(self, now: float) -> None:
+    def on_message(self, now: float) -> None:
         """Records the arrival of any message from the server."""
-        self.failover.heard(now)
-        if self._is_alarmed:
+        self.failover.on_message(now)
+        if self._steps_on_message:
             self.wake()
 
-    def reported(self, report: Contact, now: float) -> None:
+    def on_report(self, report: Contact, now: float) -> None:
         """Records a report of the server."""
-        if self.failover.reported(report, now):
+        if self.failover.on_report(report, now):
             self.wake()
 
     def step_soon(self) -> None:
@@ -128,7 +128,7 @@ class FailoverDriver:
         try:
             while True:
                 self._due.clear()
-                self.failover.delayed(self._due_at, loop.time())
+                self.failover.on_stall(self._due_at, loop.time())
                 self._due_at = self._step(loop.time()) + 0.001  # a timer may be early by the clock's resolution
                 timer = loop.call_at(self._due_at, self._due.set)
                 await self._due.wait()
@@ -157,9 +157,13 @@ class FailoverDriver:
             self.causes.record_attempt(address)
         if failover.server:
             self._streams[failover.server][1].set()
-        if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
-            self._connect(None if failover.is_lost else self._served, Reason.SILENT)
-        self._is_alarmed = bool(failover.attempts) or failover.is_lost
+        if (
+            self._active_stream is not None
+            and self._active_stream[0].address == failover.server
+            and failover.is_lost != (self.connection is None)
+        ):
+            self._set_connection(None if failover.is_lost else self._active_stream, Reason.SILENT)
+        self._steps_on_message = bool(failover.attempts) or failover.is_lost
         # Poll in these cases, because neither a change in gossip nor a request that keeps waiting wakes this driver.
         self._is_ticking = demand.is_urgent or not candidates
         return min(next_at, now + (self._tick_s if self._is_ticking else math.inf if demand.is_idle else REPORT_S))
@@ -172,7 +176,7 @@ class FailoverDriver:
                 self._watcher.accept(upstream, stream)
                 report = await self._watcher.first_report(stream)
                 if report.barrier_problem or not report.known_leader:
-                    self.causes.note(address, NotServed(report.barrier_problem) if report.barrier_problem else NoLeader())
+                    self.causes.record(address, NotServed(report.barrier_problem) if report.barrier_problem else NoLeader())
                 self.failover.on_first_report(address, report)
                 if self._home is not None and upstream is self._home.upstream:
                     self._home.has_responded, self._home.node = True, stream.server.name
@@ -185,21 +189,21 @@ class FailoverDriver:
             error = failure if isinstance(failure, RostraError) else Unavailable(f"malformed response ({type(failure).__name__})")
             if self._streams.get(address) == (asyncio.current_task(), chosen):
                 del self._streams[address]
-                self.failover.failed(address, asyncio.get_running_loop().time())
+                self.failover.on_stream_failed(address, asyncio.get_running_loop().time())
                 # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
                 is_new, self._last_error = str(error) != self._last_error, str(error)
                 quiet = logging.DEBUG if is_new else TRACE
                 level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (quiet, "catalog not reached")
                 self._count_loss(level, event, {"upstream": address, "error": str(error)})
                 refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
-                self.causes.note(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
+                self.causes.record(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
 
     async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
-        self._served = (upstream, stream)
+        self._active_stream = (upstream, stream)
         if self._home is not None:
             self._home.use(upstream, self.failover.reason)
-        self._connect(self._served, Reason.ENDED)
+        self._set_connection(self._active_stream, Reason.ENDED)
         reason = Reason.ENDED
         try:
             await self._watcher.serve(upstream, stream, report)
@@ -207,23 +211,23 @@ class FailoverDriver:
             if self.failover.server not in ("", upstream.address):
                 reason = self.failover.reason
                 metrics.MOVES.labels(reason.name.lower()).inc()
-                self._count_loss(logging.INFO, "catalog left", {"upstream": upstream.address, "reason": WHY[reason]})
+                self._count_loss(logging.INFO, "catalog left", {"upstream": upstream.address, "reason": REASON_TEXTS[reason]})
             raise
         finally:
-            self._served = None
-            self._connect(None, reason)
+            self._active_stream = None
+            self._set_connection(None, reason)
 
-    def _connect(self, served: tuple[Upstream, WatchStream] | None, reason: Reason) -> None:
+    def _set_connection(self, active: tuple[Upstream, WatchStream] | None, reason: Reason) -> None:
         """Publishes a connection for the given stream. With None, closes the current connection for ``reason``."""
-        if served is not None:
-            self.connection, self.lost_at = Connection(served[0], served[1].watch_id, served[1].server), None
+        if active is not None:
+            self.connection, self.lost_at = Connection(active[0], active[1].watch_id, active[1].server), None
             self._connected.set()
         elif self.connection is not None:
             if reason is Reason.SILENT:
-                self.causes.note(self.connection.upstream.address, Unavailable(WHY[reason]))
-            if self._served is not None:
-                log.info("catalog lost", extra={"upstream": self.connection.upstream.address, "error": WHY[reason]})
-            self.connection.end(reason)
+                self.causes.record(self.connection.upstream.address, Unavailable(REASON_TEXTS[reason]))
+            if self._active_stream is not None:
+                log.info("catalog lost", extra={"upstream": self.connection.upstream.address, "error": REASON_TEXTS[reason]})
+            self.connection.close(reason)
             self.connection, self.lost_at = None, asyncio.get_running_loop().time()
             self._connected.clear()
         self._watcher.connection_changed()

@@ -24,12 +24,12 @@ class Home:
         self.on_move: Callable[[], None] = lambda: None
 
     @property
-    def is_away(self) -> bool:
+    def is_on_fallback(self) -> bool:
         return self.in_use.upstream.address != self.upstream.address
 
     def use(self, upstream: Upstream, reason: Reason) -> None:
         """Records the catalog that the hub has connected to, and its reason for leaving the previous one."""
         if upstream.address != self.in_use.upstream.address:
-            self.in_use.end(reason)
+            self.in_use.close(reason)
             self.in_use = Connection(upstream)
             self.on_move()

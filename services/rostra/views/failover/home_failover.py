@@ -32,14 +32,15 @@ class HomeFailover(Failover):
 
     def on_first_report(self, address: str, report: Contact) -> None:
         super().on_first_report(address, report)
-        is_return = self.state is State.STAYING and report.leader_address == self._report.leader_address
-        if is_return and report.applied_index < self._needed_index:  # a restarted catalog knows the leader before it has loaded the log
+        is_returning_home = self.state is State.STAYING and report.leader_address == self._report.leader_address
+        # a restarted catalog knows the leader before it has loaded the log
+        if is_returning_home and report.applied_index < self._needed_index:
             self.attempts[address].is_fresh = False
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         next_at = super().step(now, addresses, population, demand)
         # A firewall may drop the packets to the other servers, so neither cached responses nor a restarted catalog wait for them.
-        self.is_exhausted, self.has_choice = True, False
+        self.is_exhausted, self.has_alternative = True, False
         if self._home in (self.server, *self.attempts):
             return next_at
         if self.server:
@@ -57,7 +58,7 @@ class HomeFailover(Failover):
         Only the loss of the leader is reported immediately."""
         return 1.5 * REPORT_S if report.next_within_ms and report.known_leader else self._limits.election_s
 
-    def _beside_s(self, demand: Demand) -> float:
+    def _parallel_attempt_delay_s(self, demand: Demand) -> float:
         return self._timeout_s(demand)
 
     def _back_off(self) -> None:
@@ -74,7 +75,7 @@ class HomeFailover(Failover):
             return suspect_at, Reason.SILENT
         return suspect_at, reason if self._behind_at is None else max(reason, Reason.BEHIND)
 
-    def _wanted(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
+    def _due_rebalance_target(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
         """Returns ``home`` if it is time to try it again. The pause is longer after a late response, because no report shows when that
         fault is over."""
         pause_s = self._limits.rebalance_s if self.reason is Reason.LATE else REPORT_S

@@ -20,29 +20,29 @@ class Preference:
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
         self._limits = limits
         self._rng = rng
-        self._lot = rng.random()
+        self._leader_draw = rng.random()
         """A random number from 0 to 1. The hubs with the lowest numbers prefer the leader."""
-        self._key = rng.randbytes(8)
+        self._hash_key = rng.randbytes(8)
         """This hub's key for rendezvous hashing."""
         self._preferred = ""
         self._losses = 0
         """How often the hub has lost the preferred server; at most 3."""
-        self._due = 0.0
+        self._move_at = 0.0
         """When the hub should move to the preferred server. Randomized, so that the hubs do not all move together."""
 
     def rank(self, address: str) -> bytes:
-        return rank(self._key, address)
+        return rank(self._hash_key, address)
 
-    def wanted(self, now: float, addresses: Sequence[str], leader: str, population: int) -> str:
+    def preferred_server(self, now: float, addresses: Sequence[str], leader: str, population: int) -> str:
         """Returns the address of the preferred server, or an empty string if any server will do for now. ``population`` is roughly the
         number of hubs in the cluster."""
-        has_seat = leader in addresses and population and self._lot * population < self._limits.leader_seats
-        if (preferred := leader if has_seat else min(addresses, key=self.rank, default="")) != self._preferred:
-            self._preferred, self._losses, self._due = preferred, 0, now + self._rng.uniform(0.0, self._limits.rebalance_s)
-        return preferred if now >= self._due else ""
+        prefers_leader = leader in addresses and population and self._leader_draw * population < self._limits.leader_connections
+        if (preferred := leader if prefers_leader else min(addresses, key=self.rank, default="")) != self._preferred:
+            self._preferred, self._losses, self._move_at = preferred, 0, now + self._rng.uniform(0.0, self._limits.rebalance_s)
+        return preferred if now >= self._move_at else ""
 
-    def lost(self, address: str, now: float) -> None:
+    def on_server_lost(self, address: str, now: float) -> None:
         """Delays the return to the preferred server, longer after each loss: the server may be unreachable only from this process."""
         if address == self._preferred:
             self._losses = min(self._losses + 1, 3)
-            self._due = now + self._limits.rebalance_s * 4**self._losses * self._rng.uniform(0.5, 1.0)
+            self._move_at = now + self._limits.rebalance_s * 4**self._losses * self._rng.uniform(0.5, 1.0)

@@ -111,9 +111,9 @@ class InstanceList:
         if self._steps is None:
             return
         async with self._working:
-            await self._take_steps()
+            await self._run_steps()
 
-    async def _take_steps(self) -> None:
+    async def _run_steps(self) -> None:
         if self._steps is not None:
             time_slice = await start_request()
             for _ in self._steps:

@@ -21,7 +21,7 @@ MIN_NAMES: Final = 32
 """The list is never subscribed for fewer distinct names than this."""
 NODES_PER_NAME: Final = 8
 """One lookup at the server costs about as much as this many entries of the list."""
-BATCH: Final = 32
+BATCH_SIZE: Final = 32
 """Maximum number of names that are fetched at a time before a list is released. Other reads wait behind no more than these."""
 
 
@@ -49,7 +49,7 @@ class NodeNames:
         if entry is None and nodes.is_preloaded:  # the name may be new, or the catalog may hang
             return None
         if entry is None:  # only a current list proves that a name does not exist
-            return None if nodes.live_at is None or self._subscriptions.history.unconfirmed_index else nodes
+            return None if nodes.live_seq is None or self._subscriptions.history.unconfirmed_index else nodes
         if nodes not in self._served_names:
             self._served_names[nodes] = set()
             nodes.pins += 1
@@ -63,11 +63,11 @@ class NodeNames:
             with suppress(Busy):  # without room for the list, each name is still requested separately
                 self._subscriptions.get_or_add(topic, now)
 
-    def due(self, now: float) -> list[Topic]:
+    def nodes_to_fetch(self, now: float) -> list[Topic]:
         """Returns the next nodes to fetch, because their list is idle or was refused. Call ``fetched`` for each."""
         for nodes, names in self._served_names.items():
             if names and (now - nodes.last_used >= self._idle_s or not self._subscriptions.holds(nodes)):
-                return [Topic(TopicKind.NODE, name, nodes.topic.visible_set) for name in islice(names, BATCH)]
+                return [Topic(TopicKind.NODE, name, nodes.topic.visible_set) for name in islice(names, BATCH_SIZE)]
         return []
 
     def fetched(self, node: Topic) -> None:

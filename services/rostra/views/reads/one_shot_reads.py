@@ -33,7 +33,7 @@ class OneShotRead(Struct, eq=False):
     """The leader's proof of freshness, obtained before the request. None if the read is stale, or if the request itself carries its
     consistency."""
     on_done: ReadCallback
-    since: int
+    start_seq: int
     """The sequence number of the hub's events before the request. Only a response to a later request counts."""
     started_at: float
     timeout_s: float
@@ -43,31 +43,31 @@ class OneShotRead(Struct, eq=False):
 class OneShotReads:
     """The pending one-shot reads of a hub.
 
-    ``reading_of`` returns the result of a read after the server has responded, or None if the response is not fresh enough. ``go_on``
-    completes a read in a task.
+    ``get_result`` returns the result of a read after the server has responded, or None if the response is not fresh enough.
+    ``finish_slow_read`` completes a read in a task.
     """
 
     def __init__(
         self,
         driver: WatchDriver,
-        reading_of: Callable[[OneShotRead], Reading | None],
-        go_on: Callable[[OneShotRead], Coroutine[Any, Any, Reading]],
+        get_result: Callable[[OneShotRead], Reading | None],
+        finish_slow_read: Callable[[OneShotRead], Coroutine[Any, Any, Reading]],
     ) -> None:
         self._driver = driver
-        self._reading_of = reading_of
-        self._go_on = go_on
+        self._get_result = get_result
+        self._finish_slow_read = finish_slow_read
         self._waiting: dict[asyncio.Future[None], OneShotRead] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._tasks: set[asyncio.Task[None]] = set()
         self.is_stopped = False
 
     def add(self, read: OneShotRead) -> None:
-        coming = self._driver.coming(read.subscription)
+        response = self._driver.live_future(read.subscription)
         read.subscription.pins += 1
-        self._waiting[coming] = read
-        coming.add_done_callback(self._on_response)
+        self._waiting[response] = read
+        response.add_done_callback(self._on_response)
         if self._timer is None:
-            self._timer = coming.get_loop().call_later(LATE_S, self._hand_over_late)
+            self._timer = response.get_loop().call_later(LATE_S, self._move_late_reads_to_tasks)
 
     def stop(self) -> None:
         """Stops the timer. The driver has already failed all pending reads, and those that have a task exit with the same error."""
@@ -75,43 +75,43 @@ class OneShotReads:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _on_response(self, coming: asyncio.Future[None]) -> None:
-        read = self._waiting.pop(coming)
+    def _on_response(self, response: asyncio.Future[None]) -> None:
+        read = self._waiting.pop(response)
         try:
-            coming.result()
-            reading = self._reading_of(read)
+            response.result()
+            reading = self._get_result(read)
         except RostraError as error:
-            self._end(read, error)
+            self._complete(read, error)
             return
         if reading is None:
-            self._hand_over(read)
+            self._continue_in_task(read)
         else:
-            self._end(read, reading)
+            self._complete(read, reading)
 
-    def _hand_over_late(self) -> None:
+    def _move_late_reads_to_tasks(self) -> None:
         loop = asyncio.get_running_loop()
         latest = loop.time() - LATE_S
-        for coming in [each for each, read in self._waiting.items() if read.started_at <= latest and not each.done()]:
-            read = self._waiting.pop(coming)
-            self._driver.forget_coming(read.subscription, coming)
-            self._hand_over(read)
-        self._timer = loop.call_later(LATE_S, self._hand_over_late) if self._waiting else None
+        for response in [each for each, read in self._waiting.items() if read.started_at <= latest and not each.done()]:
+            read = self._waiting.pop(response)
+            self._driver.discard_live_future(read.subscription, response)
+            self._continue_in_task(read)
+        self._timer = loop.call_later(LATE_S, self._move_late_reads_to_tasks) if self._waiting else None
 
-    def _hand_over(self, read: OneShotRead) -> None:
-        task = asyncio.create_task(self._finish(read), name="views: late question")
+    def _continue_in_task(self, read: OneShotRead) -> None:
+        task = asyncio.create_task(self._run_slow_read(read), name="views: late question")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _finish(self, read: OneShotRead) -> None:
+    async def _run_slow_read(self, read: OneShotRead) -> None:
         outcome: Reading | RostraError | None = None
         try:
-            outcome = await self._go_on(read)
+            outcome = await self._finish_slow_read(read)
         except RostraError as error:
             outcome = error
         finally:  # after an unexpected exception the outcome is None, so the caller reads again and reports it
-            self._end(read, outcome)
+            self._complete(read, outcome)
 
-    def _end(self, read: OneShotRead, outcome: Reading | RostraError | None) -> None:
+    def _complete(self, read: OneShotRead, outcome: Reading | RostraError | None) -> None:
         read.subscription.pins -= 1
-        self._driver.subscriptions.give_up(read.subscription)
+        self._driver.subscriptions.cancel_one_shot(read.subscription)
         read.on_done(outcome)

@@ -29,7 +29,7 @@ MAX_NAME: Final = 65_536
 
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 
-Found = tuple[View, TopicSubscription]
+ResolvedTopic = tuple[View, TopicSubscription]
 """The view that serves a read, and the subscription that determines its freshness: the view's own, or that of the list."""
 
 
@@ -38,9 +38,9 @@ class TopicResolver:
 
     def __init__(self, subscriptions: Subscriptions) -> None:
         self._subscriptions = subscriptions
-        self._absent: dict[TopicSubscription, _Absent] = {}
+        self._absent: dict[TopicSubscription, _EmptyViews] = {}
 
-    def name_of(self, topic: Topic) -> Topic | None:
+    def one_shot_topic(self, topic: Topic) -> Topic | None:
         """Returns the normalized topic for a one-shot read of a service or node. Returns None for other topics, and if the name must be
         looked up in a list."""
         if topic.kind not in NAMED or not self._subscriptions.supports_one_shot_reads:
@@ -50,10 +50,10 @@ class TopicResolver:
         name = topic.name.lower() if _can_be_sent(topic.name) else NO_NAME
         return topic if name == topic.name else Topic(topic.kind, name, topic.visible_set)
 
-    def find(self, topic: Topic, now: float) -> Found:
+    def find(self, topic: Topic, now: float) -> ResolvedTopic:
         """Returns the view for a topic."""
         known: Topic | None = topic if self._subscriptions.supports_one_shot_reads else for_older_server(topic)
-        if (name := self.name_of(topic)) is not None:
+        if (name := self.one_shot_topic(topic)) is not None:
             known = name
         elif (own := self._subscriptions.get(topic, now)) is not None and own.loaded:
             pass
@@ -72,12 +72,12 @@ class TopicResolver:
         """Returns the list that decides whether the reader of the topic may know its name."""
         return self._subscriptions.get_or_add(Topic(names.kind, "", topic.visible_set), now)
 
-    def _absent_from(self, names: TopicSubscription) -> _Absent:
+    def _absent_from(self, names: TopicSubscription) -> _EmptyViews:
         absent = self._absent.get(names)
         if absent is None:
             if len(self._absent) >= MAX_LISTS:
                 self._absent.clear()
-            absent = self._absent[names] = _Absent(names)
+            absent = self._absent[names] = _EmptyViews(names)
         return absent
 
 
@@ -118,7 +118,7 @@ def _names_by_id(nodes: View) -> dict[str, str]:
     return {node.id.lower(): node.name for node in nodes.values() if isinstance(node, Node) and node.id}
 
 
-class _Absent:
+class _EmptyViews:
     """Empty views for names that are not in a list. They are valid until the list changes."""
 
     def __init__(self, source: TopicSubscription) -> None:

@@ -24,12 +24,12 @@ from rostra.views.reader import Reading
 from rostra.views.subscriptions.subscription import TopicSubscription
 
 _DEPTH: Final = metrics.QUEUE_DEPTH.labels("waits")
-WAKES: Final = 16
+MAX_WAKES_PER_TURN: Final = 16
 """Maximum number of readers that are woken in one turn of the loop. Each then needs far more time for its response than its check did."""
-BEHIND_S: Final = 0.05
-BEHIND_PERIOD_S: Final = 1.0
-"""Once a read barrier has been pending for ``BEHIND_S``, the limit ``WAKES`` applies to this period instead of to one turn. The barrier's
-response may be queued behind thousands of changes, and arrives much sooner if their readers are served afterwards."""
+SLOW_BARRIER_S: Final = 0.05
+THROTTLE_PERIOD_S: Final = 1.0
+"""Once a read barrier has been pending for ``SLOW_BARRIER_S``, the limit ``MAX_WAKES_PER_TURN`` applies to this period instead of to one
+turn. The barrier's response may be queued behind thousands of changes, and arrives much sooner if their readers are served afterwards."""
 
 Topics = tuple[Topic, ...]
 FindViews = Callable[[Topics], tuple[Reading | None, Sequence[TopicSubscription]]]
@@ -44,13 +44,13 @@ class _Waiter(Struct, eq=False):
 
 
 class _Group(Struct, eq=False):
-    """The readers of the same topics. ``stops`` remove the listeners on ``sources``. ``changed_again`` is set if a view has changed since
-    the current check started."""
+    """The readers of the same topics. ``remove_listeners`` remove the listeners on ``sources``. ``changed_again`` is set if a view has
+    changed since the current check started."""
 
     topics: Topics
     waiters: dict[_Waiter, None] = field(default_factory=dict)
     sources: Sequence[TopicSubscription] = ()
-    stops: Sequence[Callable[[], None]] = ()
+    remove_listeners: Sequence[Callable[[], None]] = ()
     changed_again: bool = False
 
 
@@ -59,8 +59,8 @@ class WaitingReaders:
 
     def __init__(self, find_views: FindViews, barrier_sent_at: Callable[[], float | None]) -> None:
         self._barrier_sent_at = barrier_sent_at
-        self._wakes = TurnLimit(WAKES)
-        self._woken_at = deque([-math.inf] * WAKES, maxlen=WAKES)
+        self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
+        self._woken_at = deque([-math.inf] * MAX_WAKES_PER_TURN, maxlen=MAX_WAKES_PER_TURN)
         self._find_views = find_views
         self._groups: dict[Topics, _Group] = {}
         self._due: OrderedDict[_Group, deque[_Waiter]] = OrderedDict()
@@ -86,7 +86,7 @@ class WaitingReaders:
             raise NotReady("no catalog has answered yet")
         return reading
 
-    def refuse(self, error: RostraError) -> None:
+    def fail_all(self, error: RostraError) -> None:
         """Makes every waiting reader fail with this error."""
         for group in self._groups.values():
             for waiter in group.waiters:
@@ -123,14 +123,14 @@ class WaitingReaders:
         """Replaces the subscriptions that the group listens to, and pins them so that they are not released."""
         for source in sources:
             source.pins += 1
-        stops = [source.view.listen(lambda: self._changed(group)) for source in sources]
+        remove_listeners = [source.view.listen(lambda: self._on_view_changed(group)) for source in sources]
         for source in group.sources:
             source.pins -= 1
-        for stop in group.stops:
+        for stop in group.remove_listeners:
             stop()
-        group.sources, group.stops = sources, stops
+        group.sources, group.remove_listeners = sources, remove_listeners
 
-    def _changed(self, group: _Group) -> None:
+    def _on_view_changed(self, group: _Group) -> None:
         if group in self._due:
             group.changed_again = True
             return
@@ -142,8 +142,8 @@ class WaitingReaders:
         """Checks the readers of the queued groups for one time slice, and schedules itself again if any remain."""
         loop, time_slice = asyncio.get_running_loop(), TimeSlice()
         now, barrier_sent_at = loop.time(), self._barrier_sent_at()
-        if barrier_sent_at is not None and barrier_sent_at + BEHIND_S <= now < self._woken_at[0] + BEHIND_PERIOD_S:
-            loop.call_later(BEHIND_S / 10, self._check)
+        if barrier_sent_at is not None and barrier_sent_at + SLOW_BARRIER_S <= now < self._woken_at[0] + THROTTLE_PERIOD_S:
+            loop.call_later(SLOW_BARRIER_S / 10, self._check)
             return
         while self._due and self._wakes.left:
             group, waiters = next(iter(self._due.items()))

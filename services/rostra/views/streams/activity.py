@@ -26,7 +26,7 @@ class Activity:
         self._used_at = 0.0
         self._waits = 0
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         """Records a request. Every read calls this method, so it does not read the clock."""
         if not (self._is_used or IS_BACKGROUND.get()):
             self._is_used = True
@@ -35,10 +35,10 @@ class Activity:
                 self._on_change()
 
     @contextlib.contextmanager
-    def kept(self) -> Iterator[None]:
+    def keep_active(self) -> Iterator[None]:
         """Keeps the hub active during the block, unless the task is a background task."""
         count = 0 if IS_BACKGROUND.get() else 1
-        self.use()
+        self.mark_used()
         self._waits += count
         try:
             yield

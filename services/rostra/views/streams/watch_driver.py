@@ -88,14 +88,14 @@ class WatchDriver:
         self._connect = connect
         self._hold_s = hold_s
         self._limits = limits
-        positions = itertools.count(1)  # numbers the events on all streams, see Subscriptions.covers
+        sequence = itertools.count(1)  # numbers the events on all streams, see Subscriptions.covers
         self.subscriptions = Subscriptions(
-            positions, max_topics=limits.max_topics, idle_s=limits.idle_s, kept_bytes=limits.kept_bytes, view_bytes=limits.view_bytes
+            sequence, max_topics=limits.max_topics, idle_s=limits.idle_s, cache_bytes=limits.cache_bytes, view_bytes=limits.view_bytes
         )
         self.subscriptions.clock = lambda: self._loop.time()
         self._confirmations = self.subscriptions.confirmations
         self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
-        self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(positions, rng, hold_s, lambda: self._loop.create_future())
+        self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(sequence, rng, hold_s, lambda: self._loop.create_future())
         self._returning = ReturningClients(lambda: self.barriers.unsent)
         self.upstream = ""
         self.applied = AppliedIndex()
@@ -105,18 +105,18 @@ class WatchDriver:
         """The time until which the views count as up to date, by the server's last report. Infinite before ``run``."""
         self._stream: WatchStream | None = None
         self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
-        self.driver = FailoverDriver(upstreams, self, limits, rng, home)
-        self._failover = self.driver.failover
+        self.failover_driver = FailoverDriver(upstreams, self, limits, rng, home)
+        self._failover = self.failover_driver.failover
         self.activity = Activity(limits.idle_after_s, self._activity_changed)
         self.writes: Writes[Any, Any] = Writes(limits.max_pending_writes)
         """The pending writes, which wait for the same server."""
-        self._waiting_at = math.inf
-        self._pace_ms = 0
+        self._waiting_since = math.inf
+        self._requested_report_interval_ms = 0
         """The report interval that was last requested on this stream; 0 for the default."""
         self._reported_at = 0.0
         self.on_loss: Callable[[], None] = lambda: None
         """Called when the server is lost or left."""
-        self.on_other_log: Callable[[], None] = lambda: None
+        self.on_log_replaced: Callable[[], None] = lambda: None
         """Called when the views were dropped, because they came from a different log than the one that the servers have now."""
         self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
         """Raises if a stream must not be used."""
@@ -136,7 +136,7 @@ class WatchDriver:
         """Progress notices from the Write stream that have overtaken messages of this stream, keyed by the number of the last such
         message."""
         self._expiry: asyncio.TimerHandle | None = None
-        self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
+        self._live_waiters: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
         self._hint = hint
         self._sent_mark: HintValue | None = None
@@ -166,17 +166,17 @@ class WatchDriver:
             return replace(aged, known_leader=False)
         return aged if contact.next_within_ms and age_s > REPORT_S else contact
 
-    def need(self) -> None:
+    def mark_needed(self) -> None:
         """Records that a request, or the agent itself, is going to wait for the server."""
-        self.activity.use()
-        self.driver.step_soon()
+        self.activity.mark_used()
+        self.failover_driver.step_soon()
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         """Implements ``BarrierReader.barrier``."""
         if self._stopped:
             raise NotReady("the views have stopped")
         metrics.count_request()
-        self.need()
+        self.mark_needed()
         if self.barriers.leaderless:
             metrics.CLIENT.count("client.rpc.failed")
             raise self.no_leader_error()
@@ -206,11 +206,11 @@ class WatchDriver:
         if barrier is not None:
             metrics.count_request()
             self._count(consistency, requests)
-            self._fresh(barrier.index)
+            self._mark_fresh(barrier.index)
         elif consistency is Consistency.DEFAULT and self._reusable is not None and self._reusable[0] == self.read_hint():
             barrier = self._reusable[1]
             self._tallies[consistency].saved_reads += requests
-            self._fresh(barrier.index)
+            self._mark_fresh(barrier.index)
         return barrier
 
     def read_hint(self) -> HintValue | None:
@@ -229,7 +229,7 @@ class WatchDriver:
         """Records a fresh one-shot response, which counts as a barrier that served one read."""
         metrics.count_request()
         self._count(consistency, 1)
-        self._fresh(0)
+        self._mark_fresh(0)
 
     def update_applied(self) -> None:
         """Sets ``applied`` to the index that the server has applied, if the server is in this process and the views have everything that it
@@ -237,7 +237,7 @@ class WatchDriver:
         if self._stream is not None and self.subscriptions.lists_live and not self.subscriptions.has_requests:
             self._advance_applied(self._stream.local_barrier_index(Consistency.STALE))
 
-    def take_progress(self, watch_id: int, progress: WatchProgress) -> None:
+    def on_progress(self, watch_id: int, progress: WatchProgress) -> None:
         """Applies a progress notice that arrived with write results. It replaces a message on the Watch stream ``watch_id``, and takes
         effect only after the messages that the server sent before it."""
         stream = self._stream
@@ -246,39 +246,39 @@ class WatchDriver:
         if stream.received < progress.sent:
             self._progress[progress.sent] = progress
             return
-        self.driver.heard(self._loop.time())
+        self.failover_driver.on_message(self._loop.time())
         if stream.position.index < progress.position.index:
             stream.position = progress.position
             self.subscriptions.history.reached(stream.position)
         self._on_barrier_response(BarrierResponse(UNSOLICITED, progress.index))
 
-    async def live(self, subscription: TopicSubscription) -> None:
+    async def wait_until_live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live, or its one-shot read has a response. Raises the server's error if the server refuses the topic. The
         caller must have pinned the topic, so that it is not released."""
-        future = self.coming(subscription)
+        future = self.live_future(subscription)
         try:
             await future
         finally:
-            self.forget_coming(subscription, future)
+            self.discard_live_future(subscription, future)
 
-    def coming(self, subscription: TopicSubscription) -> asyncio.Future[None]:
-        """Like ``live``, but returns a future. A caller that stops waiting for it must call ``forget_coming``."""
-        self.need()
+    def live_future(self, subscription: TopicSubscription) -> asyncio.Future[None]:
+        """Like ``wait_until_live``, but returns a future. A caller that stops waiting for it must call ``discard_live_future``."""
+        self.mark_needed()
         self._to_send.set()
         if self._stopped:
             raise NotReady("the views have stopped")
         future = self._loop.create_future()
-        if subscription.live_at is None:
-            self._coming.setdefault(subscription, set()).add(future)
+        if subscription.live_seq is None:
+            self._live_waiters.setdefault(subscription, set()).add(future)
         else:
             future.set_result(None)
         return future
 
-    def forget_coming(self, subscription: TopicSubscription, future: asyncio.Future[None]) -> None:
-        if (waiting := self._coming.get(subscription)) is not None:
+    def discard_live_future(self, subscription: TopicSubscription, future: asyncio.Future[None]) -> None:
+        if (waiting := self._live_waiters.get(subscription)) is not None:
             waiting.discard(future)
             if not waiting:
-                del self._coming[subscription]
+                del self._live_waiters[subscription]
 
     def _probe(self) -> None:
         """Sends a barrier that no request waits for, to check the server."""
@@ -292,7 +292,7 @@ class WatchDriver:
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served in time. It names the cause."""
         if not self.upstream:
-            return self.driver.error()
+            return self.failover_driver.error()
         if self._contact.barrier_problem:
             return NotServed(self._contact.barrier_problem)
         if not self._contact.known_leader:
@@ -305,7 +305,7 @@ class WatchDriver:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""
         self.fresh_until = self._loop.time()
         try:
-            await self.driver.run()
+            await self.failover_driver.run()
         finally:
             self._clock_check.clear()
             self._stop()
@@ -313,15 +313,15 @@ class WatchDriver:
     def demand(self, now: float) -> Demand:
         """Returns the hub's current load, for each step of the failover. Also updates the metrics, and probes a server that is quiet."""
         depth, barrier_sent_at, deadline = self.barriers.depth, self.barriers.in_flight_since, self.barriers.deadline
-        waits = bool(depth or self._coming or len(self.writes) or self.tokens.has_lookups)
-        self.activity.tick(now, is_busy=waits)
-        self._waiting_at = min(self._waiting_at, self.writes.oldest_at, now) if waits else math.inf
-        if now - max(self._waiting_at, self._failover.heard_at) > self._limits.timeout_s / 4 and not (depth or self.activity.is_idle):
+        has_waiters = bool(depth or self._live_waiters or len(self.writes) or self.tokens.has_lookups)
+        self.activity.tick(now, is_busy=has_waiters)
+        self._waiting_since = min(self._waiting_since, self.writes.oldest_at, now) if has_waiters else math.inf
+        if now - max(self._waiting_since, self._failover.heard_at) > self._limits.timeout_s / 4 and not (depth or self.activity.is_idle):
             self._probe()  # a server reports often only while a barrier is pending
         metrics.QUEUE_DEPTH.labels("barriers").set(depth)
         metrics.QUEUE_DEPTH.labels("writes").set(len(self.writes))
         for tally in self._tallies.values():
-            tally.show()
+            tally.flush()
         oldest_at = self.writes.oldest_at
         if not self.subscriptions.lists_live:  # barriers are not sent yet, but the server is sending
             barrier_sent_at = self._failover.moved_at if depth else None
@@ -329,10 +329,10 @@ class WatchDriver:
             oldest_at = min(oldest_at, deadline - self._hold_s)
         return Demand(
             is_idle=self.activity.is_idle,
-            waits=waits,
+            has_waiters=has_waiters,
             barrier_sent_at=math.inf if barrier_sent_at is None else barrier_sent_at,
-            oldest_at=oldest_at,
-            may_choose=len(self.subscriptions) <= self._limits.max_topics,
+            oldest_request_at=oldest_at,
+            may_rebalance=len(self.subscriptions) <= self._limits.max_topics,
         )
 
     def new_stream(self, upstream: Upstream) -> WatchStream:
@@ -347,7 +347,7 @@ class WatchDriver:
         return await receive_report(stream)
 
     def connection_changed(self) -> None:
-        connection = self.driver.connection
+        connection = self.failover_driver.connection
         self.upstream = connection.upstream.address if connection is not None else ""
         if connection is None:
             self.on_loss()
@@ -366,28 +366,28 @@ class WatchDriver:
         self.on_open(stream)
         is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
         if not is_same_cluster or stream.relation is Relation.OTHER:
-            self._drop_views(upstream.address, was_put_back=is_same_cluster)
+            self._drop_views(upstream.address, was_rolled_back=is_same_cluster)
         self.subscriptions.fresh_responses = stream.fresh_responses
-        self.subscriptions.finds_addresses = stream.finds_addresses
+        self.subscriptions.supports_address_topics = stream.finds_addresses
         self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
         self.subscriptions.open(stream.cluster_id, stream.relation, has_change_notices=stream.notifies_changes)
         self.subscriptions.supports_one_shot_reads = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
         if not stream.batches:
-            self.subscriptions.widen()
-            self.settle()
-        self._stream, self._pace_ms = stream, 0
+            self.subscriptions.release_unsupported()
+            self.flush_pending()
+        self._stream, self._requested_report_interval_ms = stream, 0
         self._to_send.set()
 
-    def _drop_views(self, address: str, *, was_put_back: bool) -> None:
-        if was_put_back:
+    def _drop_views(self, address: str, *, was_rolled_back: bool) -> None:
+        if was_rolled_back:
             about = {"upstream": address, "seen_index": self.subscriptions.history.position.index}
             log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
         elif self.subscriptions.cluster_id:
             about = {"upstream": address, "was": self.subscriptions.cluster_id}
             log.warning("the servers are of another cluster: dropping all views and rights", extra=about)
-        self.subscriptions.forget()
-        self.on_other_log()
+        self.subscriptions.invalidate_all()
+        self.on_log_replaced()
 
     def _close(self) -> None:
         self._stream, self._loading = None, None
@@ -397,16 +397,16 @@ class WatchDriver:
         self.applied.restart(0)  # the next writes may get their indexes from another log
         self.subscriptions.close()
         self.tokens.close()
-        self.barriers.lost()
+        self.barriers.on_stream_lost()
 
     def _stop(self) -> None:
         self._stopped = True
         if self._expiry is not None:
             self._expiry.cancel()
-        for barrier in self.barriers.give_up():
-            _refuse(barrier, NotReady("the views have stopped"))
-        for subscription in tuple(self._coming):
-            self._refuse_coming(subscription, NotReady("the views have stopped"))
+        for barrier in self.barriers.remove_all():
+            _fail(barrier, NotReady("the views have stopped"))
+        for subscription in tuple(self._live_waiters):
+            self._fail_live_waiters(subscription, NotReady("the views have stopped"))
 
     async def _send(self, stream: WatchStream) -> None:
         """Sends tokens, subscriptions and barriers as they become due, until cancelled."""
@@ -418,10 +418,10 @@ class WatchDriver:
                 requests += self._confirmations.take(self.subscriptions.history.name)
             requests += self._receipts
             self._receipts.clear()
-            if (pace := self._take_pace(stream)) is not None:
+            if (pace := self._next_pace_request(stream)) is not None:
                 requests.append(pace)
-            may_follow = self.subscriptions.lists_live and not self.subscriptions.has_requests
-            if may_follow and (closed := self.barriers.take(self._loop.time())):
+            may_send_barrier = self.subscriptions.lists_live and not self.subscriptions.has_requests
+            if may_send_barrier and (closed := self.barriers.take(self._loop.time())):
                 barrier, served = closed
                 self._count(barrier.consistency, served)
                 if barrier.consistency is Consistency.DEFAULT:
@@ -450,17 +450,17 @@ class WatchDriver:
     def _activity_changed(self) -> None:
         self._to_send.set()
         if not self.activity.is_idle:
-            self._failover.woke(self._loop.time())
-            self.driver.wake()
+            self._failover.on_active(self._loop.time())
+            self.failover_driver.wake()
 
-    def _take_pace(self, stream: WatchStream) -> Pace | None:
+    def _next_pace_request(self, stream: WatchStream) -> Pace | None:
         """Returns the message that requests a new report interval, if the hub has become idle or active. Otherwise returns None."""
         crosses_network = stream.is_forwarded or not stream.is_in_process
         wanted_ms = round(self._limits.idle_report_s * 1000) if self.activity.is_idle and crosses_network else 0
-        previous_ms, self._pace_ms = self._pace_ms, wanted_ms
+        previous_ms, self._requested_report_interval_ms = self._requested_report_interval_ms, wanted_ms
         return Pace(wanted_ms) if wanted_ms != previous_ms else None
 
-    def _reported(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
+    def _on_report(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
         self.check_cluster(upstream, stream.cluster_id)
         self.on_datacenters(stream.datacenters)
         # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
@@ -470,7 +470,7 @@ class WatchDriver:
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
-        self.driver.reported(contact, self._reported_at)
+        self.failover_driver.on_report(contact, self._reported_at)
         if contact.known_leader:
             self.barriers.leader_seen()
             if self.subscriptions.history.unconfirmed_index:
@@ -478,25 +478,25 @@ class WatchDriver:
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
-            self.driver.heard(now := self._loop.time())
+            self.failover_driver.on_message(now := self._loop.time())
             self.subscriptions.history.reached(stream.position)
             if not self.subscriptions.history.unconfirmed_index:
                 self._confirmations.heard_at = now
             if isinstance(event, Contact):
-                self._reported(stream, upstream, event)
+                self._on_report(stream, upstream, event)
             else:
-                self._take(event)
-            self.settle()
+                self._dispatch(event)
+            self.flush_pending()
             if (progress := self._progress.pop(stream.received, None)) is not None:
-                self.take_progress(stream.watch_id, progress)
+                self.on_progress(stream.watch_id, progress)
             if stream.is_in_process and len(self.applied):
                 self.update_applied()
             event = await stream.receive()
 
-    def _take(self, event: Delta | BarrierResponse | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
+    def _dispatch(self, event: Delta | BarrierResponse | SnapshotPart | Resumed | TokenStates | Ended | KeptNotice) -> None:
         match event:
             case Delta():
-                self._came_live(self.subscriptions.delta(event))
+                self._on_live(self.subscriptions.delta(event))
             case BarrierResponse():
                 self._on_barrier_response(event)
             case SnapshotPart():
@@ -507,77 +507,77 @@ class WatchDriver:
                     self._loading = self.subscriptions.topic_of(event.subscription)
                 elif not (event.more or event.once):
                     metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
-                self._came_live(self.subscriptions.snapshot(event))
+                self._on_live(self.subscriptions.snapshot(event))
             case Resumed():
                 if not event.once:
                     metrics.TOPICS_CAME_LIVE.labels("resumed").inc()
-                self._came_live(self.subscriptions.resumed(event))
+                self._on_live(self.subscriptions.resumed(event))
             case TokenStates():
                 self.tokens.on_states(event)
             case Ended():
-                self._ended(event)
+                self._on_subscription_ended(event)
             case KeptNotice():
-                self.subscriptions.notice(event)
+                self.subscriptions.on_cache_notice(event)
 
-    def settle(self) -> None:
+    def flush_pending(self) -> None:
         """Does the work that the last call to ``subscriptions`` has left: wakes the sender, and wakes or fails the readers that wait for a
         topic."""
         subscriptions = self.subscriptions
         if subscriptions.has_requests or self._confirmations.has_requests:
             self._to_send.set()
-        while subscriptions.settled:
-            self._came_live(subscriptions.settled.popleft())
+        while subscriptions.to_wake:
+            self._on_live(subscriptions.to_wake.popleft())
         while subscriptions.dropped:
             dropped = subscriptions.dropped.popleft()
-            self._refuse_coming(dropped, dropped.refusal or PermissionDenied("Permission denied: the rights of the token have changed"))
+            self._fail_live_waiters(dropped, dropped.refusal or PermissionDenied("Permission denied: the rights of the token have changed"))
 
-    def _came_live(self, subscription: TopicSubscription | None) -> None:
+    def _on_live(self, subscription: TopicSubscription | None) -> None:
         if subscription is None:
             return
         if subscription.topic.kind not in NAMED:  # barriers may have waited for it
             self._to_send.set()
         else:  # its readers may be waiting, even if the cached response has not changed
-            subscription.view.announce()
-        for coming in self._coming.pop(subscription, ()):
-            if not coming.done():
-                coming.set_result(None)
+            subscription.view.notify_listeners()
+        for live_future in self._live_waiters.pop(subscription, ()):
+            if not live_future.done():
+                live_future.set_result(None)
 
-    def _ended(self, event: Ended) -> None:
+    def _on_subscription_ended(self, event: Ended) -> None:
         subscription = self.subscriptions.ended(event)
         if subscription is not None:
-            self._refuse_coming(subscription, event.error)
+            self._fail_live_waiters(subscription, event.error)
             self._to_send.set()
 
-    def _refuse_coming(self, subscription: TopicSubscription, error: RostraError) -> None:
-        for coming in self._coming.pop(subscription, ()):
-            _refuse(coming, error)
+    def _fail_live_waiters(self, subscription: TopicSubscription, error: RostraError) -> None:
+        for live_future in self._live_waiters.pop(subscription, ()):
+            _fail(live_future, error)
 
     def _on_barrier_response(self, response: BarrierResponse) -> None:
         if response.error is not None:
-            delay_s = self.barriers.failed(response.number, self._loop.time())
+            delay_s = self.barriers.on_failure(response.number, self._loop.time())
             self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
             return
         if response.number != UNSOLICITED and self.subscriptions.history.is_rolled_back(response.index):
-            self._drop_views(self.upstream, was_put_back=True)
+            self._drop_views(self.upstream, was_rolled_back=True)
             raise Resync("the log ends before the views")
         if response.number != UNSOLICITED:
             self.subscriptions.history.unconfirmed_index = 0  # the server has caught up, even if it sends no log positions
         waiting = self.barriers.depth
-        reached = self.barriers.reached(response.number, response.index)
-        self._fresh(response.index)
+        reached = self.barriers.on_response(response.number, response.index)
+        self._mark_fresh(response.index)
         if reached is not None:
             barrier, futures = reached
             if barrier.consistency is Consistency.DEFAULT:
                 self._reusable = None if self._sent_mark is None else (self._sent_mark, barrier)
             self._returning.note_completed(waiting - self.barriers.depth)
-            self.driver.causes.clear()
+            self.failover_driver.causes.clear()
             self._loading = None
             for future in futures:
                 if not future.done():
                     future.set_result(barrier)
             self._to_send.set()
 
-    def _fresh(self, index: int) -> None:
+    def _mark_fresh(self, index: int) -> None:
         """Records that the server was as fresh as the leader, and that the views have reached ``index``."""
         self._advance_applied(index)
         if self._contact.next_within_ms:
@@ -600,13 +600,13 @@ class WatchDriver:
         expired = self.barriers.expire(self._loop.time())
         metrics.CLIENT.count("client.rpc.failed", waiting - self.barriers.depth)
         for future in expired:
-            _refuse(future, self.no_leader_error())
+            _fail(future, self.no_leader_error())
         deadline = self.barriers.deadline
         if deadline is not None:
             self._expiry = self._loop.call_at(deadline, self._expire)
 
 
-def _refuse(future: asyncio.Future[Barrier] | asyncio.Future[None], error: RostraError) -> None:
+def _fail(future: asyncio.Future[Barrier] | asyncio.Future[None], error: RostraError) -> None:
     if not future.done():
         future.set_exception(error)
         future.exception()  # marks it as retrieved: it is no error if no request waits for it any more

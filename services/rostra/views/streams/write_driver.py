@@ -29,7 +29,7 @@ from rostra.views.failover.connection import Connection
 from rostra.views.failover.core import Reason
 from rostra.views.failover.upstreams import Upstream
 from rostra.views.streams.watch_driver import WatchDriver
-from rostra.views.streams.writes import Decided, PendingWrite, Writes
+from rostra.views.streams.writes import FinalResult, PendingWrite, Writes
 
 log = logging.getLogger("rostra.views")
 
@@ -61,14 +61,14 @@ class WriteDriver:
         try:
             return await pending.future
         finally:
-            self._end(pending)
+            self._remove(pending)
 
     def _enqueue(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
         if self._stopped:
             raise NotReady("the views have stopped")
         if self._watch_driver.barriers.leaderless:
             raise self._watch_driver.no_leader_error()
-        self._watch_driver.need()
+        self._watch_driver.mark_needed()
         loop = asyncio.get_running_loop()
         now = loop.time()
         deadline = now + timeout_s
@@ -79,7 +79,7 @@ class WriteDriver:
         self._to_send.set()
         return pending
 
-    def _end(self, pending: PendingWrite[EncodedCommand, WriteFuture]) -> None:
+    def _remove(self, pending: PendingWrite[EncodedCommand, WriteFuture]) -> None:
         self._deadlines.discard(pending)
         self._writes.forget(pending)
 
@@ -88,7 +88,7 @@ class WriteDriver:
             error = pending.timeout_error()
             pending.future.set_exception(self._watch_driver.no_leader_error() if isinstance(error, NoLeader) else error)
 
-    def _take(self) -> list[NumberedWrite]:
+    def _next_batch(self) -> list[NumberedWrite]:
         batch = self._writes.take(asyncio.get_running_loop().time())
         return [NumberedWrite(each.sequence, each.payload, each.timeout_s, each.token, each.client, each.trace) for each in batch]
 
@@ -99,33 +99,33 @@ class WriteDriver:
                 while not self._writes.queued:
                     self._to_send.clear()
                     await self._to_send.wait()
-                connection = await self._watch_driver.driver.connected()
-                await self._try(connection)
-                if connection is self._watch_driver.driver.connection:
+                connection = await self._watch_driver.failover_driver.connected()
+                await self._run_stream(connection)
+                if connection is self._watch_driver.failover_driver.connection:
                     await asyncio.sleep(self._back_off.next_delay_s())
         finally:
             self._stop()
 
     def _stop(self) -> None:
         self._stopped = True
-        for pending in self._writes.give_up():
+        for pending in self._writes.remove_all():
             if not pending.future.done():
                 error = pending.timeout_error()
                 pending.future.set_exception(NotReady("the views have stopped") if isinstance(error, NoLeader) else error)
                 pending.future.exception()
 
-    async def _try(self, connection: Connection) -> None:
+    async def _run_stream(self, connection: Connection) -> None:
         """Uses one Write stream until it fails or the hub leaves the server. Then requeues the writes in flight."""
         try:
-            await connection.follow(self._serve(connection), Reason.ENDED)
+            await connection.await_call(self._serve(connection), Reason.ENDED)
         except RostraError as error:
             log.debug("write stream lost", extra={"upstream": connection.upstream.address, "error": str(error)})
             metrics.RECONNECTS.labels("write").inc()
         finally:
-            self._writes.lost()
+            self._writes.on_stream_lost()
 
     async def _serve(self, connection: Connection) -> None:
-        take_progress = partial(self._watch_driver.take_progress, connection.watch_id)
+        take_progress = partial(self._watch_driver.on_progress, connection.watch_id)
         async with self._connect(connection.upstream).write(connection.watch_id, take_progress) as stream:
             self._watch_driver.check_cluster(connection.upstream, stream.cluster_id)
             self.on_hello(stream)
@@ -133,19 +133,19 @@ class WriteDriver:
 
     async def _send(self, stream: WriteStream) -> None:
         while True:
-            while batch := self._take():
+            while batch := self._next_batch():
                 if refusal := stream.unsupported_error(batch[0].write):  # a large write is alone in its batch
-                    decided = self._writes.result(WriteResult(batch[0].sequence, 0, refusal))
-                    assert isinstance(decided, Decided), "the refusal is final"
+                    decided = self._writes.on_result(WriteResult(batch[0].sequence, 0, refusal))
+                    assert isinstance(decided, FinalResult), "the refusal is final"
                     _resolve(decided)
                 else:
                     await stream.send(batch)
-                    await self._gather()
+                    await self._wait_for_larger_batch()
             self._to_send.clear()
             await self._to_send.wait()
-            await self._gather()
+            await self._wait_for_larger_batch()
 
-    async def _gather(self) -> None:
+    async def _wait_for_larger_batch(self) -> None:
         """Lets the next batch grow, because a batch costs as much as ten writes (docs/design/channels.md#gathering-requests)."""
         if self._writes.should_wait:
             with contextlib.suppress(TimeoutError):
@@ -165,8 +165,8 @@ class WriteDriver:
             if self._writes.should_wait:
                 self._to_send.set()  # the sender checks again after these results
             for result in results:
-                decided = self._writes.result(result)
-                if isinstance(decided, Decided):
+                decided = self._writes.on_result(result)
+                if isinstance(decided, FinalResult):
                     self._back_off.reset()
                     _resolve(decided)
                 elif decided is not None:
@@ -176,7 +176,7 @@ class WriteDriver:
                 raise Unavailable(f"a write has to be sent again: {refused}")
 
 
-def _resolve(decided: Decided[WriteFuture]) -> None:
+def _resolve(decided: FinalResult[WriteFuture]) -> None:
     if decided.future.done():
         return
     if decided.error is not None:

@@ -39,7 +39,7 @@ MANY_IN_FLIGHT: Final = 8
 LOW_LATENCY_S: Final = 0.01
 """A catalog that has never completed a write within this time is distant. Waiting for it would only add latency."""
 
-NOT_DONE: Final = (NoLeader, NoPath, NoServers, NotConnected, NotLeader, NotReady)
+NOT_APPLIED: Final = (NoLeader, NoPath, NoServers, NotConnected, NotLeader, NotReady)
 """Errors that guarantee that the request has changed nothing."""
 
 P = TypeVar("P")
@@ -70,7 +70,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     client: str = ""
     trace: str = ""
     state: WriteState = WriteState.QUEUED
-    uncertain: bool = False
+    may_be_applied: bool = False
     """Whether an earlier attempt was sent and its result is unknown."""
     sequence: int = 0
     sent_at: float = 0.0
@@ -80,13 +80,13 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
 
     def timeout_error(self) -> RostraError:
         """Returns the error for a write whose time is up."""
-        if self.uncertain or self.state is WriteState.IN_FLIGHT:
+        if self.may_be_applied or self.state is WriteState.IN_FLIGHT:
             cause = f" (the last answer: {self.cause})" if self.cause else ""
             return UnknownOutcome(f"the write was sent, but no result arrived in time; it may or may not have been applied{cause}")
         return NoLeader()
 
 
-class Decided(Struct, Generic[T], frozen=True):
+class FinalResult(Struct, Generic[T], frozen=True):
     """The final result of a write."""
 
     future: T
@@ -147,40 +147,40 @@ class Writes(Generic[P, T]):
         return batch
 
     def time_round_trip(self, result: WriteResult, now: float) -> None:
-        """Notes how long a write took. Call it before ``result``. Errors do not count, because they may need no commit."""
+        """Notes how long a write took. Call it before ``on_result``. Errors do not count, because they may need no commit."""
         if result.error is None and (write := self._in_flight.get(result.sequence)) is not None:
             self._has_low_latency |= now - write.sent_at < LOW_LATENCY_S
 
-    def result(self, result: WriteResult) -> Decided[T] | PendingWrite[P, T] | None:
+    def on_result(self, on_result: WriteResult) -> FinalResult[T] | PendingWrite[P, T] | None:
         """Handles a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
         given up."""
-        write = self._in_flight.pop(result.sequence, None)
+        write = self._in_flight.pop(on_result.sequence, None)
         if write is None:
             return None
-        error = result.error
-        if isinstance(error, Overloaded) and write.uncertain:  # another attempt would reset the stream, and make all others uncertain
+        error = on_result.error
+        if isinstance(error, Overloaded) and write.may_be_applied:  # another attempt would reset the stream, and make all others uncertain
             write.state = WriteState.FORGOTTEN
-            return Decided(
+            return FinalResult(
                 write.future, 0, UnknownOutcome("the write was sent, and the server is overloaded; it may or may not have been applied")
             )
-        is_final = isinstance(error, (Busy, Refused)) and not write.uncertain
-        not_done = isinstance(error, (*NOT_DONE, Busy, Refused))
-        if not is_final and (not_done or isinstance(error, (Unavailable, Timeout))):
-            write.uncertain |= not not_done
+        is_final = isinstance(error, (Busy, Refused)) and not write.may_be_applied
+        not_applied = isinstance(error, (*NOT_APPLIED, Busy, Refused))
+        if not is_final and (not_applied or isinstance(error, (Unavailable, Timeout))):
+            write.may_be_applied |= not not_applied
             if not isinstance(error, (NotLeader, UnknownOutcome, Timeout)):
                 write.cause = str(error)
             self._queue_again([write])
             return write
         write.state = WriteState.FORGOTTEN
-        return Decided(write.future, result.index, error)
+        return FinalResult(write.future, on_result.index, error)
 
-    def lost(self) -> None:
+    def on_stream_lost(self) -> None:
         """Requeues the writes in flight. They may have been applied, and are sent again before all others."""
         writes = sorted(self._in_flight.values(), key=lambda write: write.sequence)
         self._in_flight.clear()
         self._has_low_latency = False
         for write in writes:
-            write.uncertain = True
+            write.may_be_applied = True
         self._queue_again(writes)
 
     @property
@@ -194,7 +194,7 @@ class Writes(Generic[P, T]):
         self._in_flight.pop(write.sequence, None)
         write.state = WriteState.FORGOTTEN
 
-    def give_up(self) -> Sequence[PendingWrite[P, T]]:
+    def remove_all(self) -> Sequence[PendingWrite[P, T]]:
         """Removes all writes and returns them."""
         writes = [*self._in_flight.values(), *self._queue]
         self._in_flight.clear()

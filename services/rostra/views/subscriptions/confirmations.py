@@ -42,14 +42,14 @@ class Confirmations:
         self._due: OrderedDict[int, None] = OrderedDict()
         self._in_flight: set[int] = set()
 
-    def start_round(self, kept: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
-        """Invalidates all confirmations, and requests new ones. The last responses in ``kept`` are confirmed first."""
+    def start_round(self, cached: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:
+        """Invalidates all confirmations, and requests new ones. The last responses in ``cached`` are confirmed first."""
         self._due.clear()
         had_change_notices, last_round = self.has_change_notices, self._round
         self.has_change_notices, self._is_open, self._round = has_change_notices, True, last_round + 1
-        for each in kept:
-            if had_change_notices and each.confirmed_in == last_round and each.kept_at is not None:
-                each.kept_at = max(each.kept_at, self.heard_at)
+        for each in cached:
+            if had_change_notices and each.confirmed_round == last_round and each.cached_at is not None:
+                each.cached_at = max(each.cached_at, self.heard_at)
             self.request(each)
 
     def close(self) -> None:
@@ -67,17 +67,17 @@ class Confirmations:
 
     def confirm(self, subscription: TopicSubscription) -> None:
         """Records that the view is up to date, and that the server will report its next change."""
-        subscription.confirmed_in = self._round
+        subscription.confirmed_round = self._round
 
-    def released(self, subscription: TopicSubscription) -> None:
+    def on_released(self, subscription: TopicSubscription) -> None:
         """Requests a confirmation for a view that becomes a cached response, because its subscription was released."""
-        if subscription.confirmed_in == self._round:
-            subscription.kept_at = self.heard_at
+        if subscription.confirmed_round == self._round:
+            subscription.cached_at = self.heard_at
         self.request(subscription)
 
     def request(self, subscription: TopicSubscription) -> None:
         """Queues a confirmation request for a cached response. An empty response is never served, and needs no confirmation."""
-        if self._is_open and self.has_change_notices and subscription.kept_at is not None and len(subscription.view):
+        if self._is_open and self.has_change_notices and subscription.cached_at is not None and len(subscription.view):
             self._due[self.mark_of(subscription)] = None
 
     @property
@@ -89,10 +89,10 @@ class Confirmations:
         server."""
         requests = []
         while self.has_requests:
-            kept = self._by_mark.get(self._due.popitem()[0])
-            if kept is not None and kept.kept_at is not None and kept.view.history == history:
-                self._in_flight.add(kept.mark)
-                requests.append(Keep(kept.mark, kept.topic, kept.view.index))
+            cached = self._by_mark.get(self._due.popitem()[0])
+            if cached is not None and cached.cached_at is not None and cached.view.history == history:
+                self._in_flight.add(cached.mark)
+                requests.append(Keep(cached.mark, cached.topic, cached.view.index))
         return requests
 
     def on_notice(self, notice: KeptNotice) -> TopicSubscription | None:
@@ -100,18 +100,18 @@ class Confirmations:
         higher index, otherwise None."""
         was_requested = notice.mark in self._in_flight
         self._in_flight.discard(notice.mark)
-        if (kept := self._by_mark.get(notice.mark)) is None:
+        if (cached := self._by_mark.get(notice.mark)) is None:
             return None
         if notice.changed_index:
-            kept.changed_index = max(kept.changed_index, notice.changed_index)
+            cached.changed_index = max(cached.changed_index, notice.changed_index)
         else:
-            kept.confirmed_in = self._round if notice.is_confirmed else 0
-        return kept if was_requested and notice.changed_index else None
+            cached.confirmed_round = self._round if notice.is_confirmed else 0
+        return cached if was_requested and notice.changed_index else None
 
-    def valid_at(self, kept: TopicSubscription) -> float | None:
+    def valid_at(self, cached: TopicSubscription) -> float | None:
         """Returns the last time at which a cached response was known to be correct, or None if it must not be served."""
-        if kept.kept_at is None or kept.view.index < kept.changed_index:
+        if cached.cached_at is None or cached.view.index < cached.changed_index:
             return None
         if self.has_change_notices:
-            return max(kept.kept_at, self.heard_at) if kept.confirmed_in == self._round else None
-        return kept.kept_at if kept.kept_at >= self.heard_at - RECENT_S else None
+            return max(cached.cached_at, self.heard_at) if cached.confirmed_round == self._round else None
+        return cached.cached_at if cached.cached_at >= self.heard_at - RECENT_S else None

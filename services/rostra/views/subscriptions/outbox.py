@@ -15,7 +15,7 @@ from rostra.common.model.topics import KEYS_AND_SESSIONS
 from rostra.common.role_clients.messages import Subscribe, Unsubscribe
 from rostra.views.subscriptions.subscription import TopicSubscription
 
-MAX_COMING: Final = 128
+MAX_KEYS_IN_FLIGHT: Final = 128
 """Maximum number of key and session subscriptions without a first response. Read barriers and discovery wait behind no more than these."""
 
 
@@ -30,9 +30,9 @@ class Outbox:
         self._one_shot_reads: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._postponed: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._keys: OrderedDict[TopicSubscription, None] = OrderedDict()
-        self._coming: set[TopicSubscription] = set()
+        self._keys_in_flight: set[TopicSubscription] = set()
         """Subscriptions of keys and sessions that were sent, until the first response."""
-        self.passed = 0
+        self.keys_completed = 0
         """How many of these got their response while others were queued. An increase shows that the queue makes progress."""
 
     def __bool__(self) -> bool:
@@ -60,30 +60,30 @@ class Outbox:
             return self._subscribe(self._one_shot_reads.popitem(last=False)[0])
         if self._key_is_due():
             subscription, _ = self._keys.popitem(last=False)
-            self._coming.add(subscription)
+            self._keys_in_flight.add(subscription)
             return self._subscribe(subscription)
         return None
 
     def on_response(self, subscription: TopicSubscription) -> None:
         """Frees the subscription's slot among those in flight."""
-        self.passed += bool(self._keys) and subscription in self._coming
-        self._coming.discard(subscription)
+        self.keys_completed += bool(self._keys) and subscription in self._keys_in_flight
+        self._keys_in_flight.discard(subscription)
 
     def withdraw(self, subscription: TopicSubscription) -> None:
         """Drops the unsent request of a topic, and unsubscribes if the topic is already on the stream."""
         self._one_shot_reads.pop(subscription, None)
         self._postponed.pop(subscription, None)
         self._keys.pop(subscription, None)
-        self._coming.discard(subscription)
+        self._keys_in_flight.discard(subscription)
         if subscription.number:
             self._ready.append(Unsubscribe(subscription.number))
 
     def clear(self) -> None:
-        for each in (self._ready, self._one_shot_reads, self._postponed, self._keys, self._coming):
+        for each in (self._ready, self._one_shot_reads, self._postponed, self._keys, self._keys_in_flight):
             each.clear()
 
     def _postponed_is_due(self) -> bool:
         return bool(self._postponed) and not self._history.unconfirmed_index
 
     def _key_is_due(self) -> bool:
-        return bool(self._keys) and len(self._coming) < MAX_COMING
+        return bool(self._keys) and len(self._keys_in_flight) < MAX_KEYS_IN_FLIGHT

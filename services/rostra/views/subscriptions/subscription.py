@@ -29,36 +29,36 @@ class TopicSubscription:
 
     __slots__ = (
         "__weakref__",
+        "cached_at",
         "changed_index",
-        "confirmed_in",
+        "confirmed_round",
         "consistency",
-        "is_early",
         "is_one_shot",
         "is_preloaded",
-        "kept_at",
         "last_used",
-        "live_at",
+        "live_seq",
         "loaded",
         "mark",
+        "may_resume",
         "may_share",
         "merged_index",
         "number",
-        "offered",
         "one_shot_count",
         "parts",
         "parts_size",
         "pins",
         "position",
         "refusal",
-        "refused",
-        "reloads_at",
+        "rejected_tokens",
+        "reload_started_at",
         "response_consistency",
         "response_seq",
         "resumes_to",
-        "subscribed_at",
+        "sent_to_lagging_server",
+        "subscribed_seq",
         "token",
         "topic",
-        "unread",
+        "unread_bytes",
         "unread_since",
         "version",
         "view",
@@ -92,7 +92,7 @@ class TopicSubscription:
         """The consistency that the last one-shot response proved."""
         self.mark = 0
         """Identifies the cached response in the messages of the stream."""
-        self.confirmed_in = 0
+        self.confirmed_round = 0
         """The round in which a server confirmed the cached response (see ``confirmations``)."""
         self.changed_index = 0
         """The log index of the last change that a server has reported without its content."""
@@ -100,11 +100,11 @@ class TopicSubscription:
         """The log index of the last delta that combined several changes."""
         self.position: LogPosition | None = None
         """The log position of the last snapshot or delta."""
-        self.kept_at: float | None = None
+        self.cached_at: float | None = None
         """When the cached response was last known to be current. None if there is none, or the view is loaded again."""
         self.version: object = None
         """The version of the cached response, if it came from a catalog in this process."""
-        self.unread = 0
+        self.unread_bytes = 0
         """The size in bytes of the changes since the last read."""
         self.unread_since = now
         """The time of that read."""
@@ -112,34 +112,34 @@ class TopicSubscription:
         """Whether the next request allows the server to refer to an identical subscription instead of sending a snapshot."""
         self.refusal: RostraError | None = None
         """Why the topic was dropped, unless the cause was a change of permissions."""
-        self.refused: tuple[str, ...] = ()
+        self.rejected_tokens: tuple[str, ...] = ()
         """The token secrets that the server has rejected for this topic since its last response."""
-        self.forget_stream()
+        self.reset_stream_state()
 
-    def forget_stream(self) -> None:
+    def reset_stream_state(self) -> None:
         """Resets the attributes that are valid for only one stream."""
         self.number = 0
         """The topic's number on the stream; 0 if it is not on the stream."""
-        self.subscribed_at = 0
+        self.subscribed_seq = 0
         """The sequence number of the request; 0 until it is sent."""
         self.token = ""
         """The token secret with which the topic was requested."""
-        self.live_at: int | None = None
+        self.live_seq: int | None = None
         """The sequence number at which the topic became live; None until then."""
         self.parts: list[Entry] | None = None
         """The entries of an incomplete snapshot."""
         self.parts_size = 0
         """The size of those entries in bytes."""
-        self.reloads_at: float | None = None
+        self.reload_started_at: float | None = None
         """When a live topic started to receive a new snapshot."""
-        self.offered = False
+        self.may_resume = False
         """Whether the request allows the server to resume from the view's index instead of sending a snapshot."""
-        self.is_early = False
+        self.sent_to_lagging_server = False
         """Whether the one-shot read was sent to a server that may lag behind this process."""
         self.resumes_to: int | None = None
         """The log index that the deltas of a resumed topic must reach."""
 
-    def make_view(self) -> View:
+    def ensure_full_view(self) -> View:
         """Returns the view, after converting it to a full view if it is only a one-shot response."""
         if isinstance(self.view, OneShotView):
             self.view = self.view.to_view()
@@ -147,13 +147,13 @@ class TopicSubscription:
 
     def drop(self) -> None:
         """Empties the view, because its readers may no longer see it."""
-        self.outdate()
-        self.make_view().drop()
+        self.invalidate()
+        self.ensure_full_view().drop()
 
-    def outdate(self) -> None:
+    def invalidate(self) -> None:
         """Makes the view unreadable until its next snapshot."""
-        self.loaded, self.kept_at, self.response_seq = False, None, 0
-        self.confirmed_in = self.changed_index = 0
+        self.loaded, self.cached_at, self.response_seq = False, None, 0
+        self.confirmed_round = self.changed_index = 0
 
 
 class Pins:

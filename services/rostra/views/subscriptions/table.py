@@ -2,7 +2,7 @@
 them.
 
 A *topic* is a watchable part of the catalog, and its *view* is this process's copy (``rostra.views.view``). A subscribed topic is *live*
-once its view has caught up and receives every change. This module does no I/O: each event of the stream is a method call, and ``take``
+once its view has caught up and receives every change. This module does no I/O: each event of the stream is a method call, and ``pop``
 returns the requests to send.
 
 Topics are subscribed on demand. The first reads of a service or node are *one-shot reads*: the server responds to each once, and sends no
@@ -31,9 +31,9 @@ from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.one_shot_view import OneShotView, estimate_response_size
 from rostra.views.reader import InProcessTopics
 from rostra.views.subscriptions.confirmations import Confirmations
-from rostra.views.subscriptions.kept import MAX_MISSING, Kept
+from rostra.views.subscriptions.eviction import UNREAD_S, Evictor
 from rostra.views.subscriptions.outbox import Outbox
-from rostra.views.subscriptions.room import UNREAD_S, Room
+from rostra.views.subscriptions.response_cache import MAX_MISSING, ResponseCache
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
 from rostra.views.view import View
 
@@ -45,7 +45,7 @@ in flight."""
 
 
 class Subscriptions:
-    """All topics of a hub. ``positions`` yields the sequence numbers that order the events of the stream; the hub's read barriers share it.
+    """All topics of a hub. ``sequence`` yields the sequence numbers that order the events of the stream; the hub's read barriers share it.
 
     The methods ``snapshot``, ``delta`` and ``resumed`` handle events of the stream. They return the subscription if the event made it live,
     or completed its one-shot read. They raise ``Resync`` if the server broke the protocol; the stream must then be closed.
@@ -53,33 +53,33 @@ class Subscriptions:
 
     def __init__(
         self,
-        positions: Iterator[int],
+        sequence: Iterator[int],
         *,
         max_topics: int,
         idle_s: float,
-        kept_bytes: int = DEFAULT_LIMITS.kept_bytes,
+        cache_bytes: int = DEFAULT_LIMITS.cache_bytes,
         view_bytes: int = DEFAULT_LIMITS.view_bytes,
     ) -> None:
-        self._positions = positions
+        self._sequence = sequence
         self._idle_s = idle_s
         self._topics: dict[Topic, TopicSubscription] = {}
-        self._kept = Kept(kept_bytes)
+        self._cache = ResponseCache(cache_bytes)
         self.confirmations = Confirmations()
-        self._room = Room(self._topics, self._release, self._refuse, max_topics=max_topics, view_bytes=view_bytes)
+        self._evictor = Evictor(self._topics, self._release, self._refuse, max_topics=max_topics, view_bytes=view_bytes)
         self.clock: Callable[[], float] = lambda: 0.0
         self._missing_subscribed = 0
-        self._lists: set[TopicSubscription] = set()
+        self._resuming_lists: set[TopicSubscription] = set()
         """The lists of nodes and services that have not been resumed on this stream yet."""
-        self._numbers: dict[int, TopicSubscription] = {}
+        self._by_number: dict[int, TopicSubscription] = {}
         self._last_number = 0
         self.token_of: Callable[[Topic, Container[str]], str] = lambda topic, refused: ""
         """Returns the secret of a token that may see the topic, other than the given ones."""
         self.translate: Callable[[Entry], Entry] | None = None
         self.dropped: deque[TopicSubscription] = deque()
         """Topics that were removed because of their token's permissions, or with a ``refusal``. The driver fails their waiting reads."""
-        self.settled: deque[TopicSubscription] = deque()
+        self.to_wake: deque[TopicSubscription] = deque()
         """Topics whose readers can stop waiting, besides the one that a method returns. The driver wakes them."""
-        self._opened_at: int | None = None
+        self._opened_seq: int | None = None
         """The sequence number at which the current stream opened; None without a stream."""
         self.cluster_id = ""
         self.history = FollowedLog()
@@ -90,7 +90,7 @@ class Subscriptions:
         """Whether the last server supports one-shot reads. A server of version 0.2 treats each as a subscription."""
         self.fresh_responses = False
         """Whether a one-shot read to the last server can carry its consistency."""
-        self.finds_addresses = True
+        self.supports_address_topics = True
         """Whether the last server has a topic for each address. Servers up to version 0.6 have none."""
         self.marks_merged_deltas = True
         """Whether the last server says when a delta omits overwritten values. Servers up to version 0.7 do not."""
@@ -113,7 +113,7 @@ class Subscriptions:
         """Returns the subscription of a topic, and creates it if necessary. Raises ``Busy`` if there was no room for it lately."""
         found = self._topics.get(topic)
         if found is None or found.is_one_shot:
-            self._room.admit(topic, now)
+            self._evictor.admit(topic, now)
             found = self._add(topic, now)
             self._request(found, once=False)
         found.last_used = now
@@ -128,7 +128,7 @@ class Subscriptions:
         found = self._topics.get(topic)
         if found is not None and found.consistency is not consistency:
             consistency = Consistency.STALE
-        if found is None or (found.is_one_shot and found.subscribed_at):
+        if found is None or (found.is_one_shot and found.subscribed_seq):
             found = self._add(topic, now)
             found.one_shot_count = 1 if now - found.last_used >= self._idle_s else found.one_shot_count + 1
             is_missing = not len(found.view) and found.pins < MANY_READERS
@@ -142,26 +142,26 @@ class Subscriptions:
         found.last_used, found.consistency = now, consistency
         return found
 
-    def give_up(self, subscription: TopicSubscription) -> None:
+    def cancel_one_shot(self, subscription: TopicSubscription) -> None:
         """Cancels a pending one-shot read, unless a reader still waits for it."""
-        if not subscription.pins and self.is_open(subscription):
+        if not subscription.pins and self.is_pending_one_shot(subscription):
             self._release(subscription)
 
-    def is_open(self, subscription: TopicSubscription) -> bool:
+    def is_pending_one_shot(self, subscription: TopicSubscription) -> bool:
         """Whether the topic has a one-shot read that waits for its response."""
         return subscription.is_one_shot and self._topics.get(subscription.topic) is subscription
 
-    def position(self) -> int:
+    def next_sequence_number(self) -> int:
         """Returns a sequence number that is higher than those of all events so far."""
-        return next(self._positions)
+        return next(self._sequence)
 
-    def is_of_stream(self, barrier: Barrier) -> bool:
+    def is_from_current_stream(self, barrier: Barrier) -> bool:
         """Whether the barrier was reached on the current stream."""
-        return self._opened_at is not None and barrier.sent_at > self._opened_at
+        return self._opened_seq is not None and barrier.sent_seq > self._opened_seq
 
-    def kept(self, topic: Topic) -> TopicSubscription | None:
+    def get_cached(self, topic: Topic) -> TopicSubscription | None:
         """Returns the topic if it has a cached response that may be served."""
-        found = self._topics.get(topic) or self._kept.get(topic)
+        found = self._topics.get(topic) or self._cache.get(topic)
         return None if found is None or self.confirmations.valid_at(found) is None else found
 
     def read_in_process(self, topic: Topic, catalog: InProcessTopics, now: float) -> View | None:
@@ -170,15 +170,15 @@ class Subscriptions:
         The response is cached, and becomes a full view when it has been rendered twice, or has changed. Unchanged entries stay in the view,
         with everything that was rendered from them.
         """
-        version, found = (self._opened_at, catalog.version(topic)), self._kept.get(topic)
+        version, found = (self._opened_seq, catalog.version(topic)), self._cache.get(topic)
         if found is not None and found.version == version:
-            found.kept_at = now
+            found.cached_at = now
             self.confirmations.confirm(found)
             if type(found.view) is OneShotView and found.view.renders > 1:
-                self._kept.take(topic)
-                found.make_view()
-                self._kept.share(found)
-                self._kept.put(found)
+                self._cache.pop(topic)
+                found.ensure_full_view()
+                self._cache.deduplicate(found)
+                self._cache.put(found)
             return found.view
         content = catalog.read(topic, self.token_of(topic, ()), self.history.position)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
@@ -188,16 +188,16 @@ class Subscriptions:
             response = OneShotView(topic, self.history.name, content.index, content.entries, estimate_response_size(content.entries))
             found = TopicSubscription(topic, now, response)
         else:
-            self._kept.take(topic)
+            self._cache.pop(topic)
             self._update_in_process(found, content)
-        found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
+        found.version, found.visible_set, found.cached_at, found.view.hides = version, content.visible_set, now, content.hides
         self.confirmations.confirm(found)  # the hub compares it with the catalog before serving it
-        self._kept.share(found)
-        self._kept.put(found)
+        self._cache.deduplicate(found)
+        self._cache.put(found)
         return found.view
 
     def _update_in_process(self, found: TopicSubscription, content: SnapshotPart) -> None:
-        view = found.make_view()
+        view = found.ensure_full_view()
         if view.history == self.history.name and found.visible_set == content.visible_set:
             keys = {entry.key for entry in content.entries}
             gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
@@ -213,18 +213,18 @@ class Subscriptions:
         the topic was subscribed after the response, because the server then took the snapshot from a state that had reached the barrier. A
         topic whose snapshot was in progress is not covered, no matter where in the stream the response was.
         """
-        if self._opened_at is None or barrier.sent_at < self._opened_at or subscription.live_at is None:
+        if self._opened_seq is None or barrier.sent_seq < self._opened_seq or subscription.live_seq is None:
             return False
-        return subscription.live_at < barrier.sent_at or subscription.subscribed_at > barrier.reached_at
+        return subscription.live_seq < barrier.sent_seq or subscription.subscribed_seq > barrier.reached_seq
 
     @property
     def lists_live(self) -> bool:
         """Whether a stream is open, and has resumed the lists of nodes and services, if this process has them."""
-        return self._opened_at is not None and not self._lists
+        return self._opened_seq is not None and not self._resuming_lists
 
     @property
     def live_count(self) -> int:
-        return sum(subscription.live_at is not None for subscription in self._topics.values())
+        return sum(subscription.live_seq is not None for subscription in self._topics.values())
 
     def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, has_change_notices: bool = False) -> None:
         """Starts a stream, and subscribes to every topic, the lists first. A topic is resumed if its view comes from the server's log.
@@ -233,67 +233,67 @@ class Subscriptions:
         would take a view back in time.
         """
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
-            self.forget()
+            self.invalidate_all()
         elif relation is Relation.UNKNOWN:
             self.history.switch_log(self.history.position)
         elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
             raise Resync("the server lags behind views that have to be loaded again")
         elif relation is Relation.AHEAD:
-            self._forget_kept(self.history.name)
-        if not self.finds_addresses:
+            self._forget_cached(self.history.name)
+        if not self.supports_address_topics:
             self._forget_addresses()
         self.history.on_stream_opened()
-        self.confirmations.start_round((*self._kept, *self._topics.values()), has_change_notices=has_change_notices)
-        self._opened_at, self.cluster_id = next(self._positions), cluster_id
+        self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=has_change_notices)
+        self._opened_seq, self.cluster_id = next(self._sequence), cluster_id
         lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
         for subscription in (*lists, *self._topics.values()):
             if subscription.number == 0:
                 self._request(subscription, once=subscription.is_one_shot)
-        self._lists.update(each for each in lists if each.loaded)
+        self._resuming_lists.update(each for each in lists if each.loaded)
 
     def _forget_addresses(self) -> None:
         """Drops all responses about addresses. An older server would close the stream if it had to confirm one."""
         self.changes += 1
-        for subscription in (*self._topics.values(), *self._kept):
+        for subscription in (*self._topics.values(), *self._cache):
             if subscription.topic.kind is TopicKind.ADDRESS:
-                subscription.outdate()
-                self._kept.take(subscription.topic)
+                subscription.invalidate()
+                self._cache.pop(subscription.topic)
 
-    def widen(self) -> None:
+    def release_unsupported(self) -> None:
         """Releases the topics that a server of version 0.2 does not know. Their readers then use broader topics instead."""
         for subscription in [each for each in self._topics.values() if for_older_server(each.topic) is not each.topic]:
             self._withdraw(subscription)
-            self.settled.append(subscription)
+            self.to_wake.append(subscription)
 
     def size(self, *, of_keys: bool) -> int:
         """Returns the approximate memory in bytes of the views of keys and sessions, or of all others. Cached responses do not count."""
-        return self._room.size(of_keys=of_keys)
+        return self._evictor.size(of_keys=of_keys)
 
-    def forget(self) -> None:
+    def invalidate_all(self) -> None:
         """Makes every view unreadable until its next snapshot, because the log that it came from was replaced. The entries stay until then,
         so that a reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
         self.history.switch_log(LogPosition())
         self.changes += 1
         for subscription in self._topics.values():
             subscription.loaded = False
-        self._forget_kept(self.history.name)
+        self._forget_cached(self.history.name)
 
-    def _forget_kept(self, history: str) -> None:
+    def _forget_cached(self, history: str) -> None:
         """Forgets the cached responses that do not come from the log named ``history``."""
-        for subscription in (*self._topics.values(), *self._kept):
+        for subscription in (*self._topics.values(), *self._cache):
             if not subscription.loaded and subscription.view.history != history:
-                subscription.outdate()
-                self._kept.take(subscription.topic)
+                subscription.invalidate()
+                self._cache.pop(subscription.topic)
 
     def close(self) -> None:
         """Handles the end of the stream. The views keep their state."""
-        self._opened_at = None
-        self._numbers.clear()
+        self._opened_seq = None
+        self._by_number.clear()
         self._outbox.clear()
         self.confirmations.close()
-        self._lists.clear()
+        self._resuming_lists.clear()
         for subscription in self._topics.values():
-            subscription.forget_stream()
+            subscription.reset_stream_state()
 
     @property
     def has_requests(self) -> bool:
@@ -301,13 +301,13 @@ class Subscriptions:
         return bool(self._outbox)
 
     @property
-    def keys_passed(self) -> int:
+    def key_queue_progress(self) -> int:
         """A counter that increases while the queue of key and session subscriptions makes progress."""
-        return self._outbox.passed
+        return self._outbox.keys_completed
 
     def topic_of(self, number: int) -> Topic | None:
         """Returns the topic with that number on the stream, or None."""
-        subscription = self._numbers.get(number)
+        subscription = self._by_number.get(number)
         return None if subscription is None else subscription.topic
 
     def take(self) -> Subscribe | Unsubscribe | None:
@@ -316,40 +316,43 @@ class Subscriptions:
 
     def snapshot(self, part: SnapshotPart) -> TopicSubscription | None:
         """Handles a part of a snapshot. A live topic can get one too, because a server may prefer a snapshot to many deltas."""
-        subscription = self._numbers.get(part.subscription)
+        subscription = self._by_number.get(part.subscription)
         if subscription is None:
             return None
         self._outbox.on_response(subscription)
-        if subscription.live_at is not None:
+        if subscription.live_seq is not None:
             subscription.changed_index = part.index
             if self._is_unread(subscription):
                 self._release(subscription)
                 return None
             self.changes += 1
-            subscription.reloads_at = self.clock()
-        is_for_others = subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING)
-        if subscription.is_early and (is_for_others or (subscription.kept_at is not None and part.visible_set != subscription.visible_set)):
+            subscription.reload_started_at = self.clock()
+        has_wrong_visible_set = subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING)
+        if subscription.sent_to_lagging_server and (
+            has_wrong_visible_set or (subscription.cached_at is not None and part.visible_set != subscription.visible_set)
+        ):
             self._postpone(subscription)  # the server may lack a change of permissions
             return None
-        if is_for_others:
+        if has_wrong_visible_set:
             if not self._change_token(subscription, is_outdated=True):
                 self._drop(subscription)
             return None
-        subscription.live_at = subscription.resumes_to = None
+        subscription.live_seq = subscription.resumes_to = None
         if part.visible_set != subscription.visible_set:  # the permissions of the token changed, perhaps in the middle of a snapshot
             subscription.parts, subscription.visible_set = None, part.visible_set
         entries = self._translated(part.entries)
         if subscription.parts is None:
-            if part.once and not (part.more or subscription.view.lasts):
+            if part.once and not (part.more or subscription.view.is_full_view):
                 return self._first_response(subscription, part, entries)
             subscription.parts, subscription.parts_size = [], 0
-            if part.more and not subscription.is_early:  # a large response becomes a subscription, so that no further reader restarts it
+            # a large response becomes a subscription, so that no further reader restarts it
+            if part.more and not subscription.sent_to_lagging_server:
                 subscription.is_one_shot = False
-                subscription.make_view()
+                subscription.ensure_full_view()
         size = sum(map(weight, entries))
         subscription.parts += entries
         subscription.parts_size += size
-        self._room.received(subscription, size, is_last=not part.more)
+        self._evictor.on_snapshot_part(subscription, size, is_last=not part.more)
         return None if part.more or not subscription.number else self._load(subscription, part)
 
     def _first_response(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
@@ -361,39 +364,41 @@ class Subscriptions:
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
         """Loads a complete snapshot into the view. If ``last.like`` is set, the server has referred to an identical subscription instead of
         sending entries."""
-        view, index, example = subscription.make_view(), last.index, self._numbers.get(last.like)
-        if (subscription.loaded or subscription.kept_at is not None) and view.history != self.history.name:
+        view, index, identical = subscription.ensure_full_view(), last.index, self._by_number.get(last.like)
+        if (subscription.loaded or subscription.cached_at is not None) and view.history != self.history.name:
             # the server is ahead of the view, and the topic had the same content then, so the index need not go back
             index = max(index, view.index)
-        if last.like and (example is None or (example.view.history, example.view.index, index) != (self.history.name, index, last.index)):
+        if last.like and (
+            identical is None or (identical.view.history, identical.view.index, index) != (self.history.name, index, last.index)
+        ):
             subscription.may_share = False  # the identical subscription was released meanwhile, or is ahead of this server
             self._request(subscription, once=False)
             return None
-        if subscription.is_early and not last.once and not (subscription.parts if example is None else len(example.view)):
+        if subscription.sent_to_lagging_server and not last.once and not (subscription.parts if identical is None else len(identical.view)):
             # the lagging server has made it a subscription, whose empty view would say that the name does not exist
             self._postpone(subscription)
             return None
         parts, size = subscription.parts or (), subscription.parts_size
-        subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
+        subscription.parts, subscription.parts_size, subscription.reload_started_at = None, 0, None
         view.hides, subscription.loaded = last.hides, not last.once
         subscription.position = LogPosition(last.index, last.stamp)
-        if example is None:
+        if identical is None:
             view.load(self.history.name, index, parts, size)
         else:
-            view.load_from(example.view)
+            view.load_from(identical.view)
         if last.once:
             return self._complete_one_shot(subscription, index, is_fresh=last.fresh)
-        subscription.kept_at = None
+        subscription.cached_at = None
         self.changes += 1
-        return self._live(subscription)
+        return self._make_live(subscription)
 
     def delta(self, delta: Delta) -> TopicSubscription | None:
         """Applies a change to all views that it is addressed to."""
-        receivers = [each for number in (delta.subscription, *delta.also) if (each := self._numbers.get(number)) is not None]
+        receivers = [each for number in (delta.subscription, *delta.also) if (each := self._by_number.get(number)) is not None]
         if not receivers:
             return None
         for each in receivers:
-            if each.parts is not None or (each.live_at is None and not each.offered):
+            if each.parts is not None or (each.live_seq is None and not each.may_resume):
                 raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
             each.view.hides = delta.hides
             each.position = LogPosition(delta.index, delta.stamp)
@@ -407,57 +412,57 @@ class Subscriptions:
         self.changes += 1
         for each in others:
             each.view.apply(delta.index, entries)  # does nothing if the view was updated together with the first one
-            if self._caught_up(each):
-                self.settled.append(each)
-        came_live = self._caught_up(first)
+            if self._make_live_if_caught_up(each):
+                self.to_wake.append(each)
+        now_live = self._make_live_if_caught_up(first)
         if unread := [each for each in receivers if self._is_unread(each)]:
-            self._room.changed_unread(unread, entries)
-        self._room.grew(first, view.size - size)
-        return came_live
+            self._evictor.on_unread_change(unread, entries)
+        self._evictor.on_growth(first, view.size - size)
+        return now_live
 
     def _translated(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
         return entries if self.translate is None else tuple(map(self.translate, entries))
 
     def resumed(self, resumed: Resumed) -> TopicSubscription | None:
         """Handles the server's notice that it continues from the view's index instead of sending a snapshot."""
-        subscription = self._numbers.get(resumed.subscription)
+        subscription = self._by_number.get(resumed.subscription)
         if subscription is None:
             return None
-        if not subscription.offered or subscription.parts is not None:
+        if not subscription.may_resume or subscription.parts is not None:
             raise Resync(f"{subscription.topic} was resumed where that was not asked")
         self._outbox.on_response(subscription)
         if resumed.once:
             return self._complete_one_shot(subscription, resumed.index, is_fresh=resumed.fresh)
         subscription.resumes_to = resumed.index
-        return self._caught_up(subscription)
+        return self._make_live_if_caught_up(subscription)
 
     def ended(self, ended: Ended) -> TopicSubscription | None:
         """Removes a subscription that the server has cancelled, and returns it. Returns None if the topic is requested again instead."""
-        subscription = self._numbers.get(ended.subscription)
+        subscription = self._by_number.get(ended.subscription)
         if subscription is None:
             return None
-        if subscription.is_early:
+        if subscription.sent_to_lagging_server:
             self._postpone(subscription)
             return None
         is_outdated = isinstance(ended.error, UnknownToken)
         if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=is_outdated):
             return None
         if isinstance(ended.error, Busy):
-            self._room.note_refusal(subscription.topic, ended.error, self.clock())
+            self._evictor.record_refusal(subscription.topic, ended.error, self.clock())
         self._outbox.on_response(subscription)
-        self._lists.discard(subscription)
-        del self._numbers[subscription.number], self._topics[subscription.topic]
+        self._resuming_lists.discard(subscription)
+        del self._by_number[subscription.number], self._topics[subscription.topic]
         self.changes += 1
-        subscription.forget_stream()
+        subscription.reset_stream_state()
         subscription.drop()
         return subscription
 
-    def notice(self, notice: KeptNotice) -> None:
+    def on_cache_notice(self, on_cache_notice: KeptNotice) -> None:
         """Handles a notice in which the server confirms or invalidates cached responses."""
-        if notice.mark == ALL_MARKS:
-            self.confirmations.start_round((*self._kept, *self._topics.values()), has_change_notices=True)
+        if on_cache_notice.mark == ALL_MARKS:
+            self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=True)
             return
-        refused = self.confirmations.on_notice(notice)
+        refused = self.confirmations.on_notice(on_cache_notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:
             # The index of an address rises with every registration, so only a new response shows whether the address has changed.
             self._request(self._add(refused.topic, refused.last_used), once=True)
@@ -465,17 +470,17 @@ class Subscriptions:
     def sweep(self, now: float) -> None:
         """Releases the topics that are idle."""
         self._missing_subscribed = 0
-        self._room.sweep(now, self._idle_s)
+        self._evictor.sweep(now, self._idle_s)
 
     def _add(self, topic: Topic, now: float) -> TopicSubscription:
         """Returns the record of a topic. If the topic is not tracked yet, adds it, starting from its cached response if there is one."""
         subscription = self._topics.get(topic)
         if subscription is None:
-            self._room.make_room()
-            subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
-            subscription.version, subscription.refused = None, ()
+            self._evictor.make_room()
+            subscription = self._topics[topic] = self._cache.pop(topic) or TopicSubscription(topic, now)
+            subscription.version, subscription.rejected_tokens = None, ()
             if subscription.view.history:
-                subscription.make_view()
+                subscription.ensure_full_view()
         return subscription
 
     def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
@@ -483,9 +488,9 @@ class Subscriptions:
         self._unsubscribe(subscription)
         subscription.is_one_shot = once
         if not once:
-            subscription.make_view()
+            subscription.ensure_full_view()
             self.changes += 1
-        if self._opened_at is not None:
+        if self._opened_seq is not None:
             self._outbox.add(subscription)
 
     def _change_token(self, subscription: TopicSubscription, *, is_outdated: bool) -> bool:
@@ -496,28 +501,29 @@ class Subscriptions:
         set.
         """
         if is_outdated:
-            subscription.refused += (subscription.token,)
-        if self.token_of(subscription.topic, subscription.refused) in ("", subscription.token):
+            subscription.rejected_tokens += (subscription.token,)
+        if self.token_of(subscription.topic, subscription.rejected_tokens) in ("", subscription.token):
             return False
-        reloads_at = subscription.reloads_at if subscription.live_at is None else self.clock()
+        reloads_at = subscription.reload_started_at if subscription.live_seq is None else self.clock()
         self._request(subscription, once=subscription.is_one_shot)
-        subscription.reloads_at = reloads_at
+        subscription.reload_started_at = reloads_at
         return True
 
     def _subscribe(self, subscription: TopicSubscription) -> Subscribe:
         """Gives the topic a number on the stream, and returns its request."""
         self._last_number += 1
-        subscription.number, subscription.subscribed_at = self._last_number, next(self._positions)
-        self._numbers[self._last_number] = subscription
+        subscription.number, subscription.subscribed_seq = self._last_number, next(self._sequence)
+        self._by_number[self._last_number] = subscription
         view = subscription.view
-        has_state = subscription.loaded or subscription.kept_at is not None
-        subscription.offered = has_state and view.history == self.history.name and view.index > 0
-        index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
-        token = subscription.token = self.token_of(subscription.topic, subscription.refused)
+        has_state = subscription.loaded or subscription.cached_at is not None
+        subscription.may_resume = has_state and view.history == self.history.name and view.index > 0
+        index, cluster_id = (view.index, self.cluster_id) if subscription.may_resume else (0, "")
+        token = subscription.token = self.token_of(subscription.topic, subscription.rejected_tokens)
         once, may_share = subscription.is_one_shot, subscription.may_share and bool(subscription.topic.visible_set)
-        subscription.may_share, subscription.is_early = True, once and self.history.unconfirmed_index > 0
-        limit = 0 if subscription.loaded else self._room.view_bytes
-        if not (once and self.fresh_responses) or subscription.is_early:  # only a barrier reveals whether the log was rolled back
+        subscription.may_share, subscription.sent_to_lagging_server = True, once and self.history.unconfirmed_index > 0
+        limit = 0 if subscription.loaded else self._evictor.view_bytes
+        # only a barrier reveals whether the log was rolled back
+        if not (once and self.fresh_responses) or subscription.sent_to_lagging_server:
             subscription.consistency = Consistency.STALE
         return Subscribe(
             subscription.number,
@@ -536,30 +542,30 @@ class Subscriptions:
     def _drop(self, subscription: TopicSubscription) -> None:
         """Releases and empties a topic whose token no longer has the topic's visible set. Its readers must look up their permissions
         again."""
-        subscription.outdate()
+        subscription.invalidate()
         self._release(subscription)
         subscription.drop()
         self.dropped.append(subscription)
 
-    def _caught_up(self, subscription: TopicSubscription) -> TopicSubscription | None:
+    def _make_live_if_caught_up(self, subscription: TopicSubscription) -> TopicSubscription | None:
         """Makes a resumed topic live when its view has reached the index in ``Resumed``. The deltas may arrive before or after
         ``Resumed``."""
         if subscription.resumes_to is None or subscription.view.index < subscription.resumes_to:
             return None
         subscription.resumes_to = None
         if not subscription.loaded:  # it has resumed from a cached response
-            subscription.loaded, subscription.kept_at = True, None
+            subscription.loaded, subscription.cached_at = True, None
             self.changes += 1
-        return self._live(subscription)
+        return self._make_live(subscription)
 
-    def _live(self, subscription: TopicSubscription) -> TopicSubscription:
-        subscription.live_at, subscription.is_one_shot, subscription.refused = next(self._positions), False, ()
-        subscription.is_early = False
+    def _make_live(self, subscription: TopicSubscription) -> TopicSubscription:
+        subscription.live_seq, subscription.is_one_shot, subscription.rejected_tokens = next(self._sequence), False, ()
+        subscription.sent_to_lagging_server = False
         self.confirmations.confirm(subscription)
-        if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
-            subscription.reloads_at = None
-            subscription.view.announce()
-        self._lists.discard(subscription)
+        if subscription.reload_started_at is not None:  # it has resumed with another token; stale reads may have waited for that
+            subscription.reload_started_at = None
+            subscription.view.notify_listeners()
+        self._resuming_lists.discard(subscription)
         return subscription
 
     def _complete_one_shot(self, subscription: TopicSubscription, index: int, *, is_fresh: bool) -> TopicSubscription | None:
@@ -567,19 +573,19 @@ class Subscriptions:
         again."""
         if not subscription.is_one_shot:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
-        if subscription.is_early and not (self.history.unconfirmed_index and len(subscription.view)):
+        if subscription.sent_to_lagging_server and not (self.history.unconfirmed_index and len(subscription.view)):
             self._postpone(subscription)
             return None
-        del self._numbers[subscription.number], self._topics[subscription.topic]
-        if not subscription.is_early:
-            subscription.response_seq, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+        del self._by_number[subscription.number], self._topics[subscription.topic]
+        if not subscription.sent_to_lagging_server:
+            subscription.response_seq, subscription.cached_at = subscription.subscribed_seq, subscription.last_used
             subscription.response_consistency = subscription.consistency if is_fresh else Consistency.STALE
         elif index == subscription.view.index:
-            subscription.kept_at = subscription.last_used
-        subscription.forget_stream()
+            subscription.cached_at = subscription.last_used
+        subscription.reset_stream_state()
         self.confirmations.confirm(subscription)
-        self._kept.share(subscription)
-        self._kept.put(subscription)
+        self._cache.deduplicate(subscription)
+        self._cache.put(subscription)
         return subscription
 
     def _postpone(self, subscription: TopicSubscription) -> None:
@@ -594,7 +600,7 @@ class Subscriptions:
         return self.supports_one_shot_reads or subscription.topic.kind in KEYS_AND_SESSIONS
 
     def _refuse(self, subscription: TopicSubscription, error: Busy) -> None:
-        self._room.note_refusal(subscription.topic, error, self.clock())
+        self._evictor.record_refusal(subscription.topic, error, self.clock())
         subscription.refusal = error
         self._withdraw(subscription)
         self.dropped.append(subscription)
@@ -602,27 +608,27 @@ class Subscriptions:
     def _withdraw(self, subscription: TopicSubscription) -> None:
         """Releases a topic although it may be pinned. The entries stay, so that a reader that already has the view does not find it
         empty."""
-        subscription.outdate()
+        subscription.invalidate()
         self._release(subscription)
-        subscription.view.announce()
+        subscription.view.notify_listeners()
 
     def _release(self, subscription: TopicSubscription) -> None:
         """Unsubscribes from a topic, and moves it to the cache if it is a service or node."""
         del self._topics[subscription.topic]
         self.changes += 1
-        if subscription.live_at is not None:
+        if subscription.live_seq is not None:
             self.confirmations.confirm(subscription)
         self._unsubscribe(subscription)
         if subscription.loaded:
-            subscription.loaded, subscription.kept_at, subscription.one_shot_count = False, subscription.last_used, 0
+            subscription.loaded, subscription.cached_at, subscription.one_shot_count = False, subscription.last_used, 0
             if subscription.topic.kind in NAMED:
-                self.confirmations.released(subscription)
-        if subscription.kept_at is not None and subscription.topic.kind in NAMED:
-            self._kept.put(subscription)
+                self.confirmations.on_released(subscription)
+        if subscription.cached_at is not None and subscription.topic.kind in NAMED:
+            self._cache.put(subscription)
 
     def _unsubscribe(self, subscription: TopicSubscription) -> None:
         self._outbox.withdraw(subscription)
-        self._lists.discard(subscription)
+        self._resuming_lists.discard(subscription)
         if subscription.number:
-            del self._numbers[subscription.number]
-        subscription.forget_stream()
+            del self._by_number[subscription.number]
+        subscription.reset_stream_state()

@@ -71,7 +71,7 @@ async def test_the_views_of_other_datacenters_and_links_can_be_built(role):
 async def test_a_service_that_only_other_servers_have_answered_reports_that_it_waits(monkeypatch):
     process = process_of("dns")
     built = compose(process)
-    monkeypatch.setattr(type(built.views.hub.home), "is_away", True)
+    monkeypatch.setattr(type(built.views.hub.home), "is_on_fallback", True)
     own = built.control.node.own
     own.started.set()
     assert "own catalog" in own.describe().reason

@@ -63,7 +63,7 @@ async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_
         near.consensus.log[-1].time_ns += later_ns
     near.consensus.down = False
     assert await names(hub) == ["kept", *new]
-    assert not hub.shows(near.consensus.last_index + 1), "a write must wait for the views again"
+    assert not hub.is_visible(near.consensus.last_index + 1), "a write must wait for the views again"
     assert sorted(each.name for each in caplog.records if "was put back" in each.msg) == ["rostra.catalog", "rostra.views"]
 
 
@@ -72,13 +72,13 @@ async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(ne
     near.consensus.lead(2)
     near.consensus.commit()  # the last entry is the first of its term
     view = (await hub.read([NODES], Consistency.DEFAULT)).views[0]
-    state, loads = near.role.driver.state, view.loads
+    state, loads = near.role.driver.state, view.snapshot_number
     await lose_consensus(near)
     near.role.stream_servicer.close_watches(NoLeader())
     near.consensus.down = False
     near.consensus.do(registration("next"))
     assert await names(hub) == ["kept", "lost-1", "lost-2", "next"]
-    assert (near.role.driver.state, view.loads) == (state, loads)
+    assert (near.role.driver.state, view.snapshot_number) == (state, loads)
 
 
 @pytest.mark.ci

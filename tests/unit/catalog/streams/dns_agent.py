@@ -75,7 +75,7 @@ class Agent:
     async def read(self, topic: Topic, consistency: Consistency = Consistency.DEFAULT) -> Reading:
         """Reads as the gateway does."""
         barrier = None if consistency is Consistency.STALE else await self.hub.barrier(consistency)
-        topics, told = (await self.hub.callers.permissions(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
+        topics, told = (await self.hub.callers.permissions(SECRET)).scope_topics((topic,)), asyncio.get_running_loop().create_future()
         if reading := self.hub.peek(topics, barrier):
             return reading
         return await (told if self.hub.read_once(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))

@@ -68,7 +68,7 @@ def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[R
                     replies = [await for_health.health(*read), await staying.health(*read)]
                     responses = [await for_dns.dns(*question), await staying.dns(*question)]
                 await watching.catch_up()
-                assert all(view.lasts for view in (await watching.reader.read(TOPICS, Consistency.DEFAULT)).views)
+                assert all(view.is_full_view for view in (await watching.reader.read(TOPICS, Consistency.DEFAULT)).views)
                 assert replies == [await watching.health(*read)] * 2
                 assert responses == [await watching.dns(*question)] * 2
 
@@ -84,7 +84,7 @@ async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
         for qtype in ("A", "SRV"):
             await agent.dns("web.service", qtype)
         later = (await agent.read(WEB)).views[0]
-        assert (first.lasts, later.lasts) == (False, True)
+        assert (first.is_full_view, later.is_full_view) == (False, True)
         assert (first.index, list(first.entries())) == (later.index, later.entries())
 
 

@@ -21,7 +21,7 @@ ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
 
 def ask(agent, consistency):
     told = asyncio.get_running_loop().create_future()
-    assert agent.hub.read_once(agent.hub.callers.permissions_now(SECRET).see((WEB,))[0], told.set_result, consistency)
+    assert agent.hub.read_once(agent.hub.callers.cached_permissions(SECRET).scope_topics((WEB,))[0], told.set_result, consistency)
     return told
 
 

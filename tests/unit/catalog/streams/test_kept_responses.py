@@ -145,7 +145,7 @@ async def test_kept_answers_make_an_idle_agent_send_nothing(monkeypatch):
 async def test_a_name_that_is_subscribed_at_once_shows_its_last_state_in_an_outage():
     async with catalogs() as both, agent_at(both, "client") as agent:
         await write(both, primary("a", "10.0.0.1"))
-        agent.hub.subscribe(agent.hub.callers.permissions_now(SECRET).see((DB,)))
+        agent.hub.subscribe(agent.hub.callers.cached_permissions(SECRET).scope_topics((DB,)))
         await agent.read(DB, Consistency.STALE)
         await write(both, *CHANGES["moved"])
         await agent.catch_up()

@@ -65,7 +65,7 @@ async def hub(world: World) -> AsyncIterator[Hub]:
 
 async def names(hub: Hub, secret: str, *topics: Topic) -> list[list[str]]:
     permissions = await hub.callers.permissions(secret)
-    reading = await hub.read(permissions.see(topics), Consistency.DEFAULT)
+    reading = await hub.read(permissions.scope_topics(topics), Consistency.DEFAULT)
     return [[entry.key for entry in view.entries()] for view in reading.views]
 
 
@@ -78,7 +78,7 @@ async def test_each_token_sees_its_part(hub: Hub) -> None:
 
 async def test_a_view_tells_whether_it_hides_something(hub: Hub, world: World) -> None:
     async def hides(topic: Topic) -> bool:
-        return (await hub.read((await hub.callers.permissions(WEB)).see((topic,)), Consistency.DEFAULT)).views[0].hides
+        return (await hub.read((await hub.callers.permissions(WEB)).scope_topics((topic,)), Consistency.DEFAULT)).views[0].hides
 
     assert [await hides(topic) for topic in (NODES, SERVICES, Topic(TopicKind.SERVICE, "db"))] == [False, True, True]
     await world.role.writes.write(Deregistration("n2"))

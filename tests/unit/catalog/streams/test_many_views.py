@@ -57,7 +57,7 @@ async def read(hub: Hub, topic: Topic, consistency: Consistency = Consistency.DE
 
 
 async def read_as(hub: Hub, secret: str, topic: Topic) -> View:
-    return await read(hub, (await hub.callers.permissions(secret)).see((topic,))[0])
+    return await read(hub, (await hub.callers.permissions(secret)).scope_topics((topic,))[0])
 
 
 def keys(view: View) -> list[str]:
@@ -129,7 +129,7 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     monkeypatch.setattr("rostra.views.hub.CATCH_UP_S", 600.0)
     monkeypatch.setattr(table, "UNREAD_S", 600.0)
     index = await hub.write(op("set", b"t/big", LARGE))
-    assert hub.shows(index)
+    assert hub.is_visible(index)
     assert keys(await read(hub, WEB)) == ["n1\0web"]
     assert "t/big" not in view
     assert hub.peek((tree,)) is None, "a stale read would miss the write of this process"

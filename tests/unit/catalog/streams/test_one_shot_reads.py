@@ -213,8 +213,8 @@ async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Benc
     await bench.cut()
     assert await codes("web.service", "n3.node", "missing.service", "db.service", "n2.node") == ["NOERROR"] * 2 + ["SERVFAIL"] * 3
     assert await codes("web.service", qtype="AAAA") == ["NOERROR"]
-    for kept in bench.hub._subscriptions._kept:
-        kept.kept_at -= 1200
+    for kept in bench.hub._subscriptions._cache:
+        kept.cached_at -= 1200
     bench.hub._subscriptions.confirmations.heard_at -= 1200
     assert await codes("web.service", max_stale_s=600) == ["SERVFAIL"]
     assert await codes("web.service") == ["NOERROR"]

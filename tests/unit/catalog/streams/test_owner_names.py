@@ -46,7 +46,7 @@ def reading(**names):
 
 async def views(world, secret, *topics):
     permissions = await world.hub.callers.permissions(secret)
-    return [view.values() for view in (await world.hub.read(permissions.see(topics), Consistency.DEFAULT)).views]
+    return [view.values() for view in (await world.hub.read(permissions.scope_topics(topics), Consistency.DEFAULT)).views]
 
 
 async def sees_check(world, secret):

@@ -13,7 +13,7 @@ from rostra.views import preloader
 from rostra.views.access.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
-from rostra.views.preloader import BATCH, INTERVAL_S, RETRY_S, Preloader
+from rostra.views.preloader import BATCH_SIZE, INTERVAL_S, RETRY_S, Preloader
 from tests.support.virtual_time import in_virtual_time
 
 from . import dns_agent
@@ -42,7 +42,7 @@ async def preloading(*registrations, **settings):
         await client.write(*registrations)
         client.is_useful = True
         client.responder.first_lookups = FirstLookups(client.hub)
-        client.preloader = Preloader(client.hub, lambda: client.hub.callers.permissions_now(SECRET), lambda: client.is_useful)
+        client.preloader = Preloader(client.hub, lambda: client.hub.callers.cached_permissions(SECRET), lambda: client.is_useful)
         task = client.agent.tasks.create_task(client.preloader.run())
         await next_round()
         yield client
@@ -159,7 +159,7 @@ async def test_an_answer_from_many_new_names_needs_one_barrier():
 @in_virtual_time
 async def test_views_outlast_idle_time_unread_changes_and_the_limit_of_topics(monkeypatch):
     monkeypatch.setattr(dns_agent, "Hub", partial(Hub, limits=HubLimits(idle_s=8.0, max_topics=4)))
-    names = [f"s{number}" for number in range(2 * BATCH + 1)]
+    names = [f"s{number}" for number in range(2 * BATCH_SIZE + 1)]
     async with preloading(*map(instance, names)) as client:
         await client.write(Deregistration("a", service_id="web"))
         await asyncio.sleep(20)

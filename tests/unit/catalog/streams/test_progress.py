@@ -55,7 +55,7 @@ def events(monkeypatch: pytest.MonkeyPatch) -> Events:
 @pytest.fixture
 async def hub(world: World, events: Events, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hub]:
     """No timer ends the wait of a write for the views, or sends a barrier."""
-    monkeypatch.setattr(hub_module, "WORD_S", 600.0)
+    monkeypatch.setattr(hub_module, "WATCH_MESSAGE_WAIT_S", 600.0)
     hub = Hub(FixedUpstreams([Upstream("catalog", world.channel)]), IDENTITY, limits=HubLimits(timeout_s=600.0))
     task = asyncio.create_task(hub.run())
     await hub.read([NODES], Consistency.DEFAULT)
@@ -68,7 +68,7 @@ async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: Wo
     for number in range(5):
         async with asyncio.timeout(60):
             index = await hub.write(Transaction((op("set", b"key%d" % number),)))
-        assert hub.shows(index)
+        assert hub.is_visible(index)
         assert hub._subscriptions.history.position == world.role.driver.state.position, "the next server must have the write too"
     assert not events.seen
 

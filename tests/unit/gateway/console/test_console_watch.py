@@ -214,7 +214,7 @@ def test_a_stream_ends_when_the_permissions_of_its_token_change():
         await anext(ended), await anext(other)
         last = asyncio.ensure_future(anext(ended, "end"))
         await asyncio.sleep(1)
-        permissions.end()
+        permissions.invalidate()
         assert (await last, clock()) == ("end", 1)
         servers.set("b")
         assert "b" in decoded(await anext(other))[1]["set"]
@@ -268,7 +268,7 @@ def test_a_compressed_stream_is_one_gzip_file():
         assert len(parts[0]) < len(texts[0]) / 5
         servers.set("service-7")
         assert "service-7" in decoded(unpackers[0].decompress(await anext(streams[0])))[1]["set"]
-        permissions.end()
+        permissions.invalidate()
         assert unpackers[0].decompress(await anext(streams[0])) == b""
         assert unpackers[0].eof, "length and checksum are right"
         await streams[1].aclose()

@@ -63,7 +63,7 @@ class Bench:
         self.encoded.append(read)
         if read == "broken":
             raise ZeroDivisionError
-        return b"" if read == "long" else f"{read} {barrier.sent_at}".encode()
+        return b"" if read == "long" else f"{read} {barrier.sent_seq}".encode()
 
     def arrive(self, name: str, read: str | None) -> Cycle:
         cycle = Cycle(read)

@@ -31,7 +31,7 @@ async def test_a_running_gateway_forgets_reads_with_the_permissions_and_the_secr
     world.hub.register("n1", "web")
     listener, tokens = world.role.listener, {"deleted": PermissionsOfTest(unrestricted(), {})}
     permissions = weakref.ref(tokens["deleted"])
-    monkeypatch.setattr(listener.guard, "_callers", SimpleNamespace(is_on=True, permissions_now=tokens.get))
+    monkeypatch.setattr(listener.guard, "_callers", SimpleNamespace(is_on=True, cached_permissions=tokens.get))
     connection = await world.connect()
     for _ in range(2):
         connection.send("GET", "/v1/health/service/web", headers={"X-Consul-Token": "deleted"})

@@ -9,7 +9,7 @@ import pytest
 
 from rostra.common.access.modes import AccessMode
 from rostra.errors import NotServed
-from rostra.views.access.agreement import Agreement
+from rostra.views.access.agreement import AccessModeCheck
 from rostra.views.access.callers import Callers, DownPolicy
 from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 
@@ -34,7 +34,7 @@ class Process:
         self.callers = Callers(self.tokens, "dc1", None if own is OFF else DownPolicy.ALLOW)
         self.drops = 0
         upstreams = FixedUpstreams([Upstream(address, cast(Any, None)) for address in addresses])
-        self.agreement = Agreement(own, "gateway of node b", upstreams, self.callers, self._drop)
+        self.agreement = AccessModeCheck(own, "gateway of node b", upstreams, self.callers, self._drop)
 
     def _drop(self) -> None:
         self.drops += 1
@@ -54,14 +54,14 @@ class Process:
 )
 def test_a_process_follows_its_catalog(own: AccessMode, catalog: AccessMode, is_on: bool) -> None:
     process = Process(own, "a")
-    process.agreement.follow(Hello(catalog))
+    process.agreement.adopt_mode(Hello(catalog))
     assert (process.callers.is_on, process.callers.refusal, process.drops) == (is_on, "", 0)
 
 
 def test_an_older_catalog_does_not_undo_what_a_newer_one_has_said() -> None:
     process = Process(OFF, "a", "b")
-    process.agreement.follow(Hello(ON))
-    process.agreement.follow(Hello(UNKNOWN))
+    process.agreement.adopt_mode(Hello(ON))
+    process.agreement.adopt_mode(Hello(UNKNOWN))
     assert process.callers.is_on
 
 
@@ -80,7 +80,7 @@ async def test_without_a_catalog_that_agrees_every_token_is_refused_until_one_do
         assert process.drops == drops
     with pytest.raises(NotServed, match=reason):
         await process.callers.permissions("")
-    process.agreement.follow(Hello(own))
+    process.agreement.adopt_mode(Hello(own))
     process.tokens.upstream = "a"
     assert await process.callers.permissions("")
     assert process.callers.is_on is (own is ON)

@@ -44,7 +44,7 @@ async def test_without_a_server_the_down_policy_decides(policy: DownPolicy, know
     callers = Callers(catalog, "dc1", policy)
     await callers.permissions("web")
     catalog.upstream = ""
-    callers.lost()
+    callers.on_server_lost()
     for secret, is_allowed in (("web", known), ("never seen", unknown), ("never seen", unknown)):
         if is_allowed:
             assert (await callers.permissions(secret)).caller.allows(Resource.SERVICE, Level.WRITE, "web")
@@ -75,7 +75,7 @@ async def test_without_access_control_tokens_share_nothing_and_their_permissions
     callers = Callers(catalog_of(TOKENS), "dc1")
     web, other = await callers.permissions("web"), await callers.permissions("other")
     assert len({web.scope, other.scope, EVERYBODY.scope}) == 3
-    callers.switch(is_on=True)
+    callers.set_enabled(is_on=True)
     assert not web.is_current
     assert not (await callers.permissions("web")).caller.allows(Resource.KEYRING, Level.READ)
     with pytest.raises(PermissionDenied, match="ACL not found"):
@@ -97,7 +97,7 @@ async def test_without_access_control_waiting_reads_do_not_displace_each_others_
     others = [await callers.permissions(f"other {number}") for number in range(200)]
     assert not ended
     assert sum(permissions.is_current for permissions in others) <= 20
-    callers.switch(is_on=True)
+    callers.set_enabled(is_on=True)
     assert len(ended) == 10
 
 
@@ -143,6 +143,6 @@ async def test_a_read_begins_again_when_the_permissions_change() -> None:
 
 async def test_without_access_control_everybody_sees_everything() -> None:
     callers = Callers(catalog_of({}), "dc1")
-    assert callers.permissions_now("") is EVERYBODY
+    assert callers.cached_permissions("") is EVERYBODY
     assert (await callers.permissions("anything")).caller is EVERYBODY.caller
-    assert EVERYBODY.see((NODES,)) == (NODES,)
+    assert EVERYBODY.scope_topics((NODES,)) == (NODES,)

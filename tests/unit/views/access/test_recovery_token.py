@@ -8,7 +8,7 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.topics import NODES
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import NotServed, PermissionDenied
-from rostra.views.access.callers import Callers, DownPolicy, present_caller
+from rostra.views.access.callers import Callers, DownPolicy, current_caller
 
 from .known_tokens import KnownTokens, callers_of
 
@@ -29,7 +29,7 @@ async def test_the_recovery_token_operates_its_agent_also_without_servers(down_p
     assert not caller.allows(Resource.NODE, Level.WRITE, "n1")
     assert not caller.allows(Resource.SERVICE, Level.READ, "web")
     with pytest.raises(NotServed, match="no server answers"):
-        permissions.see((NODES,))
+        permissions.scope_topics((NODES,))
 
 
 async def test_a_secret_that_the_catalog_knows_too_has_the_permissions_of_both() -> None:
@@ -37,14 +37,14 @@ async def test_a_secret_that_the_catalog_knows_too_has_the_permissions_of_both()
     callers.set_recovery(RECOVERY, "n1")
     alone = await callers.permissions(RECOVERY)
     with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
-        alone.see((NODES,))
+        alone.scope_topics((NODES,))
     tokens.set(RECOVERY, 'operator = "write"')
     both, twin = await callers.permissions(RECOVERY), await callers.permissions("twin")
     assert not alone.is_current
     assert both.caller.allows(Resource.OPERATOR, Level.WRITE)
     assert both.caller.allows(Resource.AGENT, Level.WRITE, "n1")
     assert not both.caller.allows(Resource.AGENT, Level.READ, "n2")
-    assert both.see((NODES,)) == twin.see((NODES,))
+    assert both.scope_topics((NODES,)) == twin.scope_topics((NODES,))
     assert both.scope != twin.scope, "they must not share answers"
     assert both.caller.visible_set(Resource.NODE) != twin.caller.visible_set(Resource.NODE)
     tokens.remove(RECOVERY)
@@ -60,7 +60,7 @@ async def test_the_permissions_of_the_catalog_come_back_with_a_server() -> None:
     callers.set_recovery(RECOVERY, "n1")
     assert (await callers.permissions(RECOVERY)).caller.allows(Resource.OPERATOR, Level.WRITE)
     tokens.upstream = ""
-    callers.lost()
+    callers.on_server_lost()
     caller = (await callers.permissions(RECOVERY)).caller
     assert (caller.allows(Resource.AGENT, Level.WRITE, "n1"), caller.allows(Resource.OPERATOR, Level.WRITE)) == (True, False)
     tokens.upstream = "here"
@@ -96,11 +96,11 @@ async def test_without_servers_an_unknown_token_may_do_nothing(down_policy: Down
 async def test_the_present_caller_is_that_of_the_task() -> None:
     callers, tokens = callers_of({"web": 'service "web" { policy = "read" }'})
     with acting_for("web"):
-        caller = await present_caller(callers)
+        caller = await current_caller(callers)
     assert caller is not None
     assert caller.allows(Resource.SERVICE, Level.READ, "web")
-    assert await present_caller(None) is None
-    assert await present_caller(Callers(KnownTokens({}), "dc1")) is None
+    assert await current_caller(None) is None
+    assert await current_caller(Callers(KnownTokens({}), "dc1")) is None
     tokens.remove("web")
     with acting_for("web"), pytest.raises(PermissionDenied, match=r"^ACL not found$"):
-        await present_caller(callers)
+        await current_caller(callers)

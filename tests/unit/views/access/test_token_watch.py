@@ -35,7 +35,7 @@ class Server:
     upstream = "here"
 
     def __init__(self) -> None:
-        self.need = lambda: None
+        self.mark_needed = lambda: None
         self.history = FollowedLog()
         self.watch = TokenWatch(self, self.history, 100.0)
         self.changed: list[str] = []
@@ -66,7 +66,7 @@ class Server:
         return list(self.watched.values())
 
     async def ask(self, secret: str, *, is_fresh: bool = False, holds: bool = True) -> asyncio.Task[TokenGrants | None]:
-        task = asyncio.create_task(self.watch.look_up(secret, is_fresh=is_fresh, patience_s=30.0, holds=holds))
+        task = asyncio.create_task(self.watch.look_up(secret, is_fresh=is_fresh, timeout_s=30.0, waits_for_server=holds))
         await settle()
         return task
 

@@ -29,7 +29,7 @@ async def test_the_first_attempt_does_not_count_if_its_permissions_end(then: str
     async def work(permissions: TokenPermissions) -> int:
         tasks.append(asyncio.current_task())
         if len(tasks) == 1:
-            permissions.end()
+            permissions.invalidate()
             if then == "raises":
                 raise NotFound("a name that the token may not see")
             try:
@@ -62,7 +62,7 @@ async def test_a_read_that_is_cancelled_as_its_permissions_end_does_not_begin_ag
         return await asyncio.Event().wait()
 
     task = asyncio.create_task(read(work))
-    (await attempts.get()).end()
+    (await attempts.get()).invalidate()
     task.cancel()
     await asyncio.wait([task], timeout=20)
     assert task.cancelled()

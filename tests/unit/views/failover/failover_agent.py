@@ -31,8 +31,8 @@ class Agent:
             pass
 
     def hear(self) -> None:
-        self.failover.heard(self.now)
-        self.failover.reported(self.report, self.now)
+        self.failover.on_message(self.now)
+        self.failover.on_report(self.report, self.now)
         self.step()
 
     def wait(self, seconds: float, until=lambda: False) -> float:
@@ -54,15 +54,15 @@ class Agent:
         """Ends the newest attempt; None: with a failure."""
         *_, address = self.failover.attempts
         if report is None:
-            self.failover.failed(address, self.now)
+            self.failover.on_stream_failed(address, self.now)
         else:
             self.failover.on_first_report(address, report)
         self.step()
         return address
 
     def ask_in_vain(self) -> None:
-        self.report, self.demand = None, Demand(waits=True, barrier_sent_at=self.now, oldest_at=self.now)
+        self.report, self.demand = None, Demand(has_waiters=True, barrier_sent_at=self.now, oldest_request_at=self.now)
 
     def lose(self) -> None:
-        self.failover.failed(self.failover.server, self.now)
+        self.failover.on_stream_failed(self.failover.server, self.now)
         self.step()

@@ -40,7 +40,7 @@ def test_the_time_in_which_this_process_did_not_run_is_no_silence() -> None:
     agent = Agent()
     agent.report = None
     agent.now += 60.0
-    agent.failover.delayed(agent.now - 59.5, agent.now)
+    agent.failover.on_stall(agent.now - 59.5, agent.now)
     assert agent.next_attempt_s() == about(1.5)
 
 
@@ -59,9 +59,9 @@ def test_a_server_that_speaks_again_is_kept_and_gets_more_time_for_a_while() -> 
 @pytest.mark.parametrize(
     ("demand", "beside_s"),
     [
-        (Demand(waits=True), 0.5),
+        (Demand(has_waiters=True), 0.5),
         pytest.param(ACTIVE, 10.0, marks=pytest.mark.ci),
-        pytest.param(Demand(is_idle=True, waits=True), 10.0, marks=pytest.mark.ci),
+        pytest.param(Demand(is_idle=True, has_waiters=True), 10.0, marks=pytest.mark.ci),
     ],
 )
 def test_no_timer_ends_an_attempt_and_only_a_request_hurries_a_second(demand: Demand, beside_s: float) -> None:
@@ -124,7 +124,7 @@ def test_a_server_is_left_for_a_hindrance_only_if_that_lasts() -> None:
 
 def test_a_server_that_reports_but_does_not_answer_is_left_in_time() -> None:
     agent = Agent()
-    agent.demand = Demand(waits=True, oldest_at=agent.now)
+    agent.demand = Demand(has_waiters=True, oldest_request_at=agent.now)
     assert agent.next_attempt_s() == about(4.0)
     agent.answer(FRESH)
     assert (agent.failover.reason, agent.next_attempt_s()) == (Reason.LATE, about(4.0))

@@ -38,7 +38,7 @@ def test_it_starts_and_stays_at_its_own_catalog(seed):
 @pytest.mark.parametrize(("report", "reason"), [(None, Reason.SILENT), (LEADERLESS, Reason.BEHIND)])
 def test_it_outlasts_a_short_fault_but_leaves_within_the_hold_time(report, reason):
     service = Service()
-    service.demand = Demand(waits=True, barrier_sent_at=service.now + 0.2, oldest_at=service.now)
+    service.demand = Demand(has_waiters=True, barrier_sent_at=service.now + 0.2, oldest_request_at=service.now)
     service.report = report
     assert 3.5 < service.next_attempt_s() < 5
     assert service.answer(FRESH) == service.failover.server != "home"
@@ -55,7 +55,7 @@ def test_an_idle_service_leaves_within_ten_seconds_after_the_leaders_consensus_h
 def test_it_returns_promptly_after_a_long_outage_even_with_many_topics():
     service = Service()
     service.fall_back()
-    service.demand = Demand(may_choose=False)
+    service.demand = Demand(may_rebalance=False)
     for report in [None, LEADERLESS, replace(FRESH, applied_index=3)] * 5 + [FRESH]:
         assert service.failover.server != "home"
         assert 0.5 < service.next_attempt_s() < 2
@@ -73,7 +73,7 @@ def test_it_returns_to_a_shorter_log_that_has_its_own_leader():
 
 def test_it_stays_away_longer_from_a_catalog_that_only_responds_late():
     service = Service()
-    service.demand = Demand(waits=True, oldest_at=service.now)
+    service.demand = Demand(has_waiters=True, oldest_request_at=service.now)
     service.next_attempt_s()
     service.answer(FRESH)
     service.demand = ACTIVE
@@ -86,7 +86,7 @@ def test_servers_behind_a_firewall_do_not_delay_a_restarted_catalog():
     for _ in range(20):
         assert service.wait(5, lambda: "home" in service.failover.attempts) < 0.6
         assert service.failover.is_exhausted, "cached responses would wait"
-        service.failover.failed("home", service.now)
+        service.failover.on_stream_failed("home", service.now)
     assert service.failover.attempts.keys() == {"b", "c"}
 
 

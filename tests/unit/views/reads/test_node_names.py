@@ -27,7 +27,7 @@ def test_the_list_denies_no_name_until_its_server_has_caught_up():
     subscriptions.open("cluster", Relation.AHEAD)
     subscriptions.history.reached(LogPosition(45, 450))
     subscriptions.snapshot(SnapshotPart(nodes.number, 40, ()))
-    assert nodes.live_at is not None
+    assert nodes.live_seq is not None
     assert names.list_for(MISSING, 0.0) is None
 
     subscriptions.history.reached(LogPosition(50, 500))
@@ -44,4 +44,4 @@ def test_an_idle_list_stays_until_the_names_that_it_answered_are_fetched_for_an_
     names.sweep(100.0)
     subscriptions.sweep(100.0)
     assert subscriptions.holds(nodes)
-    assert names.due(100.0) == [node]
+    assert names.nodes_to_fetch(100.0) == [node]

@@ -9,23 +9,23 @@ import pytest
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import NODES, SERVICES
 from rostra.views.reader import Reading
-from rostra.views.reads.waiting_readers import BEHIND_PERIOD_S, WAKES, WaitingReaders
+from rostra.views.reads.waiting_readers import MAX_WAKES_PER_TURN, THROTTLE_PERIOD_S, WaitingReaders
 from rostra.views.subscriptions.subscription import TopicSubscription
 from tests.support.virtual_time import in_virtual_time
 
 
-@pytest.mark.parametrize(("asked_at", "woken"), [(None, 5 * WAKES), (-1.0, WAKES)])
+@pytest.mark.parametrize(("asked_at", "woken"), [(None, 5 * MAX_WAKES_PER_TURN), (-1.0, MAX_WAKES_PER_TURN)])
 @in_virtual_time
 async def test_readers_are_woken_slowly_while_a_barrier_is_late(asked_at: float | None, woken: int) -> None:
     source = TopicSubscription(NODES, 0.0)
     reading = Reading((source.view,), Contact(), Consistency.STALE)
     readers = WaitingReaders(lambda _: (reading, [source]), lambda: asked_at)
-    waits = [asyncio.create_task(readers.wait((NODES,), lambda _: source.view.index > 0, 60.0)) for _ in range(5 * WAKES)]
+    waits = [asyncio.create_task(readers.wait((NODES,), lambda _: source.view.index > 0, 60.0)) for _ in range(5 * MAX_WAKES_PER_TURN)]
     await asyncio.wait(waits, timeout=1.0)
     source.view.load("history", 1, ())
-    done, _ = await asyncio.wait(waits, timeout=BEHIND_PERIOD_S / 2)
+    done, _ = await asyncio.wait(waits, timeout=THROTTLE_PERIOD_S / 2)
     assert len(done) == woken
-    _, pending = await asyncio.wait(waits, timeout=6 * BEHIND_PERIOD_S)
+    _, pending = await asyncio.wait(waits, timeout=6 * THROTTLE_PERIOD_S)
     assert not pending
 
 
@@ -37,7 +37,7 @@ async def test_the_readers_of_a_view_without_a_snapshot_delay_no_others() -> Non
     readers = WaitingReaders(found.__getitem__, lambda: None)
     loading, served = (asyncio.create_task(readers.wait(topics, lambda _: services.view.index > 0, 60.0)) for topics in found)
     await asyncio.sleep(0)
-    nodes.view.announce()
+    nodes.view.notify_listeners()
     services.view.load("history", 1, ())
     for _ in range(10):
         await asyncio.sleep(0)

@@ -92,7 +92,7 @@ async def test_reading_a_property_is_no_request() -> None:
         assert all((hub.upstream, hub.contact, hub.ready, hub.changes, hub.connection, hub.stats()))
         await asyncio.sleep(0.1)
         assert catalog.paces == [LONGEST_MS]
-        hub.use()
+        hub.mark_used()
         await asyncio.sleep(0.1)
         assert catalog.paces == [LONGEST_MS, 0]
 
@@ -164,7 +164,7 @@ async def test_an_idle_hub_of_a_busy_server_takes_its_time_to_reconnect_until_it
         await asyncio.sleep(0.1)
         assert hub.upstream == ""
         if is_used:
-            hub.use()
+            hub.mark_used()
         await asyncio.sleep(0.01 if is_used else 20.0)
         assert hub.upstream not in ("", catalog.name)
 

@@ -21,7 +21,7 @@ class Stream:
     def __init__(self):
         self.writes = Writes(1000)
         barriers = SimpleNamespace(leaderless=False)
-        self.driver = WriteDriver(None, SimpleNamespace(writes=self.writes, barriers=barriers, need=lambda: None), random.Random(1))
+        self.driver = WriteDriver(None, SimpleNamespace(writes=self.writes, barriers=barriers, mark_needed=lambda: None), random.Random(1))
         self.sizes = []
         self.tasks = [asyncio.create_task(work(self)) for work in (self.driver._send, self.driver._receive)]
         self._unanswered = []
@@ -107,7 +107,7 @@ async def test_nothing_waits_for_a_catalog_that_has_completed_no_write_quickly(r
 @in_virtual_time
 async def test_after_a_failover_the_catalog_may_be_distant():
     async with used_stream() as stream:
-        stream.writes.lost()
+        stream.writes.on_stream_lost()
         for count in (MANY_IN_FLIGHT, 1):
             await stream.write(count)
         assert stream.sizes == [MANY_IN_FLIGHT, 1]

@@ -33,7 +33,7 @@ from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
 from rostra.gateway.http.response import DONE, FILTERED, TEXT, VARY, HttpError, HttpResponse, StreamedResponse
 from rostra.version import CONSUL_VERSION, VERSION, as_consul
-from rostra.views.access.callers import present_caller
+from rostra.views.access.callers import current_caller
 
 LOG_LEVELS: Final = {
     "trace": "trace",
@@ -114,7 +114,7 @@ class AgentEndpoints(EndpointGroup):
         text = request.parameters.get("filter")
         wanted = compile_filter(text, MEMBER) if text else None
         members, _ = await self._backends.gossip.list_members(pool(request))
-        caller = await present_caller(self._backends.callers)
+        caller = await current_caller(self._backends.callers)
         visible = [member for member in members if caller is None or caller.allows(Resource.NODE, Level.READ, member.name)]
         records = [member_record(member) for member in visible]
         hidden = () if len(visible) == len(members) else (FILTERED,)

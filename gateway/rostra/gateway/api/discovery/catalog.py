@@ -167,7 +167,7 @@ class CatalogReads:
         if single_read is not None:
             return await self._reads.serve(single_read)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
-        list_topics = request.permissions.see((SERVICES_WITH_INSTANCES,))
+        list_topics = request.permissions.scope_topics((SERVICES_WITH_INSTANCES,))
         if self._reads.read_history.may_skip_view(list_topics[0]) and (meta or not uses_only(text, SUMMARY)):
             names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
             if response := await self._reads.serve_first_read(self._read_by_catalog(request), names_read):

@@ -12,8 +12,8 @@ from rostra.gateway.api.base.route import OLD_SERVERS, TENANCY_CHECKS, Route
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
-from rostra.views.servers import MAY_BE_DONE
-from rostra.views.streams.writes import NOT_DONE
+from rostra.views.servers import MAY_BE_APPLIED
+from rostra.views.streams.writes import NOT_APPLIED
 
 
 class MaintenanceEndpoints(EndpointGroup):
@@ -45,5 +45,5 @@ class MaintenanceEndpoints(EndpointGroup):
         except Unsupported as error:
             raise Unsupported(f"nothing was changed: maintenance of another node needs version 0.3 on all servers ({error})") from None
         except (Unavailable, Timeout) as error:
-            raise error if isinstance(error, (*NOT_DONE, UnknownOutcome)) else UnknownOutcome(MAY_BE_DONE) from None
+            raise error if isinstance(error, (*NOT_APPLIED, UnknownOutcome)) else UnknownOutcome(MAY_BE_APPLIED) from None
         return DONE

@@ -33,7 +33,7 @@ from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
 from rostra.gateway.http.response import DONE, Header, HttpError, HttpResponse, filtered_if
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
-from rostra.views.access.callers import present_caller
+from rostra.views.access.callers import current_caller
 
 POLL_INTERVAL_S: Final = 5.0
 """Interval at which a blocking query polls for changes. Coordinates of members change every second; Consul's servers collect these changes
@@ -163,7 +163,7 @@ class CoordinateEndpoints(EndpointGroup):
     async def _caller(self, request: Request) -> Caller | None:
         """Returns the caller that the request acts for. Returns None if access control is off, or if the servers of another datacenter have
         already applied it."""
-        return None if self._remote_datacenter(request) else await present_caller(self._backends.callers)
+        return None if self._remote_datacenter(request) else await current_caller(self._backends.callers)
 
     async def _visible(self, request: Request, found: list[NodeCoordinateRecord]) -> list[NodeCoordinateRecord]:
         caller = await self._caller(request)

@@ -26,7 +26,7 @@ from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.response import DONE, HttpError, HttpResponse
-from rostra.views.access.callers import present_caller
+from rostra.views.access.callers import current_caller
 
 RELAY_FACTOR_MAX: Final = 5
 KEY_SIZES: Final = (16, 24, 32)
@@ -149,7 +149,7 @@ class KeyringEndpoints(EndpointGroup):
                 await self._backends.authorize(operation, "")
         except PermissionDenied as error:
             raise error if isinstance(error, UnknownToken) else HttpError(500, error_text) from None
-        caller = await present_caller(self._backends.callers)
+        caller = await current_caller(self._backends.callers)
         if caller is not None and not caller.allows(*operation.required_permission):
             raise HttpError(500, error_text)
 

@@ -15,7 +15,7 @@ from rostra.common.role_clients.catalog import QUICK_TIMEOUT_S, CatalogClient
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.errors import RostraError
-from rostra.views.access.callers import Callers, present_caller
+from rostra.views.access.callers import Callers, current_caller
 
 CACHE_S: Final = 1.0
 """How long the coordinates from the catalog are cached before they are requested again."""
@@ -50,7 +50,7 @@ class NodeCoordinates:
     async def scope(self) -> str:
         """Returns an identifier for the set of nodes that the request's token may read. If only the catalog knows that set, each token is
         its own scope."""
-        caller = await present_caller(self._callers)
+        caller = await current_caller(self._callers)
         return caller.visible_set(Resource.NODE) if caller is not None else TOKEN.get()
 
     async def __call__(self) -> Mapping[str, Coordinate]:

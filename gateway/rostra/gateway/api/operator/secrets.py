@@ -25,7 +25,7 @@ from rostra.gateway.api.base.route import RateLimiting, Route
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.response import HttpResponse
-from rostra.views.access.callers import present_caller
+from rostra.views.access.callers import current_caller
 
 
 class WaitingRecord(Struct, rename="pascal"):
@@ -222,7 +222,7 @@ class SecretsEndpoints(EndpointGroup):
         """Returns the error that names the servers to upgrade. The server has not checked the token, so only this agent's rules decide
         which names it may see."""
         members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
-        caller = await present_caller(self._backends.callers)
+        caller = await current_caller(self._backends.callers)
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))
         names = ", ".join(name for name in older if caller is None or caller.allows(Resource.NODE, READ, name))
         return f"the secrets can be changed when all servers have version 0.4: upgrade {names or 'the older ones'}"

@@ -30,7 +30,7 @@ class StatusReads(EndpointGroup):
     async def leader(self, request: Request) -> HttpResponse:
         """Returns the address of the leader, or an empty string if there is none."""
         other = self._remote_datacenter(request)
-        self._backends.reader.use()  # a client agent uses its server's last heartbeat, and an idle one rarely gets any
+        self._backends.reader.mark_used()  # a client agent uses its server's last heartbeat, and an idle one rarely gets any
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
 

@@ -18,11 +18,11 @@ from rostra.views.view import View, name_bytes
 MAX_MISSING: Final = 1024
 """Maximum number of cached empty responses, for names that do not exist. It also limits how many such names repeated reads may subscribe to
 between two sweeps of idle topics."""
-KEPT_OVERHEAD: Final = 2048
+OVERHEAD_BYTES: Final = 2048
 """Bytes that a cached view takes besides its entries."""
 
 
-class Kept:
+class ResponseCache:
     """A least-recently-used cache of views. Empty ones have a limit of their own, so that reads of random names evict no real response."""
 
     def __init__(self, max_bytes: int) -> None:
@@ -43,7 +43,7 @@ class Kept:
                 return found[0]
         return None
 
-    def take(self, topic: Topic) -> TopicSubscription | None:
+    def pop(self, topic: Topic) -> TopicSubscription | None:
         table = self._responses if topic in self._responses else self._missing
         if topic not in table:
             return None
@@ -53,7 +53,7 @@ class Kept:
 
     def put(self, subscription: TopicSubscription) -> None:
         """Adds a view that is not in the cache yet, and evicts others if necessary."""
-        size = KEPT_OVERHEAD + name_bytes(subscription.topic) + subscription.view.size
+        size = OVERHEAD_BYTES + name_bytes(subscription.topic) + subscription.view.size
         if not len(subscription.view):
             if name_bytes(subscription.topic):  # a long name: the limit on empty responses does not count bytes
                 return
@@ -64,14 +64,14 @@ class Kept:
             self._responses[subscription.topic] = (subscription, size)
             self._bytes += size
             while self._bytes > self._max_bytes:
-                self.take(next(iter(self._responses)))
+                self.pop(next(iter(self._responses)))
 
-    def share(self, subscription: TopicSubscription) -> None:
+    def deduplicate(self, subscription: TopicSubscription) -> None:
         """Lets a view share its content with the last response to another token, if that was the same."""
         topic, view = subscription.topic, subscription.view
         if subscription.visible_set:
             other = self._last.get((topic.kind, topic.name), view)
-            can_share = other is not view and (other.lasts or not view.lasts)
+            can_share = other is not view and (other.is_full_view or not view.is_full_view)
             if can_share and (other.history, other.index, *other.entries()) == (view.history, view.index, *view.entries()):
                 view.load_from(other)
             self._last[topic.kind, topic.name] = view

@@ -28,7 +28,7 @@ new snapshot."""
 _DISCOVERY: Final = frozenset({TopicKind.NODES, TopicKind.SERVICES, TopicKind.CHECKS, *NAMED})
 
 
-class Room:
+class Evictor:
     """Chooses the topics to remove. The callback ``release`` removes an idle topic from ``topics``, and ``refuse`` removes one that is in
     use."""
 
@@ -45,11 +45,11 @@ class Room:
         self._release = release
         self._refuse = refuse
         self._max_topics = self._trim_at = max_topics
-        self._pinned = self._pinned_before = 0
+        self._peak_pinned = self._previous_peak_pinned = 0
         """The peak number of pinned key and session topics since the last sweep, and in the period before it. That many may stay while
         idle, because thousands of watchers that got their responses together are about to send their next request."""
         self.view_bytes = view_bytes
-        self._room = {True: view_bytes, False: view_bytes}
+        self._headroom_bytes = {True: view_bytes, False: view_bytes}
         """By how many bytes the views may grow before they are measured again. The key is True for keys and sessions, and False for all
         others."""
         self._refused: dict[int, tuple[float, str, type[Busy]]] = {}
@@ -57,9 +57,9 @@ class Room:
         what was too large."""
 
     def size(self, *, of_keys: bool) -> int:
-        return _size(self._alike(of_keys=of_keys))
+        return _size(self._topics_in_group(of_keys=of_keys))
 
-    def note_refusal(self, topic: Topic, error: Busy, now: float) -> None:
+    def record_refusal(self, topic: Topic, error: Busy, now: float) -> None:
         """Makes ``admit`` repeat the error for ``REFUSED_S``."""
         self._refused[hash(topic)] = (now + REFUSED_S, str(error), type(error))
         if isinstance(error, NoRoomForView):
@@ -80,51 +80,53 @@ class Room:
         for subscription in [each for each in self._topics.values() if not each.pins and now - each.last_used >= idle_s]:
             self._release(subscription)
         self._refused = {key: refused for key, refused in self._refused.items() if now < refused[0]}
-        self._pinned, self._pinned_before = 0, self._pinned
+        self._peak_pinned, self._previous_peak_pinned = 0, self._peak_pinned
         self._trim()
-        for of_keys in self._room:
-            self._fit(of_keys=of_keys)
+        for of_keys in self._headroom_bytes:
+            self._enforce_byte_limit(of_keys=of_keys)
 
-    def changed_unread(self, unread: Sequence[TopicSubscription], changed: Iterable[Entry]) -> None:
+    def on_unread_change(self, unread: Sequence[TopicSubscription], changed: Iterable[Entry]) -> None:
         """Releases topics whose changes have cost more since the last read than the next read would."""
         size = ENTRY_BYTES + sum(map(weight, changed))
         for each in unread:
-            each.unread = size + (each.unread if each.unread_since == each.last_used else 0)
+            each.unread_bytes = size + (each.unread_bytes if each.unread_since == each.last_used else 0)
             each.unread_since = each.last_used
-            if each.unread > max(UNREAD_BYTES, each.view.size):
+            if each.unread_bytes > max(UNREAD_BYTES, each.view.size):
                 self._release(each)
 
-    def received(self, subscription: TopicSubscription, size: int, *, is_last: bool) -> None:
-        """Like ``grew``, for a part of a snapshot. A snapshot evicts idle views only with its last part, when it is known to fit."""
-        self.grew(subscription, (subscription.parts_size if is_last else size) + name_bytes(subscription.topic), is_whole=is_last)
+    def on_snapshot_part(self, subscription: TopicSubscription, size: int, *, is_last: bool) -> None:
+        """Like ``on_growth``, for a part of a snapshot. A snapshot evicts idle views only with its last part, when it is known to fit."""
+        self.on_growth(subscription, (subscription.parts_size if is_last else size) + name_bytes(subscription.topic), is_complete=is_last)
 
-    def grew(self, subscription: TopicSubscription, size: int, *, is_whole: bool = True) -> None:
+    def on_growth(self, subscription: TopicSubscription, size: int, *, is_complete: bool = True) -> None:
         """Records that a view has grown by ``size`` bytes. This may release or refuse any topic."""
         of_keys = subscription.topic.kind in KEYS_AND_SESSIONS
-        self._room[of_keys] -= size
-        if self._room[of_keys] < 0:
-            self._fit(of_keys=of_keys, whole=subscription if is_whole else None)
+        self._headroom_bytes[of_keys] -= size
+        if self._headroom_bytes[of_keys] < 0:
+            self._enforce_byte_limit(of_keys=of_keys, completed=subscription if is_complete else None)
 
-    def _fit(self, *, of_keys: bool, whole: TopicSubscription | None = None) -> None:
+    def _enforce_byte_limit(self, *, of_keys: bool, completed: TopicSubscription | None = None) -> None:
         """Measures the views, and removes some if they exceed the limit.
 
         First refuses the largest views that would not fit even if all idle ones were released. Then, if the total is still too large,
-        releases idle ones down to 7/8 of the limit. Snapshots in progress do not count for the second step, except that of ``whole``.
+        releases idle ones down to 7/8 of the limit. Snapshots in progress do not count for the second step, except that of ``completed``.
         """
         limit = self.view_bytes
-        while (size := _size(needed := [each for each in self._alike(of_keys=of_keys) if self._needs_room(each)])) > limit:
+        while (size := _size(needed := [each for each in self._topics_in_group(of_keys=of_keys) if self._needs_room(each)])) > limit:
             for each in sorted(needed, key=lambda each: -_size((each,))):
                 size -= _size((each,))
                 self._refuse_largest(each)
                 if size <= limit:
                     break
-        while (size := _size(alike := self._alike(of_keys=of_keys)) - sum(each.parts_size for each in alike if each is not whole)) > limit:
-            for each in sorted((each for each in alike if not self._needs_room(each)), key=lambda each: each.last_used):
+        while (
+            size := _size(group := self._topics_in_group(of_keys=of_keys)) - sum(each.parts_size for each in group if each is not completed)
+        ) > limit:
+            for each in sorted((each for each in group if not self._needs_room(each)), key=lambda each: each.last_used):
                 size -= _size((each,))
                 self._release(each)
                 if size <= limit * 7 // 8:
                     break
-        self._room[of_keys] = max(limit - _size(alike), limit // 64)
+        self._headroom_bytes[of_keys] = max(limit - _size(group), limit // 64)
 
     def _needs_room(self, subscription: TopicSubscription) -> bool:
         """Whether the topic is in use, is being received, or is too large on its own. A preloaded view yields to one that is read."""
@@ -136,19 +138,19 @@ class Room:
         text = f"the watched {what} need more than {self.view_bytes} bytes at this agent ({VIEW_LIMIT}); this is the largest"
         self._refuse(subscription, NoRoomForView(text, retry_after_s=REFUSED_S))
 
-    def _alike(self, *, of_keys: bool) -> list[TopicSubscription]:
+    def _topics_in_group(self, *, of_keys: bool) -> list[TopicSubscription]:
         return [each for each in self._topics.values() if (each.topic.kind in KEYS_AND_SESSIONS) is of_keys]
 
     def _trim(self) -> None:
         """Enforces the limit in number. Releases several topics at a time, so that the search for the least recently used costs little for
         each."""
         step = max(1, self._max_topics // 32)
-        free = sorted((each for each in self._topics.values() if not each.pins), key=lambda each: each.last_used)
-        self._pinned = max(self._pinned, sum(each.topic.kind not in _DISCOVERY for each in self._topics.values() if each.pins))
-        returning = max(self._pinned, self._pinned_before) + 2 * step
-        for is_discovery, most in ((True, self._max_topics), (False, max(self._max_topics, returning))):
-            alike = [each for each in free if (each.topic.kind in _DISCOVERY) is is_discovery]
-            for subscription in alike[: max(0, len(alike) - most + step)][: 8 * step]:
+        unpinned = sorted((each for each in self._topics.values() if not each.pins), key=lambda each: each.last_used)
+        self._peak_pinned = max(self._peak_pinned, sum(each.topic.kind not in _DISCOVERY for each in self._topics.values() if each.pins))
+        returning = max(self._peak_pinned, self._previous_peak_pinned) + 2 * step
+        for is_discovery, limit in ((True, self._max_topics), (False, max(self._max_topics, returning))):
+            group = [each for each in unpinned if (each.topic.kind in _DISCOVERY) is is_discovery]
+            for subscription in group[: max(0, len(group) - limit + step)][: 8 * step]:
                 self._release(subscription)
         self._trim_at = max(self._max_topics, len(self._topics) + step)
 
