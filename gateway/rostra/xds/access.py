@@ -11,7 +11,7 @@ from rostra.views.access.limited_reader import LimitedReader
 from rostra.views.reader import Reader
 
 
-class Access:
+class XdsAccess:
     """Applies a client's token. ``for_dns`` returns the agent's DNS token, which is used if ``token`` is empty."""
 
     def __init__(self, reader: Reader, callers: Callers, for_dns: Callable[[], str]) -> None:

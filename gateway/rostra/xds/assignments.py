@@ -36,10 +36,10 @@ MAX_ASSIGNMENTS: Final = 2048
 """Maximum number of assignments."""
 MAX_REPORTED: Final = 4096
 """Maximum number of unusable instances that are logged."""
-PUSH_S: Final = 0.0015
+DELAY_PER_CLIENT_S: Final = 0.0015
 """Minimum delay between two updates, per client. Sending one costs about 0.3 ms, so updates take at most a fifth of a CPU. The time spent
 computing the endpoints is limited to the same share."""
-BATCH: Final = 16
+NOTIFY_BATCH_SIZE: Final = 16
 """Number of clients that are notified in one iteration of the event loop."""
 MAX_INLINE_INSTANCES: Final = 1000
 """Maximum number of instances that are sorted into localities without a thread. That takes 2 ms."""
@@ -47,7 +47,7 @@ WAIT_S: Final = 60.0
 RETRY_S: Final = 0.5
 
 
-State: TypeAlias = tuple[int, ...] | str
+ViewState: TypeAlias = tuple[int, ...] | str
 
 
 class Watcher(Protocol):
@@ -60,7 +60,7 @@ class Watcher(Protocol):
         ...
 
 
-class Key(NamedTuple):
+class AssignmentKey(NamedTuple):
     """Identifies an assignment. ``token`` is empty if the client has none, or if access control is off."""
 
     name: str
@@ -68,14 +68,14 @@ class Key(NamedTuple):
     token: str
 
 
-class _Shared:
+class _SharedAssignment:
     """An assignment with its watchers. ``seen`` is the state of the view from which the endpoints were computed."""
 
     __slots__ = ("endpoints", "seen", "task", "watchers")
 
     def __init__(self) -> None:
         self.endpoints: Endpoints | None = None
-        self.seen: State = ()
+        self.seen: ViewState = ()
         self.task: asyncio.Task[None] | None = None
         self.watchers: dict[Watcher, None] = {}
 
@@ -100,7 +100,7 @@ class Assignments(Part):
         self.names = names
         self._reader = reader
         self._reader_for = reader_for
-        self._shared: dict[Key, _Shared] = {}
+        self._shared: dict[AssignmentKey, _SharedAssignment] = {}
         self._caught_up = asyncio.Event()
         self._tasks: asyncio.TaskGroup | None = None
         self._reported: set[tuple[str, str]] = set()
@@ -128,20 +128,20 @@ class Assignments(Part):
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"xds": {"names": str(len(self._shared))}}
 
-    def watch(self, key: Key, watcher: Watcher) -> None:
+    def watch(self, key: AssignmentKey, watcher: Watcher) -> None:
         """Notifies ``watcher`` of the endpoints once they are known, and of each change. Raises ``Busy`` if too many names are in use."""
         shared = self._shared.get(key)
         if shared is None:
             if self._tasks is None or len(self._shared) >= MAX_ASSIGNMENTS:
                 raise Busy("too many names are watched")
-            shared = self._shared[key] = _Shared()
+            shared = self._shared[key] = _SharedAssignment()
             metrics.NAMES.set(len(self._shared))
             self._start(key, shared)
         shared.watchers[watcher] = None
         if shared.endpoints is not None:
             watcher.change(key.name, shared.endpoints)
 
-    def unwatch(self, key: Key, watcher: Watcher) -> None:
+    def unwatch(self, key: AssignmentKey, watcher: Watcher) -> None:
         """Reverses ``watch``. The assignment is removed with its last watcher."""
         shared = self._shared.get(key)
         if shared is None or watcher not in shared.watchers:
@@ -160,23 +160,23 @@ class Assignments(Part):
         self.only_passing = only_passing
         self._restart(lambda key: True)
 
-    def _restart(self, is_affected: Callable[[Key], bool]) -> None:
+    def _restart(self, is_affected: Callable[[AssignmentKey], bool]) -> None:
         for key, shared in self._shared.items():
             if is_affected(key) and shared.task is not None:
                 shared.task.cancel()
                 shared.endpoints, shared.seen = None, ()
                 self._start(key, shared)
 
-    def _start(self, key: Key, shared: _Shared) -> None:
+    def _start(self, key: AssignmentKey, shared: _SharedAssignment) -> None:
         assert self._tasks is not None
         shared.task = self._tasks.create_task(self._follow(key, shared), name=f"xds {key.name}")
 
-    def _drop(self, key: Key, shared: _Shared) -> None:
+    def _drop(self, key: AssignmentKey, shared: _SharedAssignment) -> None:
         if self._shared.get(key) is shared:
             del self._shared[key]
             metrics.NAMES.set(len(self._shared))
 
-    async def _follow(self, key: Key, shared: _Shared) -> None:
+    async def _follow(self, key: AssignmentKey, shared: _SharedAssignment) -> None:
         try:
             await self._caught_up.wait()
             await self._send_changes(key, shared)
@@ -185,10 +185,10 @@ class Assignments(Part):
             for watcher in shared.watchers:
                 watcher.fail(error)
 
-    async def _send_changes(self, key: Key, shared: _Shared) -> None:
+    async def _send_changes(self, key: AssignmentKey, shared: _SharedAssignment) -> None:
         service = self.names.find(key.name)
         if service is None:
-            shared.endpoints = await self._find(key, "", None)
+            shared.endpoints = await self._compute_endpoints(key, "", None)
             return await _notify(shared, key.name, shared.endpoints)
         reader, topic = self._reader_for(key.token), Topic(TopicKind.SERVICE, service.service)
         clock = asyncio.get_running_loop().time
@@ -200,15 +200,15 @@ class Assignments(Part):
             if isinstance(shared.seen, str) and shared.seen:
                 await _refuse(shared, key, shared.seen)
                 continue
-            endpoints = await self._find(key, service.tag, reading)
+            endpoints = await self._compute_endpoints(key, service.tag, reading)
             pause_s = 4 * (clock() - started)
             if shared.endpoints is None or endpoints.resource != shared.endpoints.resource:
                 shared.endpoints = endpoints
                 await _notify(shared, key.name, endpoints)
-                pause_s += len(shared.watchers) * PUSH_S
+                pause_s += len(shared.watchers) * DELAY_PER_CLIENT_S
             await asyncio.sleep(started + pause_s - clock())
 
-    async def _wait(self, key: Key, shared: _Shared, reader: Reader, topic: Topic) -> Reading:
+    async def _wait(self, key: AssignmentKey, shared: _SharedAssignment, reader: Reader, topic: Topic) -> Reading:
         """Returns the view when it has changed, or after ``WAIT_S``. While no server responds, it keeps waiting."""
         while True:
             try:
@@ -224,13 +224,13 @@ class Assignments(Part):
                 await _refuse(shared, key, str(error))
             await asyncio.sleep(RETRY_S)
 
-    def _state(self, key: Key, topic: Topic, reading: Reading) -> State:
+    def _state(self, key: AssignmentKey, topic: Topic, reading: Reading) -> ViewState:
         """Returns a value that identifies the contents of a view. For an empty view, it is the reason for a denial, or an empty string. It
         then has no index, because a name that does not exist gets a new view from time to time."""
         view = reading.views[0]
         return (view.snapshot_number, view.index) if len(view) else self._refusal(key.token, topic.name)
 
-    async def _find(self, key: Key, tag: str, reading: Reading | None) -> Endpoints:
+    async def _compute_endpoints(self, key: AssignmentKey, tag: str, reading: Reading | None) -> Endpoints:
         """Returns the endpoints in ``reading``, or an empty list without one. Those of a large service are computed without blocking the
         event loop."""
         from rostra.xds.endpoints import any_instance, assign, passing_instance
@@ -256,11 +256,11 @@ class Assignments(Part):
                 self._reported.add(name)
                 metrics.UNUSABLE.inc()
                 host, port = instance.address
-                about = {"node": instance.node, "service_id": instance.service_id, "address": host, "port": port, "reason": reason}
-                log.warning("gRPC clients do not get an instance", extra=about)
+                fields = {"node": instance.node, "service_id": instance.service_id, "address": host, "port": port, "reason": reason}
+                log.warning("gRPC clients do not get an instance", extra=fields)
 
 
-async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
+async def _refuse(shared: _SharedAssignment, key: AssignmentKey, reason: str) -> None:
     """Logs a denial and notifies the watchers, unless they already have it. It is logged because not every gRPC library shows it to its
     application."""
     if shared.endpoints is None or shared.endpoints.refusal != reason:
@@ -270,9 +270,9 @@ async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
         await _notify(shared, key.name, shared.endpoints)
 
 
-async def _notify(shared: _Shared, name: str, endpoints: Endpoints) -> None:
+async def _notify(shared: _SharedAssignment, name: str, endpoints: Endpoints) -> None:
     for number, watcher in enumerate(tuple(shared.watchers), start=1):
         if watcher in shared.watchers:
             watcher.change(name, endpoints)
-        if number % BATCH == 0:
+        if number % NOTIFY_BATCH_SIZE == 0:
             await asyncio.sleep(0)

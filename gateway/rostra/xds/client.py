@@ -11,13 +11,13 @@ from rostra.common.rpc.request_lists import count_lists
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest
 from rostra.errors import Unavailable
 from rostra.xds import metrics
-from rostra.xds.assignments import Assignments, Key
+from rostra.xds.assignments import AssignmentKey, Assignments
 from rostra.xds.resources import Endpoints
 from rostra.xds.session import Session
 
 log = logging.getLogger("rostra.xds")
 
-PATIENCE_S: Final = 1.0
+LEADERLESS_TIMEOUT_S: Final = 1.0
 """How long a new stream waits for endpoints before it is closed for lack of a leader."""
 NO_SERVER: Final = "this agent reaches no server with a leader, and does not know the service"
 
@@ -29,18 +29,29 @@ class Client:
     even a listener, until the endpoints of one of its names are known.
     """
 
-    __slots__ = ("_assignments", "_error", "_has_ended", "_has_refused", "_is_served", "_names", "_news", "_token", "_watched", "session")
+    __slots__ = (
+        "_assignments",
+        "_changed",
+        "_error",
+        "_has_endpoints",
+        "_has_refused",
+        "_is_closed",
+        "_names",
+        "_token",
+        "_watched",
+        "session",
+    )
 
     def __init__(self, assignments: Assignments, token: str) -> None:
         self.session = Session(assignments.names)
         self._assignments = assignments
         self._token = token
-        self._watched: frozenset[Key] = frozenset()
+        self._watched: frozenset[AssignmentKey] = frozenset()
         self._names: Set[str] = frozenset()
         """The names that the session watched at the last update."""
-        self._is_served = False
-        self._news = asyncio.Event()
-        self._has_ended = False
+        self._has_endpoints = False
+        self._changed = asyncio.Event()
+        self._is_closed = False
         self._has_refused = False
         self._error: Exception | None = None
 
@@ -54,46 +65,46 @@ class Client:
                     self._note_refusal(request)
                 if self.session.receive(request):
                     self._update()
-                    self._news.set()
+                    self._changed.set()
         finally:
-            self._has_ended = True
-            self._news.set()
+            self._is_closed = True
+            self._changed.set()
 
     def _note_refusal(self, request: DiscoveryRequest) -> None:
         """Counts a response that the client has rejected, and logs the first one of a stream."""
         metrics.REFUSALS.inc()
         if not self._has_refused:
             self._has_refused = True
-            about = {"names": list(request.resource_names), "reason": request.error_detail.message}
-            log.warning("a gRPC client refused an answer and keeps the last one", extra=about)
+            fields = {"names": list(request.resource_names), "reason": request.error_detail.message}
+            log.warning("a gRPC client refused an answer and keeps the last one", extra=fields)
 
-    async def has_news(self) -> bool:
+    async def wait_for_changes(self) -> bool:
         """Waits until there may be something to send. Returns False if the client has closed the stream."""
         while True:
             try:
-                async with asyncio.timeout(PATIENCE_S if self._is_held else None):
-                    await self._news.wait()
+                async with asyncio.timeout(LEADERLESS_TIMEOUT_S if self._awaits_first_endpoints else None):
+                    await self._changed.wait()
             except TimeoutError:
-                if self._is_held and not self._assignments.has_leader:
+                if self._awaits_first_endpoints and not self._assignments.has_leader:
                     raise Unavailable(NO_SERVER) from None
-            self._news.clear()
+            self._changed.clear()
             if self._error is not None:
                 raise self._error
-            if self._has_ended or not self._is_held:
-                return not self._has_ended
+            if self._is_closed or not self._awaits_first_endpoints:
+                return not self._is_closed
 
     @property
-    def _is_held(self) -> bool:
-        return bool(self._watched) and not self._is_served
+    def _awaits_first_endpoints(self) -> bool:
+        return bool(self._watched) and not self._has_endpoints
 
     def change(self, name: str, endpoints: Endpoints) -> None:
         self.session.change(name, endpoints)
-        self._is_served = True
-        self._news.set()
+        self._has_endpoints = True
+        self._changed.set()
 
     def fail(self, error: Exception) -> None:
         self._error = error
-        self._news.set()
+        self._changed.set()
 
     def close(self) -> None:
         """Stops all watches."""
@@ -104,7 +115,7 @@ class Client:
     def _update(self) -> None:
         """Watches what the client has subscribed to now, or is about to."""
         names = self.session.watched
-        wanted = frozenset(Key(name, self.session.zone, self._token) for name in names or self.session.dialed)
+        wanted = frozenset(AssignmentKey(name, self.session.zone, self._token) for name in names or self.session.dialed)
         before, self._watched = self._watched, wanted
         added, self._names = names - self._names, names
         for key in before - wanted:

@@ -81,12 +81,12 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
             groups.setdefault((instance.zone, instance.weight), []).append(instance)
         else:
             unusable.append((instance, f"the service has more than {MAX_ENDPOINTS} endpoints"))
-    prefers_own_zone = bool(zone) and _suffices(zone, matching, groups)
+    prefers_own_zone = bool(zone) and _zone_suffices(zone, matching, groups)
     localities = [_locality(group_key, groups[group_key], int(prefers_own_zone and group_key[0] != zone)) for group_key in sorted(groups)]
     return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)
 
 
-def _suffices(zone: str, matching: Sequence[Instance], groups: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
+def _zone_suffices(zone: str, matching: Sequence[Instance], groups: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
     """Whether the instances of a zone can serve its clients alone, which needs at least half of them to be healthy. gRPC sends all calls to
     the first priority as long as any of its endpoints is up, however few there are."""
     healthy = sum(instance.health == HEALTHY for group_key, found in groups.items() if group_key[0] == zone for instance in found)

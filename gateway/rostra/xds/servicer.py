@@ -36,7 +36,7 @@ class DiscoveryServicer:
         try:
             async with StreamTasks() as tasks:
                 tasks.start(client.receive(requests), "xds requests")
-                while await client.has_news():
+                while await client.wait_for_changes():
                     while (response := client.session.next_response()) is not None:
                         if response.type_url == ENDPOINTS:
                             metrics.PUSHES.inc()

@@ -10,7 +10,7 @@ from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.views.access.callers import EVERYBODY, TokenPermissions
-from rostra.xds.access import Access
+from rostra.xds.access import XdsAccess
 
 
 def refusal(levels: dict[str, Level]) -> str:
@@ -18,7 +18,7 @@ def refusal(levels: dict[str, Level]) -> str:
     rules = [Rule(Resource.SERVICE, name.rstrip("*"), name.endswith("*"), level) for name, level in levels.items()]
     policy = Policy("p", [*rules, Rule(Resource.NODE, "", is_prefix=True, level=Level.READ)])
     permissions = SimpleNamespace(caller=Caller("a", Permissions([policy], datacenter="dc1", default=Level.DENY)))
-    return Access(None, SimpleNamespace(cached_permissions=lambda token: permissions), str).refusal("", "web")
+    return XdsAccess(None, SimpleNamespace(cached_permissions=lambda token: permissions), str).refusal("", "web")
 
 
 @pytest.mark.parametrize("name", ["web", "Web", "WE*", "*"])
@@ -37,7 +37,7 @@ def test_other_tokens_get_an_error(levels: dict[str, Level]) -> None:
 def test_a_name_in_use_gets_the_dns_token_when_the_servers_enable_access_control() -> None:
     topics, permissions = (Topic(TopicKind.SERVICE, "web"),), {"dns": EVERYBODY}
     callers = SimpleNamespace(is_on=False, cached_permissions=permissions.get)
-    reader = Access(SimpleNamespace(peek=tuple), callers, lambda: "dns").reader_for("")
+    reader = XdsAccess(SimpleNamespace(peek=tuple), callers, lambda: "dns").reader_for("")
     assert reader.peek(topics) == topics
     callers.is_on, permissions["dns"] = True, TokenPermissions(EVERYBODY.caller, {TopicKind.SERVICE: "of dns"})
     assert [topic.visible_set for topic in reader.peek(topics)] == ["of dns"]

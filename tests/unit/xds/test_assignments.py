@@ -15,12 +15,12 @@ from rostra.errors import Busy, NoLeader, PermissionDenied
 from rostra.views.access.callers import TokenUnchecked
 from rostra.views.reader import Reading
 from rostra.views.view import View
-from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key
+from rostra.xds.assignments import MAX_ASSIGNMENTS, AssignmentKey, Assignments
 from rostra.xds.names import Names
 from rostra.xds.resources import Endpoints
 from tests.support.virtual_time import stopped_clock
 
-WEB = Key("web", "", "")
+WEB = AssignmentKey("web", "", "")
 
 
 class Views:
@@ -169,7 +169,7 @@ async def test_an_assignment_goes_with_its_last_client(assignments: Assignments)
 async def test_there_is_a_limit_for_names(assignments: Assignments) -> None:
     client = Client()
     for number in range(MAX_ASSIGNMENTS):
-        assignments.watch(Key(f"web-{number}", "", ""), client)
+        assignments.watch(AssignmentKey(f"web-{number}", "", ""), client)
     with pytest.raises(Busy):
         assignments.watch(WEB, client)
 
@@ -195,12 +195,12 @@ async def test_new_clients_get_nothing_while_nobody_can_check_the_token(views: V
 async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask(views: Views, assignments: Assignments) -> None:
     views.refusal = PermissionDenied("ACL not found")
     client = Client()
-    assignments.watch(Key("web", "", "own"), client)
+    assignments.watch(AssignmentKey("web", "", "own"), client)
     assert isinstance(await asyncio.wait_for(client.failure, 60), PermissionDenied)
     assert assignments.stats()["xds"]["names"] == "0"
     views.contact, views.refusal = Contact(known_leader=False), TokenUnchecked()
     patient = Client()
-    assignments.watch(Key("web", "", "own"), patient)
+    assignments.watch(AssignmentKey("web", "", "own"), patient)
     await turns()
     assert not patient.failure.done()
     views.refusal = None
@@ -224,7 +224,7 @@ async def test_open_streams_follow_the_agents_token_and_a_refusal_is_no_empty_li
     await turns()
     client, other = Client(), Client()
     assignments.watch(WEB, client)
-    assignments.watch(Key("web", "", "own"), other)
+    assignments.watch(AssignmentKey("web", "", "own"), other)
     assert (await client.next(), await other.next()) == (["refused: lacks a right"], [])
     reasons[""] = ""
     assignments.tokens_changed()

@@ -181,13 +181,13 @@ def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handle
 
 def _build_xds(process: ProcessContext, views: Views, handlers: Handlers) -> Assignments:
     """Builds the control plane for gRPC clients, and adds its service to ``handlers``."""
-    from rostra.xds.access import Access
+    from rostra.xds.access import XdsAccess
     from rostra.xds.assignments import Assignments
     from rostra.xds.names import Names
     from rostra.xds.servicer import DiscoveryServicer
 
     hub, dns = views.hub, process.settings.dns
-    access = Access(hub, hub.callers, process.dns_token)
+    access = XdsAccess(hub, hub.callers, process.dns_token)
     names = Names(process.identity.datacenter, (dns.domain, dns.alt_domain))
     assignments = Assignments(hub, access.reader_for, names, only_passing=dns.only_passing, refusal=access.refusal)
     process.reloader.register(lambda new: new.dns.only_passing, apply=assignments.set_only_passing)
