@@ -37,7 +37,7 @@ OVERLOAD_PAUSE_S = 0.25
 """The pause before retrying a write that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
-TOKEN_UNCHECKED_SUFFIX = "so the token cannot be checked"
+UNCHECKED_SUFFIX = "so the token cannot be checked"
 """The end of the error message of an agent that has no leader, for example before the first election."""
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""
@@ -54,7 +54,7 @@ class Refused(RostraError):
 
     def __init__(self, doing: str, code: int, body: str) -> None:
         reason = " ".join(body.split())
-        advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(TOKEN_UNCHECKED_SUFFIX) else ""
+        advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(UNCHECKED_SUFFIX) else ""
         super().__init__(f"{_error_prefix(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else "") + advice)
         self.code = code
         self.reason = reason

@@ -141,7 +141,8 @@ class ConsoleEndpoints(EndpointGroup):
             route("/v1/console/rights", "Lists the resources to which the token has any read access.",
                   self.permissions, (*services, SEE_KEYS, SEE_SESSIONS, operator), ("dc",)),
             route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
-                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *LIST_PARAMETERS), needs_one_of=("list",), responses=(EVENT_STREAM,)),
+                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *LIST_PARAMETERS), needs_one_of=("list",),
+                  responses=(EVENT_STREAM,)),
         ]  # fmt: skip
 
     async def permissions(self, request: Request) -> HttpResponse:

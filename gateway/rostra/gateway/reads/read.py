@@ -76,5 +76,5 @@ class Read:
         if not limit_s or (contact.caught_up and contact.last_contact_ms <= limit_s * 1000):
             return self
         options = replace(self.options, consistency=Consistency.DEFAULT, max_stale_s=0.0)
-        return Read(self.lookup, self.results, options, topics=self.topics, filter_text=self.filter_text, match=self.match, pretty=self.pretty,
-                    near=self.near, gzip=self.gzip, token_need=self.token_need, restricted=self.restricted)  # fmt: skip
+        return Read(self.lookup, self.results, options, topics=self.topics, filter_text=self.filter_text, match=self.match,
+                    pretty=self.pretty, near=self.near, gzip=self.gzip, token_need=self.token_need, restricted=self.restricted)  # fmt: skip

@@ -185,8 +185,8 @@ class Reads:
         key_bytes = len(repr((lookup.key, filter_text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
         results = self.results.get((topics, lookup.key, filter_text), render, lookup.wake_index, lookup.earlier_index, key_bytes)
         need = token_need(permissions, topics, has_filter=bool(filter_text))
-        return Read(lookup, results, options, topics=topics, filter_text=filter_text, match=match, pretty=pretty, cacheable=cacheable, near=near,
-                    gzip=gzip, token_need=need, restricted=restricted)  # fmt: skip
+        return Read(lookup, results, options, topics=topics, filter_text=filter_text, match=match, pretty=pretty, cacheable=cacheable,
+                    near=near, gzip=gzip, token_need=need, restricted=restricted)  # fmt: skip
 
     async def serve(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
         """Returns the response. A blocking query waits until the response changes, unless ``may_block`` is false. An error becomes a

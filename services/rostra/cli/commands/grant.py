@@ -346,7 +346,8 @@ def _script(name: str, endpoint: Endpoint, secret: str, undo: str) -> str:
         lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(endpoint.server_name)}")
     if endpoint.ca_certificates:
         lines += [
-            f'export CONSUL_CACERT="$HOME/{CA_DIRECTORY}/authority-{hashlib.sha256(endpoint.ca_certificates.encode()).hexdigest()[:16]}.pem"',
+            f'export CONSUL_CACERT="$HOME/{CA_DIRECTORY}/'
+            f'authority-{hashlib.sha256(endpoint.ca_certificates.encode()).hexdigest()[:16]}.pem"',
             f'mkdir -p "$HOME/{CA_DIRECTORY}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
             f"{endpoint.ca_certificates}END",
         ]

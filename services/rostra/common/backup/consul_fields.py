@@ -303,7 +303,9 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
         "service": "Service", "failover": "Failover", "only_passing": "OnlyPassing", "ignore_check_ids": "IgnoreCheckIDs", "near": "Near",
         "tags": "Tags", "node_meta": "NodeMeta", "service_meta": "ServiceMeta", "connect": "Connect",
     },
-    QueryFailover: {"nearest_n": "NearestN", "datacenters": "Datacenters", "targets": ("Targets", _list_of(_nested_field("Datacenter"), ""))},
+    QueryFailover: {
+        "nearest_n": "NearestN", "datacenters": "Datacenters", "targets": ("Targets", _list_of(_nested_field("Datacenter"), "")),
+    },
     AutopilotConfiguration: {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",

@@ -197,8 +197,8 @@ class Follower:
             reason = "was restored from an older backup"
             remedy = f"to continue with the data in etcd, delete the key {cluster}; every catalog then restarts from there"
         problem = (
-            f"etcd no longer has entry {local_log.last_index} of term {local_log.last_term}: it {reason}. Nothing is written or read until an "
-            f"administrator intervenes: {remedy}. First save this server's newer copy with rostra snapshot save -stale FILE"
+            f"etcd no longer has entry {local_log.last_index} of term {local_log.last_term}: it {reason}. Nothing is written or read "
+            f"until an administrator intervenes: {remedy}. First save this server's newer copy with rostra snapshot save -stale FILE"
         )
         if problem != self._problem:
             self._problem = problem

@@ -228,8 +228,8 @@ class State:
         is too new."""
         if batch.level > self._supported_level:
             raise Unsupported(
-                f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level {self._supported_level}: "
-                "run the version that the other servers run"
+                f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level "
+                f"{self._supported_level}: run the version that the other servers run"
             )
         if first > self.log.last_index and not self.log.add_batch(first, batch, value):
             self._raise_behind()

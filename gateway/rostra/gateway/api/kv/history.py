@@ -43,7 +43,8 @@ class HistoryEndpoints(EndpointGroup):
         return [
             route("GET", f"{KEYS_PATH}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
                   (Requirement(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
-                  permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
+                  permissions_if=(lambda request: "recurse" in request.parameters,
+                                  (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
                   errors={**OLD_SERVERS, 409: "The history does not cover the requested index or time."}),
             route("DELETE", f"{KEYS_PATH}{{key}}", "Deletes all versions of a key except the latest.",
                   partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS_PATH), (Requirement(Resource.KEY, WRITE, On.PATH),), ("dc",)),

@@ -46,7 +46,8 @@ class KeyEndpoints(EndpointGroup):
         return [
             route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Requirement(Resource.KEY, READ, On.PATH),),
                   (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
-                  permissions_if=(lambda request: is_list(request.parameters), (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
+                  permissions_if=(lambda request: is_list(request.parameters),
+                                  (Requirement(Resource.KEY, READ, On.PATH_PREFIX, hides=True),)),
                   responses=(JSON_TYPE, TEXT_TYPE), read_view=partial(self._catalog.read, watched.keys)),
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
