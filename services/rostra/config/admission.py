@@ -217,7 +217,7 @@ def _cluster_file(
         return None
     if merged.values["init"]:
         diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start the same way, with -bootstrap-expect")
-    elif credentials is not None and _is_of_other_cluster(credentials, file.invite(for_servers=True), file.heritage.fingerprints):
+    elif credentials is not None and _is_of_other_cluster(credentials, file.invite(for_servers=True), file.cluster_secrets.fingerprints):
         diagnostics.problem(
             origin, f"{path} is of another cluster than {directory.data}: use this cluster's file, or an empty data directory"
         )

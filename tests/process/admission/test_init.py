@@ -116,7 +116,7 @@ def test_six_processes_start_from_the_file_and_a_joining_node_passes_over_other_
         stranger.kill()
         server.start(*line, roles=ROLES[::-1]).serves()
         client.serves()
-        sealed_to = read_cluster_file((secrets / "cluster.json").read_bytes()).heritage.seal_to
+        sealed_to = read_cluster_file((secrets / "cluster.json").read_bytes()).cluster_secrets.seal_to
         credentials, stored = server.data / "admission" / "node.json", server.data / "admission" / "secrets.json"
         eventually(lambda: json.loads(credentials.read_text())["epoch"], SOON_S, "the server has the secrets of the log")
         assert json.loads(stored.read_text())["SealTo"] == sealed_to

@@ -108,7 +108,11 @@ def test_init_from_restores_before_it_serves_or_saves_and_finishes_after_a_crash
         assert is_valid(client, old_token)
         scheduled = eventually(lambda: sorted((new.data / "backups").glob("*.snap")), SOON_S)
         meta, keys_now = content(scheduled[0])
-        assert (keys_now, meta.heritage.ancestors, meta.heritage.epoch) == (keys_saved, (saved.cluster,), saved.heritage.epoch + 1)
+        assert (keys_now, meta.cluster_secrets.ancestors, meta.cluster_secrets.epoch) == (
+            keys_saved,
+            (saved.cluster,),
+            saved.cluster_secrets.epoch + 1,
+        )
 
         # A start that has only failed to delete the copy does not restore again.
         assert new.api.put("/v1/kv/later", "value").is_success

@@ -170,7 +170,7 @@ def test_a_servers_directory_gives_everything_until_the_authority_is_changed(sit
             )
         except PermissionDenied:
             return False
-        return response.heritage is not None
+        return response.cluster_secrets is not None
 
     other_server = x509.load_pem_x509_certificate(forged.certificate).public_bytes(Encoding.DER)
     assert not fetches(forged.key, lambda report, to: signed(report, forged.key, to))

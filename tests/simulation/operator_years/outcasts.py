@@ -99,8 +99,8 @@ class Outcast:
         except RostraError:
             return False
         self.gossip_keys |= {*response.gossip_keys}
-        if response.heritage is not None:
-            self.gossip_keys |= {*response.heritage.gossip_keys}
-            self.authority_keys.add(response.heritage.authority_key)
+        if response.cluster_secrets is not None:
+            self.gossip_keys |= {*response.cluster_secrets.gossip_keys}
+            self.authority_keys.add(response.cluster_secrets.authority_key)
             self.read_log(server.state)
         return True

@@ -153,7 +153,7 @@ def read_backup(place, key_file):
     with open_backup(str(place), str(key_file)) as (name, parts):
         tokens = [record for data in parts for record in reader.feed(data) if isinstance(record, Token)]
     reader.finish()
-    return Path(name).name, reader.meta.heritage, tokens
+    return Path(name).name, reader.meta.cluster_secrets, tokens
 
 
 @lru_cache(maxsize=64)

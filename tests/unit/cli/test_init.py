@@ -34,7 +34,7 @@ def test_the_files_fit_together_are_private_and_need_no_agent(rostra: Rostra, ag
     assert read_invitation(files["invite"].decode()) == Invite(servers, authority, tokens.client_invitation, False, 0, "east", "example.")
     assert cluster.invite(for_servers=True) == Invite(servers, authority, tokens.server_invitation, True, 0, "east", "example.")
     assert files["admin.env"].decode() == f"export CONSUL_HTTP_TOKEN={tokens.management}\n"
-    assert f"public key: {cluster.heritage.seal_to}\n" in files["backup.key"].decode()
+    assert f"public key: {cluster.cluster_secrets.seal_to}\n" in files["backup.key"].decode()
     assert b"AGE-SECRET-KEY" not in files["cluster.json"]
     assert "away from the servers" in done.out
     assert "-retry-join" not in done.out
@@ -44,7 +44,7 @@ def test_the_files_fit_together_are_private_and_need_no_agent(rostra: Rostra, ag
 def test_without_a_seal_there_is_no_key_and_without_servers_the_next_steps_join(rostra: Rostra, tmp_path: Path) -> None:
     done = rostra("init", "-no-seal", str(tmp_path))
     assert "backup.key" not in contents(tmp_path)
-    assert read_cluster_file(contents(tmp_path)["cluster.json"]).heritage.seal_to == ""
+    assert read_cluster_file(contents(tmp_path)["cluster.json"]).cluster_secrets.seal_to == ""
     assert done.out.count("-retry-join") == 2
     assert "not sealed" in done.out
 

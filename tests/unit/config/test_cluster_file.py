@@ -111,11 +111,11 @@ def test_the_directory_of_another_cluster_or_of_a_client_is_refused(problems: Lo
 @pytest.mark.parametrize("changes", [1, MAX_FORMER + 1])
 @pytest.mark.parametrize("known", [(), (FINGERPRINT,)], ids=["folder of 0.3", "has reported"])
 def test_a_server_that_was_off_starts_with_a_newer_file(loaded: Load, tmp_path: Path, changes: int, known: tuple[bytes, ...]) -> None:
-    secrets = FILE.heritage
+    secrets = FILE.cluster_secrets
     for _ in range(changes):
         secrets = with_new_authority(secrets)
     admitted(tmp_path, is_first=False, fingerprint=FINGERPRINT, authorities=known)
-    settings = loaded(*flags(tmp_path, replace(FILE, heritage=secrets).text.encode())).settings
+    settings = loaded(*flags(tmp_path, replace(FILE, cluster_secrets=secrets).text.encode())).settings
     assert settings.admission.unknown_authority == secrets.fingerprints[0]
 
 

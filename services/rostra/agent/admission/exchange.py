@@ -1,7 +1,7 @@
 """The messages and the client of the admission port, where servers admit nodes and renew their credentials.
 
 Each connection carries one line of JSON in each direction, over TLS (docs/design/admission.md#the-admission-port). In field names,
-*authority* is a CA, *heritage* the cluster secrets, *epoch* their generation number, and *edge* a replica of DNS or the gateway. A *report*
+*authority* is a CA, *epoch* the generation number of the cluster secrets, and *edge* a replica of DNS or the gateway. A *report*
 (``Renew``) is an admitted node's request for its current credentials. A *link* is another cluster that may read this one.
 """
 
@@ -109,7 +109,7 @@ class AdmissionResponse(_RedactedMessage, frozen=True, omit_defaults=True):
     On failure, ``error`` is set, and ``is_final`` means that every other server would refuse too. An error with ``issuers`` is a redirect.
 
     A client receives ``certificate`` (with the CA's cross-certificates), one or two trusted CAs in ``authority``, and ``gossip_keys``. A
-    server receives the cluster secrets in ``heritage``. ``servers`` lists gossip addresses.
+    server receives ``cluster_secrets``. ``servers`` lists gossip addresses.
 
     The response to a report has an ``epoch`` only if the secrets are in the replicated log. ``authorities`` then lists the fingerprints of
     the current and former CAs.
@@ -120,7 +120,7 @@ class AdmissionResponse(_RedactedMessage, frozen=True, omit_defaults=True):
     authority: str = ""
     certificate: str = ""
     gossip_keys: tuple[bytes, ...] = ()
-    heritage: ClusterSecrets | None = None
+    cluster_secrets: ClusterSecrets | None = msgspec.field(default=None, name="heritage")
     servers: tuple[str, ...] = ()
     issuers: tuple[str, ...] = ()
     """The admission ports of the servers."""

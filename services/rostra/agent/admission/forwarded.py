@@ -1,6 +1,6 @@
 """Determines which forwarded or virtual addresses reach an admission port of this cluster, by probing them. It sends no secret.
 
-``cluster.heritage`` holds the cluster secrets, and its ``authority`` is the CA certificate against which the servers are verified.
+The ``authority`` of the cluster secrets is the CA certificate against which the servers are verified.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ async def forwarded_addresses(addresses: Sequence[str], cluster: ClusterFile, se
 
 async def _certificates(addresses: Sequence[str], cluster: ClusterFile) -> dict[str, bytes]:
     """Returns the verified certificate at each address that has one."""
-    context = client_context(authorities=cluster.heritage.authority)
-    name = CertificateNames.of(cluster.datacenter, cluster.heritage.domain).server
+    context = client_context(authorities=cluster.cluster_secrets.authority)
+    name = CertificateNames.of(cluster.datacenter, cluster.cluster_secrets.domain).server
     found: dict[str, bytes] = {}
 
     async def probe(address: str) -> None:

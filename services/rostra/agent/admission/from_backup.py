@@ -3,7 +3,7 @@
 The first start copies the decrypted backup into the data directory before it writes ``node.json``. The catalog then restores that copy
 (``rostra.catalog.backup.first_restore``). A later start thus needs neither the source nor its key, and restores the same file.
 
-In a backup's metadata, ``heritage`` holds the cluster secrets, and their ``authority`` is the CA certificate.
+A backup's metadata holds the cluster secrets, and their ``authority`` is the CA certificate.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def pending_backup(settings: Settings) -> tuple[Path, str] | None:
     if credentials is None or not copy.exists():
         return None
     meta = _read_meta(copy)
-    saved = meta.heritage
+    saved = meta.cluster_secrets
     if credentials.is_first and isinstance(saved, ClusterSecrets) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
         return copy, meta.cluster
     copy.unlink()
@@ -106,15 +106,15 @@ def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
 
 
 def _validated_secrets(meta: Meta, loaded: Loaded) -> ClusterSecrets:
-    if not isinstance(meta.heritage, ClusterSecrets):
+    if not isinstance(meta.cluster_secrets, ClusterSecrets):
         raise RostraError(
             "the backup has no authority. If its cluster encrypts its backups, use an encrypted one. Otherwise bootstrap a new cluster, "
             "and run rostra snapshot restore there"
         )
-    for path, saved in (("datacenter", meta.datacenter), ("domain", meta.heritage.domain)):
+    for path, saved in (("datacenter", meta.datacenter), ("domain", meta.cluster_secrets.domain)):
         if loaded.origins[path] not in ("default", "admission") and loaded.values[path] != saved:
             raise RostraError(f"the backup has the {path} {saved}: omit {path}")
-    return meta.heritage
+    return meta.cluster_secrets
 
 
 def _read_meta(path: Path) -> Meta:

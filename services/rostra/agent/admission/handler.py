@@ -1,7 +1,7 @@
 """Handles the requests at a server's admission port: admits nodes and links, and renews their credentials.
 
 The catalog decides whether to grant a request, and this module signs the certificate. It never signs a certificate with a server's name.
-Servers receive the cluster secrets (the field ``heritage``) instead, and sign their own.
+Servers receive the cluster secrets instead, and sign their own.
 
 A *report* (``Renew``) is an admitted node's request for its current credentials, and the *epoch* is the generation number of the secrets.
 An *authority* is a CA, an *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
@@ -115,7 +115,7 @@ class AdmissionHandler:
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
         log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})
         if terms.for_servers:
-            response = self._with_servers(AdmissionResponse(heritage=reports.secrets()))
+            response = self._with_servers(AdmissionResponse(cluster_secrets=reports.secrets()))
         else:
             response = self._for_client(
                 reports.secrets(), request, reports.certificate_address(request.node, "", host), is_edge=request.is_edge
@@ -146,7 +146,9 @@ class AdmissionHandler:
             # The caller is a process of this server. The log may be unreachable until it has the secrets from this process's files.
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
-                return replace(self._with_servers(AdmissionResponse(heritage=stored)), epoch=stored.epoch, authorities=stored.fingerprints)
+                return replace(
+                    self._with_servers(AdmissionResponse(cluster_secrets=stored)), epoch=stored.epoch, authorities=stored.fingerprints
+                )
         membership, secrets = await reports.accept(
             request.node, request.token, report, is_signed=has_key, is_quiet=request.quiet, member_of=request.member_of
         )
@@ -161,7 +163,7 @@ class AdmissionHandler:
             if request.quiet:
                 return AdmissionResponse(is_recorded=is_recorded)
         if secrets is not None and membership.is_server:
-            response = self._with_servers(AdmissionResponse(heritage=secrets))
+            response = self._with_servers(AdmissionResponse(cluster_secrets=secrets))
         else:
             address = reports.certificate_address(request.node, request.advertised, host)
             response = self._for_client(secrets or reports.secrets(), request, address, is_edge=membership.is_edge)

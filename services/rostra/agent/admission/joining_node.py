@@ -2,7 +2,7 @@
 
 An invitation contains server addresses, the fingerprint of the cluster's CA ("authority") and a secret. The node first fetches a server's
 CA certificate and compares the fingerprint. Only then does it send the secret, over a connection verified with that CA. The response has
-the node's certificate and gossip keys or, for a server, the cluster secrets (``heritage``).
+the node's certificate and gossip keys or, for a server, the cluster secrets.
 """
 
 from __future__ import annotations
@@ -168,7 +168,7 @@ class JoiningNode:
             response = await self._environment.send(address, context, self._name, partial(signed, report, key))
         except PermissionDenied:
             return None
-        return response if response.heritage is not None else None
+        return response if response.cluster_secrets is not None else None
 
     async def _request_at(self, address: str, request: AdmitRequestFactory) -> AdmissionResponse:
         context = client_context(authorities=await self._fetch_authority(address))

@@ -3,7 +3,7 @@
 A server rebuilds a corrupt file from its other files. Any node can also fetch replacements from a server's admission port. Only the private
 key and ``node.json`` cannot be recovered. If a repair is interrupted, the next start repeats it.
 
-An *authority* is a CA. The response field ``heritage`` holds the cluster secrets, and the *epoch* is their generation number.
+An *authority* is a CA. The *epoch* is the generation number of the cluster secrets.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ class FileRepair:
         secrets = self._secrets_from_own_files(credentials, corrupt) if credentials.is_server else None
         if secrets is None:
             response = await self._fetch(credentials, corrupt)
-            secrets, gossip_keys = response.heritage, response.gossip_keys
+            secrets, gossip_keys = response.cluster_secrets, response.gossip_keys
             if secrets is None:
                 self._keys.store_certificate(response.certificate, response.authority)
         if secrets is not None:
@@ -185,7 +185,9 @@ class FileRepair:
         )
         response = await self._environment.send(address, client_context(authorities=trusted), name, partial(signed, report, key))
         if not (
-            response.heritage if credentials.is_server else response.certificate and (response.gossip_keys or not self._corrupt_keyrings())
+            response.cluster_secrets
+            if credentials.is_server
+            else response.certificate and (response.gossip_keys or not self._corrupt_keyrings())
         ):
             raise Unavailable(f"{address}: its answer lacks the secrets")
         return response

@@ -1,7 +1,7 @@
 """Keeps the certificate and the cluster secrets of an admitted node current (docs/design/admission.md#members).
 
 The node sends a *report* to a server's admission port, and stores what the response contains: a client's certificate and gossip keys or,
-for a server, all cluster secrets (the field ``heritage``). The *epoch* is the generation number of the secrets. A report also confirms the
+for a server, all cluster secrets. The *epoch* is the generation number of the secrets. A report also confirms the
 epoch that the node holds, which lets a rotation proceed; a *quiet* report only fetches.
 
 An *authority* is a CA, and *issuers* are admission ports. A process is *apart* if it has its own data directory, separate from that of its
@@ -260,7 +260,7 @@ class Reporter:
         try:
             secrets = await self._while_maintaining_files(read(self._open_log))
             if secrets is not None and secrets.epoch > self._epoch:
-                await self._store(AdmissionResponse(heritage=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
+                await self._store(AdmissionResponse(cluster_secrets=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
         except (RostraError, OSError) as error:
             log.warning("the secrets cannot be taken from the log", extra={"reason": error})
 
@@ -375,15 +375,15 @@ class Reporter:
         if not self._identity.server:
             replaces_certificate = is_due or (response.epoch > 0 and not is_equivalent_chain(before.chain, response.certificate.encode()))
             await on_disk(self._keys.store_renewal, response.certificate if replaces_certificate else "", response.authority)
-        elif response.heritage is not None:
-            await on_disk(self._keys.store_cluster_secrets, response.heritage, self._names, self._address)
+        elif response.cluster_secrets is not None:
+            await on_disk(self._keys.store_cluster_secrets, response.cluster_secrets, self._names, self._address)
         elif response.epoch:
             raise Unavailable("the log does not say yet that this node is a server")
         await self._load()
         if not response.epoch:
             return
         if "gossip" in self._settings.roles.run:
-            keys = response.heritage.gossip_keys if response.heritage is not None else response.gossip_keys
+            keys = response.cluster_secrets.gossip_keys if response.cluster_secrets is not None else response.gossip_keys
             stored = await on_disk(self._keys.gossip_keys)
             self._must_join |= keys != stored
             await self._gossip.set_keys(keys)

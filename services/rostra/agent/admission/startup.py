@@ -1,7 +1,7 @@
 """Obtains a node's certificate, gossip key and token before its roles start (docs/design/admission.md).
 
 At its first start, a node either bootstraps a cluster (``-init``, ``-init-from``) or joins one with an invitation (``-invite``). At later
-starts, its files are only checked and repaired. The *cluster secrets* (the field ``heritage`` in files and messages) are the CA
+starts, its files are only checked and repaired. The *cluster secrets* are the CA
 ("authority") with its key, and the gossip keys. Their generation number is the *epoch*.
 
 ``node.json`` is written last, and nothing uses the other files before it exists. After a crash, the next start thus repeats everything.
@@ -217,7 +217,7 @@ def _initial_secrets(file: ClusterFile) -> ClusterSecrets:
     An empty log does not continue an earlier one. If it kept the ancestors of an exported file, restoring one of their backups would not
     restore the members.
     """
-    return replace(file.heritage, ancestors=())
+    return replace(file.cluster_secrets, ancestors=())
 
 
 def _start_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: ClusterSecrets, cluster_id: str = "") -> None:
@@ -226,9 +226,9 @@ def _start_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secr
     credentials = NodeCredentials(
         node=settings.identity.node_name,
         datacenter=file.datacenter,
-        domain=file.heritage.domain,
+        domain=file.cluster_secrets.domain,
         is_server=True,
-        fingerprint=file.heritage.fingerprints[0],
+        fingerprint=file.cluster_secrets.fingerprints[0],
         token=_persisted_token_secret(settings, keys.directory.token),
         epoch=secrets.epoch,
         authorities=secrets.fingerprints,
@@ -337,8 +337,8 @@ def _admission_request(settings: Settings, keys: NodeKeys, invite: Invite) -> Ad
 
 def _store_admission(settings: Settings, keys: NodeKeys, invite: Invite, response: AdmissionResponse) -> None:
     directory = keys.directory
-    if response.heritage is not None:
-        _store_secrets(keys, response.heritage, invite.datacenter)
+    if response.cluster_secrets is not None:
+        _store_secrets(keys, response.cluster_secrets, invite.datacenter)
     else:
         keys.store_certificate(response.certificate, response.authority)
         if not settings.roles.is_replica:
@@ -347,7 +347,7 @@ def _store_admission(settings: Settings, keys: NodeKeys, invite: Invite, respons
         node=settings.identity.node_name,
         datacenter=invite.datacenter,
         domain=invite.domain,
-        is_server=response.heritage is not None,
+        is_server=response.cluster_secrets is not None,
         fingerprint=invite.fingerprint,
         token=_persisted_token_secret(settings, directory.token),
         servers=response.servers,

@@ -79,7 +79,7 @@ class Backup:
             term=state.applied_term,
             time=moment.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
             software=f"rostra {VERSION}",
-            heritage=cluster_secrets or UNSET,
+            cluster_secrets=cluster_secrets or UNSET,
             ancestors=(*state.ancestors, *(secrets.ancestors if secrets else ())) or UNSET,
             saved_at=saved_at or UNSET,
         )

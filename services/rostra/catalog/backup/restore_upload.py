@@ -274,15 +274,15 @@ def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrig
     If this cluster cannot take over the file's members, it gains no ancestors. Otherwise its backups would supersede the only backups from
     which those members can be restored.
     """
-    if origin is BackupOrigin.LOST and isinstance(meta.heritage, ClusterSecrets):
-        known = (*known, *meta.heritage.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4
+    if origin is BackupOrigin.LOST and isinstance(meta.cluster_secrets, ClusterSecrets):
+        known = (*known, *meta.cluster_secrets.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4
     elif origin is BackupOrigin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
         return ()
     return tuple(each for each in meta.lineage[-MAX_ANCESTORS:] if each not in known and len(each) <= MAX_CLUSTER_ID)
 
 
 def _terms(admission: AdmissionContext, meta: Meta) -> RestoreTerms:
-    terms, saved = replace(admission.terms, cluster=meta.cluster), meta.heritage
+    terms, saved = replace(admission.terms, cluster=meta.cluster), meta.cluster_secrets
     return replace(terms, ancestors=saved.ancestors, authority=saved.authority) if isinstance(saved, ClusterSecrets) else terms
 
 
@@ -332,7 +332,7 @@ async def _report(
     if trust is not None:
         findings += trust.findings
         warnings, tokens = trust.warnings, trust.tokens
-    elif isinstance(reader.meta.heritage, ClusterSecrets):
+    elif isinstance(reader.meta.cluster_secrets, ClusterSecrets):
         warnings.append(f"The file is of a cluster with another authority. {INIT_FROM_ADVICE}")
     if reader.is_from_consul and not part.keeps_indexes:
         warnings.append(

@@ -67,7 +67,7 @@ def run(arguments: Sequence[str]) -> None:
         "cluster.json": cluster.text,
         "invite": f"{cluster.invite(for_servers=False).text}\n",
         "admin.env": f"export CONSUL_HTTP_TOKEN={tokens.management}\n",
-        "authority.pem": cluster.heritage.authority,
+        "authority.pem": cluster.cluster_secrets.authority,
         **({"backup.key": identity} if identity else {}),
     }
     _write_all(directory, files)
@@ -129,7 +129,7 @@ def _next_steps(directory: str, cluster: ClusterFile) -> str:
     copy = "the server only, and start it" if count == 1 else f"the {count} servers only, and start them in any order"
     backups = (
         "Store backup.key securely, away from the servers: backups cannot be restored without it."
-        if cluster.heritage.seal_to
+        if cluster.cluster_secrets.seal_to
         else "Backups are not sealed: anyone who can read a backup can impersonate a server."
     )
     return f"""\

@@ -94,7 +94,7 @@ class SecretsDirectory:
         pending = self._token_to_delete(cluster.tokens.management)
         self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
         invite = f"{cluster.invite(for_servers=False).text}\n"
-        for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.heritage.authority)):
+        for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.cluster_secrets.authority)):
             write_atomically((self.path / name).resolve(), text.encode())
         print_line(f"Wrote cluster.json, invite, authority.pem and admin.env to {self.path}")
 
@@ -186,6 +186,6 @@ def _fingerprint_in(file: Path) -> str:
         data = file.read_bytes()
         if file.name == "invite":
             return read_invitation(decode(data)).fingerprint.hex()
-        return fingerprint_of(read_cluster_file(data).heritage.authority if file.name == "cluster.json" else decode(data)).hex()
+        return fingerprint_of(read_cluster_file(data).cluster_secrets.authority if file.name == "cluster.json" else decode(data)).hex()
     except (BadRequest, ValueError, IndexError):
         return ""

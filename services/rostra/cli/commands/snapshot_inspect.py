@@ -1,6 +1,6 @@
 """``rostra snapshot inspect``: verifies a backup, and shows its contents and what a restore would skip. Needs no agent.
 
-In the metadata of a backup, "sealed" means encrypted, and ``heritage`` is the cluster secrets: the CA's key and the gossip keys.
+In the metadata of a backup, "sealed" means encrypted, and the cluster secrets are the CA's key and the gossip keys.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ def _description(reader: SnapshotReader, source: Source) -> dict[str, int | str]
         "Time": meta.time,
         "Software": meta.software or "Consul",
         **({"Sealed": "yes"} if source.is_sealed else {}),
-        **({"Secrets": "the authority's key and the gossip keys"} if meta.heritage else {}),
+        **({"Secrets": "the authority's key and the gossip keys"} if meta.cluster_secrets else {}),
     }
 
 

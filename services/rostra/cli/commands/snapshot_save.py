@@ -75,7 +75,7 @@ def run(arguments: Sequence[str]) -> None:
     if is_sealed:
         report("It is sealed")
     elif options.plain:
-        report(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
+        report(f"It is not sealed, and {'has' if meta.cluster_secrets else 'does not have'} the authority's key and the gossip keys")
         report("It contains every token's secret, and the private key of every outbound link")
 
 

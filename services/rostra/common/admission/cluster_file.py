@@ -29,18 +29,26 @@ class FirstTokens(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=Tr
 
 
 class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
-    """The content of ``cluster.json``. ``servers`` lists the addresses of the servers' admission ports, and may be empty. ``heritage``
-    holds the cluster secrets: the CA with its key, and the gossip keys."""
+    """The content of ``cluster.json``. ``servers`` lists the addresses of the servers' admission ports, and may be empty. The cluster
+    secrets are the CA with its key, and the gossip keys."""
 
     datacenter: str
     servers: tuple[str, ...]
-    heritage: ClusterSecrets
+    cluster_secrets: ClusterSecrets = msgspec.field(name="Heritage")
     tokens: FirstTokens
 
     def invite(self, *, for_servers: bool) -> Invite:
         """Returns the invitation for servers or for clients. It never expires."""
         secret = self.tokens.server_invitation if for_servers else self.tokens.client_invitation
-        return Invite(self.servers, fingerprint_of(self.heritage.authority), secret, for_servers, 0, self.datacenter, self.heritage.domain)
+        return Invite(
+            self.servers,
+            fingerprint_of(self.cluster_secrets.authority),
+            secret,
+            for_servers,
+            0,
+            self.datacenter,
+            self.cluster_secrets.domain,
+        )
 
     @property
     def text(self) -> str:

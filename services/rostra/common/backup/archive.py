@@ -72,8 +72,8 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     time of the save, in seconds since 1970; it is unset if the state may have been stale. A file that Consul wrote has no ``cluster``,
     ``datacenter``, ``time`` or ``software``.
 
-    ``heritage`` holds the cluster secrets (CA and gossip keys), which only a cluster that was started with ``-init`` has. ``ancestors`` are
-    the clusters from which this one descends through restores; before version 0.5, only ``heritage`` lists them.
+    Only a cluster that was started with ``-init`` has ``cluster_secrets``, which are the CA and the gossip keys. ``ancestors`` are
+    the clusters from which this one descends through restores; before version 0.5, only ``cluster_secrets`` lists them.
     """
 
     format: str = FORMAT
@@ -85,7 +85,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     term: int
     time: str
     software: str
-    heritage: ClusterSecrets | msgspec.UnsetType = msgspec.UNSET
+    cluster_secrets: ClusterSecrets | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="Heritage")
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
 
@@ -105,7 +105,7 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     @property
     def lineage(self) -> tuple[str, ...]:
         """The IDs of the clusters from which this one descends through restores, followed by its own."""
-        in_secrets = self.heritage.ancestors if isinstance(self.heritage, ClusterSecrets) else ()
+        in_secrets = self.cluster_secrets.ancestors if isinstance(self.cluster_secrets, ClusterSecrets) else ()
         named = () if self.ancestors is msgspec.UNSET else self.ancestors
         return (*dict.fromkeys((*in_secrets, *named)), self.cluster or CONSUL)
 
@@ -122,12 +122,12 @@ class _ConsulMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     datacenter: str = ""
     time: str = ""
     software: str = ""
-    heritage: ClusterSecrets | msgspec.UnsetType = msgspec.UNSET
+    cluster_secrets: ClusterSecrets | msgspec.UnsetType = msgspec.field(default=msgspec.UNSET, name="Heritage")
     ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     saved_at: int | msgspec.UnsetType = msgspec.UNSET
 
 
-_SHARED_FIELDS: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "heritage", "ancestors", "saved_at")
+_SHARED_FIELDS: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "cluster_secrets", "ancestors", "saved_at")
 
 
 class RecordStats(msgspec.Struct, rename="pascal", frozen=True):

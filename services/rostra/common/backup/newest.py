@@ -54,7 +54,7 @@ class Choice(NamedTuple):
 
 def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_secrets: bool = False) -> Choice:
     """Returns the newest of the files, of which at least one must be a possible backup. With ``needs_secrets``, a backup that has the
-    cluster secrets (``heritage``, with the CA) is preferred. Raises ``ValueError`` if only the operator can decide."""
+    cluster secrets (with the CA) is preferred. Raises ``ValueError`` if only the operator can decide."""
     clusters = _by_cluster([each for each in files if not each.is_other])
     unattributed = clusters.pop("", [])
     not_superseded = [
@@ -79,7 +79,11 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
                     f"a log or a clock was set back, so the later backup has the lower index. Specify one:{_table([chosen, rival])}"
                 )
             notes.append(f"{rival.source} is passed over: its time is in the future, and its index is lower")
-    if needs_secrets and not chosen.meta.heritage and (usable := [each for each in cluster_files if each.meta and each.meta.heritage]):
+    if (
+        needs_secrets
+        and not chosen.meta.cluster_secrets
+        and (usable := [each for each in cluster_files if each.meta and each.meta.cluster_secrets])
+    ):
         notes.insert(
             0, f"{chosen.source} is newer, but is passed over: it lacks the key of the CA, so a cluster cannot be restored from it"
         )
@@ -115,7 +119,7 @@ def _by_cluster(files: Sequence[Candidate]) -> dict[str, list[Candidate]]:
 
 def _newest(files: Sequence[Candidate]) -> Candidate:
     """Returns the newest file of one cluster. The log index decides, because it does not depend on a clock."""
-    return max(files, key=lambda each: (_index(each), bool(each.meta and each.meta.heritage), each.time_s, each.source))
+    return max(files, key=lambda each: (_index(each), bool(each.meta and each.meta.cluster_secrets), each.time_s, each.source))
 
 
 def _index(file: Candidate) -> int:

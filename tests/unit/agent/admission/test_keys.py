@@ -88,7 +88,7 @@ def test_the_secrets_fit_into_one_line_after_any_number_of_changes() -> None:
         after_changes(MAX_FORMER + 3), gossip_keys=(os.urandom(32),) * (MAX_KEYS + 2), seal_to="a" * 100, ancestors=("a" * 36,) * 20
     )
     known = tuple(map(fingerprint_of, (secrets.authority, *secrets.former_authorities)))
-    response = AdmissionResponse(heritage=secrets, servers=(f"[{'f' * 39}]:65535",) * 5, epoch=2**62, authorities=known)
+    response = AdmissionResponse(cluster_secrets=secrets, servers=(f"[{'f' * 39}]:65535",) * 5, epoch=2**62, authorities=known)
     assert len(msgspec.json.encode(response)) < MAX_LINE_BYTES
     assert known[0] == fingerprint(secrets.authority.encode())
 

@@ -51,10 +51,10 @@ async def site(tmp_path):
 
 def after_changes(count: int):
     """The file of ``FILE``'s cluster after so many changes of the CA."""
-    secrets = FILE.heritage
+    secrets = FILE.cluster_secrets
     for _ in range(count):
         secrets = with_new_authority(secrets)
-    return replace(FILE, heritage=replace(secrets, epoch=2 * count + 1, trusts_former=False, ancestors=("lost",)))
+    return replace(FILE, cluster_secrets=replace(secrets, epoch=2 * count + 1, trusts_former=False, ancestors=("lost",)))
 
 
 @pytest.mark.ci
@@ -62,7 +62,7 @@ async def test_gossip_gets_the_new_key_on_a_server_and_on_a_client(site):
     client = await site.client("web")
     await site.rotate(SecretKind.GOSSIP_KEY)
     await client.reporter.report()
-    assert client.gossip_keys == site.server.gossip_keys == site.secrets.gossip_keys != FILE.heritage.gossip_keys
+    assert client.gossip_keys == site.server.gossip_keys == site.secrets.gossip_keys != FILE.cluster_secrets.gossip_keys
     assert client.keys.directory.read_credentials().epoch == site.secrets.epoch
 
 
@@ -111,7 +111,7 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
     for flag in (other, own):
         with pytest.raises(Unavailable, match="a living node"):
             await admit(flag, make_key())
-    assert (await admit(own, node.keys.directory.key.read_bytes())).heritage
+    assert (await admit(own, node.keys.directory.key.read_bytes())).cluster_secrets
 
 
 @pytest.mark.parametrize("hangs", [False, True], ids=["no server answers", "a report hangs"])
@@ -155,7 +155,7 @@ async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, 
     await site.rotate(SecretKind.AUTHORITY)
     await node.start(await site.invitation(for_servers=is_server))
     await node.reporter.report()
-    assert node.keys.directory.authority.read_text() == site.secrets.authority != FILE.heritage.authority
+    assert node.keys.directory.authority.read_text() == site.secrets.authority != FILE.cluster_secrets.authority
     assert reporter.UNKNOWN_CA_WARNING not in caplog.text
 
 
@@ -180,17 +180,17 @@ async def test_the_warning_comes_also_if_the_cluster_of_the_directory_is_gone(tm
 async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
     file = after_changes(2)
     async with site_in(tmp_path, file) as site:
-        assert site.secrets == replace(file.heritage, epoch=file.heritage.epoch + 1, ancestors=())
+        assert site.secrets == replace(file.cluster_secrets, epoch=file.cluster_secrets.epoch + 1, ancestors=())
         for name, flag in (("web", await site.invitation()), ("second", await site.invitation(for_servers=True))):
             node = await site.node(name).start(flag)
             await node.reporter.report()
-            assert node.keys.directory.read_credentials().authorities == file.heritage.fingerprints
+            assert node.keys.directory.read_credentials().authorities == file.cluster_secrets.fingerprints
         await site.rotate(SecretKind.AUTHORITY)
         assert site.server.keys.cluster_secrets() == site.secrets
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("cluster_secrets", [FILE.heritage, new_cluster_secrets("consul.")], ids=["outdated", "of another cluster"])
+@pytest.mark.parametrize("cluster_secrets", [FILE.cluster_secrets, new_cluster_secrets("consul.")], ids=["outdated", "of another cluster"])
 async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, cluster_secrets):
     async with site_in(tmp_path, after_changes(MAX_FORMER + 1)) as site:
         late = site.node("late")

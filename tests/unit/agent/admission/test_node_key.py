@@ -130,7 +130,7 @@ async def test_a_process_without_gossip_fetches_the_secrets_and_confirms_nothing
     node = await site.node("s3").start(KEY, await site.invitation(for_servers=True), *APART)
     await site.rotate(SecretKind.GOSSIP_KEY)
     await node.reporter.report()
-    assert (node.keys.heritage(), node.reporter.epoch) == (site.secrets, site.secrets.epoch)
+    assert (node.keys.cluster_secrets(), node.reporter.epoch) == (site.secrets, site.secrets.epoch)
     assert (confirmed(site, node), node.gossip_keys) == (0, ())
 
 
@@ -165,7 +165,7 @@ async def test_only_the_key_of_the_server_itself_gets_its_files_without_a_record
     def report(shown, signing):
         return send(partial(signed, Renew("unknown", public_part(shown).decode(), "", epoch=0, quiet=True), signing))
 
-    assert (await report(own, own)).heritage == site.secrets
+    assert (await report(own, own)).cluster_secrets == site.secrets
     for shown in (own, other):
         with pytest.raises(PermissionDenied):
             await report(shown, other)

@@ -71,7 +71,7 @@ async def test_no_request_gets_a_name_of_a_server(server: Server) -> None:
     response = await server.renew(node="server.dc1.consul", names=("*.example.com",))
     names = x509.load_pem_x509_certificate(response.certificate.encode()).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert names.value.get_values_for_type(x509.DNSName) == ["client.dc1.consul", "localhost", "*.example.com"]
-    assert response.heritage is None
+    assert response.cluster_secrets is None
     assert not response.gossip_keys
 
 

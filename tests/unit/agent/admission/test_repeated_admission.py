@@ -83,7 +83,7 @@ async def test_a_node_whose_response_was_lost_finishes_with_its_used_invitation(
     invitation, node, is_lost = await invite(site, for_servers=True), site.node("second"), asyncio.Event()
 
     async def losing(*arguments):
-        if (response := await send_request(*arguments)).heritage:
+        if (response := await send_request(*arguments)).cluster_secrets:
             is_lost.set()
             await asyncio.Event().wait()
         return response
@@ -94,7 +94,7 @@ async def test_a_node_whose_response_was_lost_finishes_with_its_used_invitation(
     await stop(first_start)
     node.ask = send_request
     await node.start(f"-invite={invitation.text}")
-    assert node.keys.heritage().authority_key == site.secrets.authority_key
+    assert node.keys.cluster_secrets().authority_key == site.secrets.authority_key
 
 
 @pytest.mark.ci
@@ -105,7 +105,7 @@ async def test_an_older_node_can_repeat_its_unsigned_request_until_its_first_rep
     with_another_invitation = replace(request, invitation=(await invite(site, for_servers=for_servers)).secret)
     for each in (request, request, with_another_invitation):
         response = await send(site, each)
-        assert response.heritage if for_servers else response.gossip_keys
+        assert response.cluster_secrets if for_servers else response.gossip_keys
     await send(site, partial(signed, Renew("older", request.key, request.token, epoch=response.epoch), key))
     with pytest.raises(Unavailable, match=NOT_SIGNED):
         await send(site, with_another_invitation)
@@ -117,6 +117,6 @@ async def test_an_older_replica_can_repeat_its_request_which_gives_no_secret(sit
     request = Admit(secret, 0, "dns", public_part(make_key()).decode(), str(uuid.uuid4()), is_edge=True)
     for _ in range(2):
         response = await send(site, request)
-        assert (bool(response.certificate), response.gossip_keys, response.heritage) == (True, (), None)
+        assert (bool(response.certificate), response.gossip_keys, response.cluster_secrets) == (True, (), None)
     with pytest.raises(Unavailable, match=NOT_SIGNED):
         await send(site, replace(request, invitation=(await invite(site)).secret, is_edge=False))

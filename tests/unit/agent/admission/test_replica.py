@@ -42,7 +42,7 @@ async def test_neither_the_admission_nor_a_report_gives_a_gossip_key(tmp_path):
         )
         for _ in range(2):
             await asking(f"127.0.0.1:{site.port}", client_context(is_verified=False), NAMES.server, report)
-    assert [(each.gossip_keys, each.heritage) for each in responses if each.certificate] == [((), None)] * 3
+    assert [(each.gossip_keys, each.cluster_secrets) for each in responses if each.certificate] == [((), None)] * 3
 
 
 async def test_the_hosts_of_servers_come_before_those_of_the_invitation(tmp_path):

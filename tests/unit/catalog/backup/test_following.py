@@ -39,10 +39,10 @@ class SecureServer(Server):
         path = max(self.directory.iterdir(), key=lambda each: each.name.rpartition("-")[2])
         parts, reader = [path.read_bytes()], SnapshotReader()
         records = list(reader.read(unseal(parts, private_keys(KEY)) if path.suffix == ".age" else parts))
-        return reader.meta.heritage, {each.accessor_id for each in records if isinstance(each, Token)}
+        return reader.meta.cluster_secrets, {each.accessor_id for each in records if isinstance(each, Token)}
 
     def present(self):
-        return self.parts.heritage(), {each.accessor_id for each in self.parts.driver.state.store.access.tokens.values()}
+        return self.parts.cluster_secrets(), {each.accessor_id for each in self.parts.driver.state.store.access.tokens.values()}
 
 
 @pytest.fixture

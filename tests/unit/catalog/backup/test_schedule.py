@@ -99,20 +99,20 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, se
 async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_one(server):
     server.restart(keep=1)
     await server.after(0)
-    server.parts = replace(server.parts, heritage=lambda: replace(CLUSTER_SECRETS, seal_to=RECIPIENT))
+    server.parts = replace(server.parts, cluster_secrets=lambda: replace(CLUSTER_SECRETS, seal_to=RECIPIENT))
     server.restart(keep=1)
     (name,) = await server.after(HOUR)
     reader = SnapshotReader()
     list(reader.read(unseal([(server.directory / name).read_bytes()], private_keys(KEY))))
     assert name.endswith("Z.snap.age")
-    assert reader.meta.heritage == server.parts.heritage()
+    assert reader.meta.cluster_secrets == server.parts.cluster_secrets()
 
 
 @pytest.mark.parametrize(
     ("own", "of_cluster", "used"), [("", "", ""), ("", "a", "a"), ("b", "", "b"), ("b", "a", "b"), ("off", "a", ""), ("off", "", "")]
 )
 async def test_a_server_that_seals_gives_its_secrets_to_no_plain_file(server, own, of_cluster, used):
-    parts = replace(server.parts, seal_to=own, heritage=lambda: replace(CLUSTER_SECRETS, seal_to=of_cluster))
+    parts = replace(server.parts, seal_to=own, cluster_secrets=lambda: replace(CLUSTER_SECRETS, seal_to=of_cluster))
     assert choose_sealing(parts, may_seal=True) == (used, replace(CLUSTER_SECRETS, seal_to=used))
     assert choose_sealing(parts, may_seal=False) == ("", None if used else CLUSTER_SECRETS)
 

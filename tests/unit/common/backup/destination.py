@@ -29,7 +29,7 @@ class Place:
         """Without a name, as the schedule does."""
         time_s = START_S + at_s
         meta = Meta(id="1", cluster=cluster, datacenter=datacenter, index=index, term=1, time=shown_time(time_s), software="rostra",
-                    heritage=cluster_secrets, ancestors=ancestors)  # fmt: skip
+                    cluster_secrets=cluster_secrets, ancestors=ancestors)  # fmt: skip
         parts = ArchiveWriter(meta).consul_file([], 0)
         file = self.path / (name or file_name(f"{datacenter}-{cluster[:8]}-{server}-", time_s, is_sealed=bool(to)))
         file.write_bytes(b"".join(seal(parts, to) if to else parts))
