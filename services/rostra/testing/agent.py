@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rostra.common.system import has_address, temporary_socket
 from rostra.testing.addresses import SHARED_HOST, Ports, reserved_ports
-from rostra.testing.requests import JsonResponse, send_request
+from rostra.testing.requests import Answer, send_request
 from rostra.testing.service import Service
 
 if TYPE_CHECKING:
@@ -116,7 +116,7 @@ class Agent:
     def is_running(self) -> bool:
         return self._process.poll() is None
 
-    def request(self, method: str, path: str, body: object = None) -> JsonResponse:
+    def request(self, method: str, path: str, body: object = None) -> Answer:
         """Sends a request to the HTTP API, with ``body`` as JSON. Returns the response, regardless of its status."""
         return send_request((self.host, self.ports.http), method, path, body, token=self.token)
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from http import HTTPStatus
 from typing import Final
 
-from rostra.testing.requests import JsonResponse
+from rostra.testing.requests import Answer
 
 VISIBLE_TIMEOUT_S: Final = 10.0
 _TTL: Final = "24h"
@@ -19,7 +19,7 @@ _TTL: Final = "24h"
 class Service:
     """A registered instance. ``fail``, ``warn`` and ``recover`` return when HTTP and DNS of the agent show the change."""
 
-    def __init__(self, request: Callable[..., JsonResponse], name: str, instance: str, more: Mapping[str, object]) -> None:
+    def __init__(self, request: Callable[..., Answer], name: str, instance: str, more: Mapping[str, object]) -> None:
         """Registers the instance. Tests use ``Agent.add_service``."""
         self.name = name
         self.id = instance
