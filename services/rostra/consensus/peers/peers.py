@@ -43,8 +43,8 @@ RECONNECT_S: Final = (0.01, 0.5)
 CALL_TIMEOUT_S: Final = 2.0
 
 MAX_LINKS: Final = 64
-"""Once there are this many links, new ones are opened only to members. Messages also arrive from former or future members, and with made-up
-IDs. This limits how many such senders get a response."""
+"""Once there are this many links, new ones are opened only to members, and up to as many again to servers that gossip shows. Messages also
+arrive from former or future members, and with made-up IDs. This limits how many such senders get a response."""
 
 T = TypeVar("T")
 
@@ -125,12 +125,20 @@ class Peers:
             return
         peer = message.to
         link = self._links.get(peer)
-        if link is None and len(self._links) >= MAX_LINKS and not self.book.is_member(peer):
+        if link is None and not self._may_link_to(peer):
             return
         if link is None:
             link = self._links[peer] = Link(self, peer)
             self._tasks.create_task(link.run(), name=f"consensus: messages to {peer.node_id}")
         link.put(message)
+
+    def _may_link_to(self, peer: PeerId) -> bool:
+        """Whether ``MAX_LINKS`` allows a new link. Links are never removed, so those to former servers must not keep a server that
+        lags from responding to a new leader, which only gossip shows."""
+        if len(self._links) < MAX_LINKS or self.book.is_member(peer):
+            return True
+        shown = set(self.by_gossip())
+        return peer.node_id in shown and sum(each.node_id in shown for each in self._links) < MAX_LINKS
 
     async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
         """Forwards commands to the leader. After ``UnknownOutcome`` they may be committed, after any other error they are not."""

@@ -153,3 +153,9 @@ async def test_made_up_servers_get_answers_up_to_a_number_and_members_always(mon
     assert len(started) == MAX_LINKS
     peers.send(VoteResponse("cluster", UNKNOWN, UNKNOWN, 1, granted=False))
     assert len(started) == MAX_LINKS + 1
+
+    peers.by_gossip = lambda: ["new leader"]  # a server that lags does not have it in the configuration yet
+    for number in range(MAX_LINKS + 10):
+        peer = PeerId("new leader", f"store {number}")
+        peers.send(VoteResponse("cluster", peer, peer, 1, granted=False))
+    assert len(started) == 2 * MAX_LINKS + 1
