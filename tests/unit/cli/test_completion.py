@@ -70,6 +70,9 @@ def test_a_flags_values_are_offered_in_every_spelling(script: Path, words: tuple
 def test_files_are_offered_where_files_are_meant(script: Path) -> None:
     assert completed(script, "rostra", "validate", "scr") == ["script"]
     assert completed(script, "rostra", "agent", "-config-file", "scr") == ["script"]
+    for command in ("init", "proto", "move back", "snapshot list"):
+        assert completed(script, "rostra", *command.split(), "scr") == ["script"]
+    assert completed(script, "rostra", "explain", "SERV") == []  # a placeholder is no value
     assert completed(script, "rostra", "members", "scr") == []
     assert completed(script, "rostra", "members", "-status", "scr") == []
 

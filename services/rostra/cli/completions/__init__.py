@@ -37,5 +37,5 @@ def prefixes(commands: Sequence[CommandText]) -> list[str]:
 
 
 def values_listed(command: CommandText) -> tuple[str, ...]:
-    """Returns the possible arguments if the usage line lists them, as in ``bash|zsh|fish``."""
-    return tuple(command.arguments.split("|")) if "|" in command.arguments else ()
+    """Returns the possible arguments if the usage line lists them, as in ``bash|zsh|fish``. Upper-case words are placeholders."""
+    return tuple(command.arguments.split("|")) if "|" in command.arguments and command.arguments.islower() else ()
