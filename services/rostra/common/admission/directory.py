@@ -55,7 +55,7 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
         return fingerprint in (self.fingerprint, *self.authorities)
 
     def __repr__(self) -> str:
-        return f"Papers({self.node!r})"
+        return f"NodeCredentials({self.node!r})"
 
 
 class AdmissionDirectory:

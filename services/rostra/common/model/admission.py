@@ -96,7 +96,7 @@ class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
         return tuple(map(fingerprint_of, (self.authority, *self.former_authorities)))
 
     def __repr__(self) -> str:
-        return "Heritage()"
+        return "ClusterSecrets()"
 
 
 class SecretDates(Struct, frozen=True):
