@@ -475,7 +475,7 @@ class AclMembership(_message.Message):
     seen_ns: _builtins.int
     """The replicated log's timestamp at its last report."""
     epoch: _builtins.int
-    """The epoch of the secrets that it has."""
+    """The epoch (generation number) of the cluster secrets that it has."""
     fetches_keys: _builtins.bool
     """Whether it fetches gossip keys automatically. Agents before version 0.4 do not."""
     is_edge: _builtins.bool
@@ -861,9 +861,9 @@ class AclGrants(_message.Message):
     visible_catalog: _builtins.str
     """Identifies the set of nodes, services and checks that the token can read. Tokens with equal values see the same set; empty: everything."""
     visible_sessions: _builtins.str
-    """The same for sessions."""
+    """Like visible_catalog, for sessions."""
     visible_keys: _builtins.str
-    """The same for keys."""
+    """Like visible_catalog, for keys."""
     @_builtins.property
     def token(self) -> Global___AclToken:
         """The token, without its secret."""
@@ -1215,7 +1215,7 @@ class SetNodePoliciesResponse(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> Global___AdmittedNode:
-        """As in a list."""
+        """The node, as ListAdmittedNodes returns it."""
 
     def __init__(
         self,
@@ -1962,7 +1962,7 @@ Global___FinishOidcLoginResponse: _TypeAlias = FinishOidcLoginResponse  # noqa: 
 
 @_typing.final
 class LogoutAclRequest(_message.Message):
-    """LogoutAclRequest removes the token that the call acts for."""
+    """LogoutAclRequest removes the token of the caller."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2092,7 +2092,7 @@ class ExplainAclRequest(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     QUESTIONS_FIELD_NUMBER: _builtins.int
     token: _builtins.str
-    """Secret or accessor ID of the token. Empty: the token that the call acts for."""
+    """Secret or accessor ID of the token. Empty: the caller's token."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""

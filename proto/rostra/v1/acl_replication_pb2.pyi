@@ -32,8 +32,8 @@ class WatchAclRecordsRequest(_message.Message):
     tokens: _builtins.bool
     """Whether to include tokens."""
     level: _builtins.int
-    """The level of commands (see common.proto) that the caller understands. Below 3, tokens come without names, and a "/" in the name of a
-    policy becomes "_".
+    """The command level (see common.proto) that the caller supports. Below 3, tokens are sent without names, and a "/" in a policy name
+    becomes "_".
     """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
@@ -56,7 +56,9 @@ Global___WatchAclRecordsRequest: _TypeAlias = WatchAclRecordsRequest  # noqa: Y0
 
 @_typing.final
 class WatchAclRecordsResponse(_message.Message):
-    """WatchAclRecordsResponse is a part of what changed since the last message with "complete". The first such part has all records."""
+    """WatchAclRecordsResponse contains some of the changes since the last message with "complete". The messages up to the first "complete"
+    contain all records.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -65,8 +67,8 @@ class WatchAclRecordsResponse(_message.Message):
     COMPLETE_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
-    """With this message, the receiver has all records as they are at "index". Sent at least every 10 seconds. Since 0.5, the leader
-    confirms the state of the sender before each one; if it does not, the stream ends with UNAVAILABLE.
+    """Whether the receiver now has all records as of "index". Set at least every 10 seconds. Since 0.5, the leader first confirms that the
+    sender's state is current; if it does not, the stream fails with UNAVAILABLE.
     """
     index: _builtins.int
     """Log index of the last change of any ACL record."""
@@ -171,7 +173,7 @@ class GetAclReplicationResponse(_message.Message):
     last_error_ns: _builtins.int
     """When copying last failed."""
     error: _builtins.str
-    """Why it failed. Empty since the last success."""
+    """The reason for that failure. Empty if replication has succeeded since."""
     success_age_ms: _builtins.int
     """Milliseconds since the last success, by a monotonic clock. 0: there was none, or the server is older than 0.5."""
     def __init__(

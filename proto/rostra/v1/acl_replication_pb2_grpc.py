@@ -57,8 +57,8 @@ class AclReplicationServiceServicer(object):
     """
 
     def WatchAclRecords(self, request, context):
-        """WatchAclRecords sends all policies and roles, and optionally all tokens that are not local, as they are stored. Then it sends what
-        changes. It needs acl:read, and with tokens acl:write, because they include their secrets.
+        """WatchAclRecords sends all policies and roles, and optionally all non-local tokens, as they are stored. Then it sends each change. It
+        needs acl:read, or acl:write if tokens are requested, because they include their secrets.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

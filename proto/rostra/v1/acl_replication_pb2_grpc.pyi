@@ -34,8 +34,8 @@ class AclReplicationServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> AclReplicationServiceAsyncStub: ...
     WatchAclRecords: _grpc.UnaryStreamMultiCallable[_acl_replication_pb2.WatchAclRecordsRequest, _acl_replication_pb2.WatchAclRecordsResponse]
-    """WatchAclRecords sends all policies and roles, and optionally all tokens that are not local, as they are stored. Then it sends what
-    changes. It needs acl:read, and with tokens acl:write, because they include their secrets.
+    """WatchAclRecords sends all policies and roles, and optionally all non-local tokens, as they are stored. Then it sends each change. It
+    needs acl:read, or acl:write if tokens are requested, because they include their secrets.
     """
     GetAclReplication: _grpc.UnaryUnaryMultiCallable[_acl_replication_pb2.GetAclReplicationRequest, _acl_replication_pb2.GetAclReplicationResponse]
     """GetAclReplication returns this datacenter's ACL replication status. The leader serves it."""
@@ -46,8 +46,8 @@ class AclReplicationServiceAsyncStub(AclReplicationServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     WatchAclRecords: _aio.UnaryStreamMultiCallable[_acl_replication_pb2.WatchAclRecordsRequest, _acl_replication_pb2.WatchAclRecordsResponse]  # type: ignore[assignment]
-    """WatchAclRecords sends all policies and roles, and optionally all tokens that are not local, as they are stored. Then it sends what
-    changes. It needs acl:read, and with tokens acl:write, because they include their secrets.
+    """WatchAclRecords sends all policies and roles, and optionally all non-local tokens, as they are stored. Then it sends each change. It
+    needs acl:read, or acl:write if tokens are requested, because they include their secrets.
     """
     GetAclReplication: _aio.UnaryUnaryMultiCallable[_acl_replication_pb2.GetAclReplicationRequest, _acl_replication_pb2.GetAclReplicationResponse]  # type: ignore[assignment]
     """GetAclReplication returns this datacenter's ACL replication status. The leader serves it."""
@@ -61,8 +61,8 @@ class AclReplicationServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _acl_replication_pb2.WatchAclRecordsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_acl_replication_pb2.WatchAclRecordsResponse], _abc.AsyncIterator[_acl_replication_pb2.WatchAclRecordsResponse]]:
-        """WatchAclRecords sends all policies and roles, and optionally all tokens that are not local, as they are stored. Then it sends what
-        changes. It needs acl:read, and with tokens acl:write, because they include their secrets.
+        """WatchAclRecords sends all policies and roles, and optionally all non-local tokens, as they are stored. Then it sends each change. It
+        needs acl:read, or acl:write if tokens are requested, because they include their secrets.
         """
 
     @_abc_1.abstractmethod

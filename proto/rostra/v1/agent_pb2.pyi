@@ -603,7 +603,7 @@ class ListLocalChecksRequest(_message.Message):
     """Omit check output. Filters can still match it. Ignored before version 0.5."""
     @_builtins.property
     def concerning(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Only the checks of services of these IDs, and of the node itself; empty: all."""
+        """Only the checks of the services with these IDs, and the node's own checks; empty: all."""
 
     def __init__(
         self,

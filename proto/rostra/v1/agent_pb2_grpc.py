@@ -210,8 +210,8 @@ class AgentServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def UpdateTtl(self, request, context):
-        """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss their
-        deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
+        """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss
+        their deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -58,8 +58,8 @@ class AgentServiceStub:
     ListRefusedEntries: _grpc.UnaryUnaryMultiCallable[_agent_pb2.ListRefusedEntriesRequest, _agent_pb2.ListRefusedEntriesResponse]
     """ListRefusedEntries returns this node's registrations that the catalog has rejected."""
     UpdateTtl: _grpc.UnaryUnaryMultiCallable[_agent_pb2.UpdateTtlRequest, _agent_pb2.UpdateTtlResponse]
-    """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss their
-    deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
+    """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss
+    their deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
     """
     SetMaintenance: _grpc.UnaryUnaryMultiCallable[_agent_pb2.SetMaintenanceRequest, _agent_pb2.SetMaintenanceResponse]
     """SetMaintenance enables or disables maintenance mode for the node or one of its services."""
@@ -108,8 +108,8 @@ class AgentServiceAsyncStub(AgentServiceStub):
     ListRefusedEntries: _aio.UnaryUnaryMultiCallable[_agent_pb2.ListRefusedEntriesRequest, _agent_pb2.ListRefusedEntriesResponse]  # type: ignore[assignment]
     """ListRefusedEntries returns this node's registrations that the catalog has rejected."""
     UpdateTtl: _aio.UnaryUnaryMultiCallable[_agent_pb2.UpdateTtlRequest, _agent_pb2.UpdateTtlResponse]  # type: ignore[assignment]
-    """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss their
-    deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
+    """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss
+    their deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
     """
     SetMaintenance: _aio.UnaryUnaryMultiCallable[_agent_pb2.SetMaintenanceRequest, _agent_pb2.SetMaintenanceResponse]  # type: ignore[assignment]
     """SetMaintenance enables or disables maintenance mode for the node or one of its services."""
@@ -221,8 +221,8 @@ class AgentServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _agent_pb2.UpdateTtlRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_agent_pb2.UpdateTtlResponse, _abc.Awaitable[_agent_pb2.UpdateTtlResponse]]:
-        """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss their
-        deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
+        """UpdateTtl sets the state of a TTL check and resets its timer. At an agent or replica that is starved of CPU time, unary calls miss
+        their deadlines and the check expires. HTTP heartbeats and RegistrationService.RegisterProgram tolerate more load.
         """
 
     @_abc_1.abstractmethod

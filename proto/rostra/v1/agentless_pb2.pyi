@@ -33,9 +33,9 @@ class ReportReplicaRequest(_message.Message):
     KEEPS_PACE_FIELD_NUMBER: _builtins.int
     DELAY_MS_FIELD_NUMBER: _builtins.int
     keeps_pace: _builtins.bool
-    """The replica reports every second if the leader expects that. False in its last report."""
+    """Whether the replica will report every second if the leader expects it (see expects_pace). False in its last report."""
     delay_ms: _builtins.int
-    """How long the oldest heartbeat or change has waited at the replica, plus the wait of new HTTP connections."""
+    """Milliseconds that the oldest heartbeat or change has waited at the replica, plus the time that new HTTP connections wait."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Deadline, trace."""
@@ -103,12 +103,12 @@ class ReportReplicaResponse(_message.Message):
     TAKES_HEARTBEATS_FIELD_NUMBER: _builtins.int
     EXPECTS_PACE_FIELD_NUMBER: _builtins.int
     takes_heartbeats: _builtins.bool
-    """False if the leader, or the server that was called, runs a version before 0.10."""
+    """Whether the report's heartbeats were processed. False if the leader, or the server that was called, runs a version before 0.10."""
     expects_pace: _builtins.bool
     """The leader expects the next report within a second, and slows the timers of virtual nodes while it is overdue."""
     @_builtins.property
     def ttl_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """For each heartbeat, the TTL of its check. 0 or missing: it needs a write or an error, so repeat it with SendHeartbeat."""
+        """The TTL of each heartbeat's check. 0 or missing: the heartbeat causes a write or an error, so repeat it with SendHeartbeat."""
 
     def __init__(
         self,
@@ -167,7 +167,7 @@ class ChangeVirtualNodeRequest(_message.Message):
 
     @_builtins.property
     def create_session(self) -> _sessions_pb2.CreateSessionRequest:
-        """As in SessionService.CreateSession. UNIMPLEMENTED if the virtual node cannot take it: use a server's node."""
+        """As in SessionService.CreateSession. UNIMPLEMENTED if the virtual node cannot hold the session: use a server's node."""
 
     def __init__(
         self,
@@ -267,7 +267,7 @@ class SendHeartbeatRequest(_message.Message):
     sender_address: _builtins.str
     """For the shared node: the apparent IP address of the application, if known."""
     late_ms: _builtins.int
-    """The heartbeat's age, if its client no longer gets the response. It then only restarts the TTL."""
+    """The heartbeat's age in milliseconds, if its client no longer waits for the response. Such a heartbeat only restarts the TTL."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, request ID, deadline, trace."""

@@ -76,7 +76,7 @@ class AgentlessServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def SendHeartbeat(self, request, context):
-        """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it.
+        """SendHeartbeat updates a TTL check. It has priority over other calls, and no rate limit or write queue applies to it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -90,8 +90,8 @@ class AgentlessServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ReportReplica(self, request, context):
-        """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
-        own certificate or token.
+        """ReportReplica notifies the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with
+        its own certificate or token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,12 +38,12 @@ class AgentlessServiceStub:
     ChangeVirtualNode: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.ChangeVirtualNodeRequest, _agentless_pb2.ChangeVirtualNodeResponse]
     """ChangeVirtualNode changes a service or a check, or creates a session. It creates the node if necessary."""
     SendHeartbeat: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.SendHeartbeatRequest, _agentless_pb2.SendHeartbeatResponse]
-    """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it."""
+    """SendHeartbeat updates a TTL check. It has priority over other calls, and no rate limit or write queue applies to it."""
     GetVirtualNode: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]
     """GetVirtualNode reads the node's services or checks."""
     ReportReplica: _grpc.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]
-    """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
-    own certificate or token.
+    """ReportReplica notifies the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with
+    its own certificate or token.
     """
 
 @_typing.type_check_only
@@ -56,12 +56,12 @@ class AgentlessServiceAsyncStub(AgentlessServiceStub):
     ChangeVirtualNode: _aio.UnaryUnaryMultiCallable[_agentless_pb2.ChangeVirtualNodeRequest, _agentless_pb2.ChangeVirtualNodeResponse]  # type: ignore[assignment]
     """ChangeVirtualNode changes a service or a check, or creates a session. It creates the node if necessary."""
     SendHeartbeat: _aio.UnaryUnaryMultiCallable[_agentless_pb2.SendHeartbeatRequest, _agentless_pb2.SendHeartbeatResponse]  # type: ignore[assignment]
-    """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it."""
+    """SendHeartbeat updates a TTL check. It has priority over other calls, and no rate limit or write queue applies to it."""
     GetVirtualNode: _aio.UnaryUnaryMultiCallable[_agentless_pb2.GetVirtualNodeRequest, _agentless_pb2.GetVirtualNodeResponse]  # type: ignore[assignment]
     """GetVirtualNode reads the node's services or checks."""
     ReportReplica: _aio.UnaryUnaryMultiCallable[_agentless_pb2.ReportReplicaRequest, _agentless_pb2.ReportReplicaResponse]  # type: ignore[assignment]
-    """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
-    own certificate or token.
+    """ReportReplica notifies the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with
+    its own certificate or token.
     """
 
 class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -83,7 +83,7 @@ class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _agentless_pb2.SendHeartbeatRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_agentless_pb2.SendHeartbeatResponse, _abc.Awaitable[_agentless_pb2.SendHeartbeatResponse]]:
-        """SendHeartbeat updates a TTL check. It overtakes other calls, and no rate limit or write queue applies to it."""
+        """SendHeartbeat updates a TTL check. It has priority over other calls, and no rate limit or write queue applies to it."""
 
     @_abc_1.abstractmethod
     def GetVirtualNode(
@@ -99,8 +99,8 @@ class AgentlessServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _agentless_pb2.ReportReplicaRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_agentless_pb2.ReportReplicaResponse, _abc.Awaitable[_agentless_pb2.ReportReplicaResponse]]:
-        """ReportReplica tells the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with its
-        own certificate or token.
+        """ReportReplica notifies the leader that a replica is connected, and carries heartbeats. Each replica calls it at least every 5 s, with
+        its own certificate or token.
         """
 
 def add_AgentlessServiceServicer_to_server(servicer: AgentlessServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -67,8 +67,8 @@ class BatchServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def FetchRest(self, request, context):
-        """FetchRest returns the responses of a call that did not fit into its result, and ends with the status of that call. The stream that
-        carried the call must stay open meanwhile.
+        """FetchRest returns the responses that did not fit into a call's result, and finishes with the status of that call. The Carry stream of
+        the call must stay open meanwhile.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

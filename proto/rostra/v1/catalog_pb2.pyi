@@ -808,7 +808,9 @@ class Registration(_message.Message):
     skip_node_update: _builtins.bool
     """If the node exists, do not change it."""
     session: _builtins.str
-    """ID of a session of this node. If that session has ended, the registration is refused with NOT_FOUND. Empty: without this condition."""
+    """ID of a session of this node. If that session was invalidated, the registration is refused with NOT_FOUND. Empty: without this
+    condition.
+    """
     @_builtins.property
     def node(self) -> Global___Node:
         """Name and address are required."""
@@ -1516,7 +1518,7 @@ class MirrorKeyChangeRequest(_message.Message):
     KEY_DIGEST_FIELD_NUMBER: _builtins.int
     RELAY_FACTOR_FIELD_NUMBER: _builtins.int
     action: _gossip_pb2.KeyAction.ValueType
-    """What was done. Unspecified: nothing happens, which shows whether the server has this method."""
+    """The change that was applied to the LAN pool. Unspecified: nothing happens, which shows whether the server has this method."""
     key_digest: _builtins.bytes
     """SHA-256 of the key."""
     relay_factor: _builtins.int
@@ -2107,7 +2109,7 @@ Global___ListInventoryResponse: _TypeAlias = ListInventoryResponse  # noqa: Y015
 
 @_typing.final
 class ServiceInventory(_message.Message):
-    """ServiceInventory sums up the instances of one service name."""
+    """ServiceInventory summarizes the instances of one service name."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -38,20 +38,21 @@ class _TopicKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TopicKind.V
     TOPIC_KIND_SERVICES: _TopicKind.ValueType  # 2
     """All service names: entries are ServiceSummary, keyed by name."""
     TOPIC_KIND_SERVICE: _TopicKind.ValueType  # 3
-    """One service, named: entries are ServiceInstance, keyed by node name and service ID."""
+    """One service, selected by name: entries are ServiceInstance, keyed by node name and service ID."""
     TOPIC_KIND_NODE: _TopicKind.ValueType  # 4
-    """One node, named: entries are Node, Service and Check, keyed "node", "service" with ID, "check" with ID."""
+    """One node, selected by name: entries are Node, Service and Check, keyed "node", "service" with ID, "check" with ID."""
     TOPIC_KIND_CHECKS: _TopicKind.ValueType  # 5
     """Checks in a state, named "passing", "warning", "critical" or "any": entries are Check, keyed by node name and check ID."""
     TOPIC_KIND_KEY: _TopicKind.ValueType  # 6
-    """One key, named: entries are KeyValue. In names and entry keys, each byte of a key is one character (U+0000 to U+00FF)."""
+    """One key, selected by name: entries are KeyValue. In names and entry keys, each byte of a key is one character (U+0000 to U+00FF)."""
     TOPIC_KIND_KEYS: _TopicKind.ValueType  # 7
-    """All keys with a prefix, named: entries are KeyValue."""
+    """All keys with the prefix given as the name: entries are KeyValue."""
     TOPIC_KIND_SESSIONS: _TopicKind.ValueType  # 8
     """All sessions: entries are Session, keyed by ID."""
     TOPIC_KIND_ACCESS: _TopicKind.ValueType  # 9
-    """Without a name, it has no entries: its index shows that a record of access control changed. Named by the hexadecimal BLAKE2b-256 digest
-    of a secret, which must be that of the subscription's token, it has one entry, AclGrants. It is empty if the token is not valid.
+    """Without a name, the topic has no entries, and its index increases when an ACL record changes. The name can be the hexadecimal
+    BLAKE2b-256 digest of the secret of the subscription's token. The topic then has one entry, AclGrants, or none if the token is not
+    valid.
     """
     TOPIC_KIND_QUERIES: _TopicKind.ValueType  # 10
     """Whether a prepared query changed. It has no entries."""
@@ -62,11 +63,11 @@ class _TopicKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_TopicKind.V
     TOPIC_KIND_SESSION: _TopicKind.ValueType  # 12
     """One session, named by its ID: the entry is Session, keyed by ID. A snapshot has the index of TOPIC_KIND_SESSIONS."""
     TOPIC_KIND_NODE_SESSIONS: _TopicKind.ValueType  # 13
-    """The sessions of one node, named: otherwise like TOPIC_KIND_SESSION."""
+    """The sessions of one node, selected by name. Otherwise like TOPIC_KIND_SESSION."""
     TOPIC_KIND_ADDRESS: _TopicKind.ValueType  # 14
     """The instances that have an IP address as their own address, named by its canonical spelling (RFC 5952): entries are Service with only
     ID and name, keyed by node name and service ID in lower case. A snapshot has the index of the last change of any node or instance.
-    Subscribe.once and Keep apply as for a service. Only for a server that has said `finds_addresses`. Since 0.7.
+    Subscribe.once and Keep apply as for a service. Only for a server that has set `finds_addresses`. Since 0.7.
     """
 
 class TopicKind(_TopicKind, metaclass=_TopicKindEnumTypeWrapper):
@@ -79,20 +80,21 @@ TOPIC_KIND_NODES: TopicKind.ValueType  # 1
 TOPIC_KIND_SERVICES: TopicKind.ValueType  # 2
 """All service names: entries are ServiceSummary, keyed by name."""
 TOPIC_KIND_SERVICE: TopicKind.ValueType  # 3
-"""One service, named: entries are ServiceInstance, keyed by node name and service ID."""
+"""One service, selected by name: entries are ServiceInstance, keyed by node name and service ID."""
 TOPIC_KIND_NODE: TopicKind.ValueType  # 4
-"""One node, named: entries are Node, Service and Check, keyed "node", "service" with ID, "check" with ID."""
+"""One node, selected by name: entries are Node, Service and Check, keyed "node", "service" with ID, "check" with ID."""
 TOPIC_KIND_CHECKS: TopicKind.ValueType  # 5
 """Checks in a state, named "passing", "warning", "critical" or "any": entries are Check, keyed by node name and check ID."""
 TOPIC_KIND_KEY: TopicKind.ValueType  # 6
-"""One key, named: entries are KeyValue. In names and entry keys, each byte of a key is one character (U+0000 to U+00FF)."""
+"""One key, selected by name: entries are KeyValue. In names and entry keys, each byte of a key is one character (U+0000 to U+00FF)."""
 TOPIC_KIND_KEYS: TopicKind.ValueType  # 7
-"""All keys with a prefix, named: entries are KeyValue."""
+"""All keys with the prefix given as the name: entries are KeyValue."""
 TOPIC_KIND_SESSIONS: TopicKind.ValueType  # 8
 """All sessions: entries are Session, keyed by ID."""
 TOPIC_KIND_ACCESS: TopicKind.ValueType  # 9
-"""Without a name, it has no entries: its index shows that a record of access control changed. Named by the hexadecimal BLAKE2b-256 digest
-of a secret, which must be that of the subscription's token, it has one entry, AclGrants. It is empty if the token is not valid.
+"""Without a name, the topic has no entries, and its index increases when an ACL record changes. The name can be the hexadecimal
+BLAKE2b-256 digest of the secret of the subscription's token. The topic then has one entry, AclGrants, or none if the token is not
+valid.
 """
 TOPIC_KIND_QUERIES: TopicKind.ValueType  # 10
 """Whether a prepared query changed. It has no entries."""
@@ -103,11 +105,11 @@ when a value changes. Servers of version 0.2.0 refuse this kind and the next two
 TOPIC_KIND_SESSION: TopicKind.ValueType  # 12
 """One session, named by its ID: the entry is Session, keyed by ID. A snapshot has the index of TOPIC_KIND_SESSIONS."""
 TOPIC_KIND_NODE_SESSIONS: TopicKind.ValueType  # 13
-"""The sessions of one node, named: otherwise like TOPIC_KIND_SESSION."""
+"""The sessions of one node, selected by name. Otherwise like TOPIC_KIND_SESSION."""
 TOPIC_KIND_ADDRESS: TopicKind.ValueType  # 14
 """The instances that have an IP address as their own address, named by its canonical spelling (RFC 5952): entries are Service with only
 ID and name, keyed by node name and service ID in lower case. A snapshot has the index of the last change of any node or instance.
-Subscribe.once and Keep apply as for a service. Only for a server that has said `finds_addresses`. Since 0.7.
+Subscribe.once and Keep apply as for a service. Only for a server that has set `finds_addresses`. Since 0.7.
 """
 Global___TopicKind: _TypeAlias = TopicKind  # noqa: Y015
 
@@ -118,33 +120,37 @@ class _PlaceRelation:
 class _PlaceRelationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PlaceRelation.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     PLACE_RELATION_UNSPECIFIED: _PlaceRelation.ValueType  # 0
-    """The client named no place, or the server does not compare places."""
+    """The client sent no position, or the server does not compare positions."""
     PLACE_RELATION_SAME: _PlaceRelation.ValueType  # 1
     """The log has this entry. The client may resume its topics."""
     PLACE_RELATION_AHEAD: _PlaceRelation.ValueType  # 2
-    """The server has not got so far. The client may resume its topics. If a barrier is reached below the place, the log was put back. The
-    server ends the stream if it finds the place to be UNKNOWN or OTHER later.
+    """The server has not reached this position. The client may resume its topics. If a barrier is reached at a lower index, the log was
+    rolled back. The server closes the stream if the relation later turns out to be UNKNOWN or OTHER.
     """
     PLACE_RELATION_UNKNOWN: _PlaceRelation.ValueType  # 3
-    """The server has got further, and no longer knows this entry. The client must replace its topics by snapshots, whatever their index."""
+    """The server is past this position, and no longer has the entry. The client must replace its topics with snapshots, regardless of their
+    index.
+    """
     PLACE_RELATION_OTHER: _PlaceRelation.ValueType  # 4
-    """The log was put back, as the leader has confirmed. The client must drop all that it has, and must not resume."""
+    """The log was rolled back, as the leader has confirmed. The client must discard all its data, and must not resume."""
 
 class PlaceRelation(_PlaceRelation, metaclass=_PlaceRelationEnumTypeWrapper):
-    """PlaceRelation is what the client's place is to the log of the server."""
+    """PlaceRelation is the result of comparing the client's log position with the server's log."""
 
 PLACE_RELATION_UNSPECIFIED: PlaceRelation.ValueType  # 0
-"""The client named no place, or the server does not compare places."""
+"""The client sent no position, or the server does not compare positions."""
 PLACE_RELATION_SAME: PlaceRelation.ValueType  # 1
 """The log has this entry. The client may resume its topics."""
 PLACE_RELATION_AHEAD: PlaceRelation.ValueType  # 2
-"""The server has not got so far. The client may resume its topics. If a barrier is reached below the place, the log was put back. The
-server ends the stream if it finds the place to be UNKNOWN or OTHER later.
+"""The server has not reached this position. The client may resume its topics. If a barrier is reached at a lower index, the log was
+rolled back. The server closes the stream if the relation later turns out to be UNKNOWN or OTHER.
 """
 PLACE_RELATION_UNKNOWN: PlaceRelation.ValueType  # 3
-"""The server has got further, and no longer knows this entry. The client must replace its topics by snapshots, whatever their index."""
+"""The server is past this position, and no longer has the entry. The client must replace its topics with snapshots, regardless of their
+index.
+"""
 PLACE_RELATION_OTHER: PlaceRelation.ValueType  # 4
-"""The log was put back, as the leader has confirmed. The client must drop all that it has, and must not resume."""
+"""The log was rolled back, as the leader has confirmed. The client must discard all its data, and must not resume."""
 Global___PlaceRelation: _TypeAlias = PlaceRelation  # noqa: Y015
 
 class _FilterFields:
@@ -154,25 +160,25 @@ class _FilterFields:
 class _FilterFieldsEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FilterFields.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     FILTER_FIELDS_UNSPECIFIED: _FilterFields.ValueType  # 0
-    """Those of the topic's entries."""
+    """The fields of the topic's entries."""
     FILTER_FIELDS_CATALOG_SERVICE: _FilterFields.ValueType  # 1
-    """Those of an item of /v1/catalog/service. For a service, and for the list of services, which then has only the tags of the instances
-    that meet the conditions.
+    """The fields of an item of /v1/catalog/service. Valid for one service, and for the list of services, which then has only the tags of the
+    matching instances.
     """
     FILTER_FIELDS_CHECK: _FilterFields.ValueType  # 2
-    """Those of a check. For a service: each instance has only its own checks that match."""
+    """The fields of a check. For a service, each instance then has only those of its own checks that match."""
 
 class FilterFields(_FilterFields, metaclass=_FilterFieldsEnumTypeWrapper):
-    """FilterFields says which fields a filter expression names."""
+    """FilterFields selects the fields that a filter expression can use."""
 
 FILTER_FIELDS_UNSPECIFIED: FilterFields.ValueType  # 0
-"""Those of the topic's entries."""
+"""The fields of the topic's entries."""
 FILTER_FIELDS_CATALOG_SERVICE: FilterFields.ValueType  # 1
-"""Those of an item of /v1/catalog/service. For a service, and for the list of services, which then has only the tags of the instances
-that meet the conditions.
+"""The fields of an item of /v1/catalog/service. Valid for one service, and for the list of services, which then has only the tags of the
+matching instances.
 """
 FILTER_FIELDS_CHECK: FilterFields.ValueType  # 2
-"""Those of a check. For a service: each instance has only its own checks that match."""
+"""The fields of a check. For a service, each instance then has only those of its own checks that match."""
 Global___FilterFields: _TypeAlias = FilterFields  # noqa: Y015
 
 @_typing.final
@@ -190,7 +196,7 @@ class WriteRequest(_message.Message):
     a request. 0: none.
     """
     takes_progress: _builtins.bool
-    """With Hello: the client takes WriteResults.progress in place of that BarrierReached. Since 0.4."""
+    """With Hello: the client accepts WriteResults.progress instead of that BarrierReached. Since 0.4."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Opens the stream."""
@@ -258,10 +264,10 @@ class Write(_message.Message):
     token: _builtins.str
     """Access token; empty: anonymous."""
     client: _builtins.str
-    """Address of the HTTP client whose write an agent passes on; empty: unknown. Only the audit log has it."""
+    """Address of the HTTP client whose write an agent forwards; empty: unknown. Used only in the audit log."""
     trace: _builtins.str
-    """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
-    space. Only logs and spans have it. One that is empty or invalid is ignored.
+    """The trace context of the originating request: its "x-request-id", then its "traceparent" and "tracestate" if present, separated by
+    spaces. Used only in logs and spans. An empty or invalid value is ignored.
     """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
@@ -353,7 +359,7 @@ Global___WriteResults: _TypeAlias = WriteResults  # noqa: Y015
 
 @_typing.final
 class WatchProgress(_message.Message):
-    """WatchProgress stands for a BarrierReached with barrier 0 at a certain position of a Watch stream."""
+    """WatchProgress is equivalent to a BarrierReached with barrier 0 at a given offset in a Watch stream."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -361,12 +367,14 @@ class WatchProgress(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     PLACE_FIELD_NUMBER: _builtins.int
     sent: _builtins.int
-    """It holds when the client has received so many messages after Hello. Those in a batch count singly; all fragments of one count as one."""
+    """The offset: the progress applies once the client has received this many messages after Hello. Each message in a batch counts; a
+    fragmented message counts once.
+    """
     index: _builtins.int
     """The index of the BarrierReached."""
     @_builtins.property
     def place(self) -> Global___LogPlace:
-        """The place that the message would have had."""
+        """The log position that the BarrierReached would have carried."""
 
     def __init__(
         self,
@@ -398,8 +406,8 @@ class WriteResult(_message.Message):
     index: _builtins.int
     """Log index at which it was applied. Views that have reached this index show the write."""
     watch_told: _builtins.bool
-    """Whether the Watch stream named in Hello gets a BarrierReached with barrier 0 after everything up to index, or
-    WriteResults.progress stands for it.
+    """Whether the Watch stream named in Hello is notified once it has all changes up to index: by a BarrierReached with barrier 0, or by
+    WriteResults.progress.
     """
     @_builtins.property
     def error(self) -> _common_pb2.ErrorDetail:
@@ -436,11 +444,11 @@ class Topic(_message.Message):
     name: _builtins.str
     """Name of the service, node, state, key, prefix, session or address; empty for lists."""
     with_instances: _builtins.bool
-    """For TOPIC_KIND_SERVICES: an entry also comes again when an instance of its service changes, though not for its node or its checks.
-    Servers of version 0.2.0 ignore this.
+    """For TOPIC_KIND_SERVICES: also resend an entry when an instance of its service changes, but not when the instance's node or checks
+    change. Servers of version 0.2.0 ignore this.
     """
     separator: _builtins.bytes
-    """For TOPIC_KIND_KEY_NAMES: each name is cut after the first separator behind the prefix, and equal names are one entry. Empty: none."""
+    """For TOPIC_KIND_KEY_NAMES: truncates each name after the first separator that follows the prefix, and removes duplicates. Empty: none."""
     def __init__(
         self,
         *,
@@ -507,7 +515,7 @@ class TopicEntry(_message.Message):
 
     @_builtins.property
     def grants(self) -> _acl_pb2.AclGrants:
-        """What a token may do."""
+        """The permissions of a token."""
 
     def __init__(
         self,
@@ -561,21 +569,21 @@ class WatchRequest(_message.Message):
     watch_id: _builtins.int
     """With Hello: a random number chosen by the client, by which GetBarrier and a Write stream can name this stream. 0: none."""
     prompt_barriers: _builtins.bool
-    """With Hello: a barrier need not wait for a topic that gets a new snapshot. The first part of the snapshot then comes before the answer,
-    and the answer says nothing about this topic. It may also pass subscriptions of keys and sessions that came in a batch.
+    """With Hello: a barrier need not wait for a topic that is receiving a new snapshot. The first part of the snapshot then precedes the
+    BarrierReached, which does not cover that topic. A barrier may also overtake key and session subscriptions that arrived in a batch.
     """
     receipts: _builtins.bool
     """With Hello: the client sends each TopicSnapshot.receipt back. The server then keeps only a few MB of snapshots in flight, so that
     changes and barriers do not wait behind more.
     """
     may_wait: _builtins.bool
-    """With Hello: the client sets no time limit for the server's Hello, so it may have to wait in a line of new streams."""
+    """With Hello: the client sets no time limit for the server's Hello, so it may have to wait in the queue of pending streams."""
     datacenters: _builtins.bool
     """With Hello: the client wants WatchResponse.datacenters."""
     batches: _builtins.bool
     """With Hello: the client understands WatchResponses."""
     packed_layout: _builtins.int
-    """With Hello: names the layout in which the client reads TopicSnapshot.packed_instances. 0: it reads only `entries`."""
+    """With Hello: the layout version in which the client can decode TopicSnapshot.packed_instances. 0: it reads only `entries`."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Opens the stream."""
@@ -590,11 +598,11 @@ class WatchRequest(_message.Message):
 
     @_builtins.property
     def barrier(self) -> Global___Barrier:
-        """Ask how fresh the topics are."""
+        """Requests a barrier, which confirms that the topics are up to date."""
 
     @_builtins.property
     def pace(self) -> Global___Pace:
-        """Say how often a Contact is needed."""
+        """Sets the interval of the server's heartbeats (Contact)."""
 
     @_builtins.property
     def tokens(self) -> Global___WatchTokens:
@@ -602,16 +610,16 @@ class WatchRequest(_message.Message):
 
     @_builtins.property
     def keep(self) -> Global___Keep:
-        """Asks whether a kept answer is still right. Only for a server that has said `tells_changes`."""
+        """Checks whether a cached response is still valid. Only for a server that has set `tells_changes`."""
 
     @_builtins.property
     def batch(self) -> Global___WatchRequests:
-        """Several requests, only to a server that has said `batches`."""
+        """Several requests. Only for a server that has set `batches`."""
 
     @_builtins.property
     def place(self) -> Global___LogPlace:
-        """With Hello: the last place that the client got from any server of this cluster; index 0 if there is none. The server then compares it
-        with its log, and sends places. Absent: the client does not notice if an older copy of the log is put back.
+        """With Hello: the last log position that the client received from any server of this cluster; index 0 if there is none. The server then
+        compares it with its log, and sends its own positions. Absent: the client does not detect a rollback of the log.
         """
 
     def __init__(
@@ -647,14 +655,14 @@ Global___WatchRequest: _TypeAlias = WatchRequest  # noqa: Y015
 
 @_typing.final
 class WatchRequests(_message.Message):
-    """WatchRequests counts as its requests, one after the other."""
+    """WatchRequests is a batch of requests, which are processed in order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     REQUESTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___WatchRequest]:
-        """No Hello, and no further batch."""
+        """Must not contain a Hello or another batch."""
 
     def __init__(
         self,
@@ -671,7 +679,7 @@ Global___WatchRequests: _TypeAlias = WatchRequests  # noqa: Y015
 
 @_typing.final
 class LogPlace(_message.Message):
-    """LogPlace names an entry of the log. The index alone does not: after an older copy of the log was put back, it is given out again."""
+    """LogPlace is a log position, which identifies one log entry. The index alone does not, because a rollback of the log reuses indexes."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -724,22 +732,22 @@ class Subscribe(_message.Message):
     datacenter: _builtins.str
     """Datacenter; empty: the server's."""
     visible_set: _builtins.str
-    """The visible_set of the view that resumes. If the token may see something else now, the server sends a snapshot."""
+    """The visible_set of the view that resumes. If the token's visible set has changed, the server sends a snapshot."""
     may_share: _builtins.bool
     """Whether the server may use TopicSnapshot.like and TopicDelta.also for this subscription."""
     max_bytes: _builtins.int
     """The server refuses a large topic with Busy if it estimates that an agent's copy needs more memory than this. 0: no limit. Since 0.5."""
     once: _builtins.bool
-    """The client needs only the present content of a service or node. The server may then answer with a single message that has `once`, and
-    keep no subscription. Otherwise, as for a large topic, this is a subscription like any other.
+    """Makes this a one-shot read: the client needs only the current content of a service or node. The server may then respond with a single
+    message that has `once`, and keep no subscription. Otherwise, for example for a large topic, it creates an ordinary subscription.
     """
     consistency: _common_pb2.Consistency.ValueType
-    """With `once`: the server answers when its state is this fresh, with the rights that the token has then. If it cannot get so far, it
-    answers without `fresh`. Unspecified: stale. Only for a server that has said `fresh_answers`. Since 0.6.
+    """With `once`: the server responds when its state satisfies this mode, and applies the token's permissions at that time. If it cannot
+    satisfy the mode, it responds without `fresh`. Unspecified: stale. Only for a server that has set `fresh_answers`. Since 0.6.
     """
     mark: _builtins.int
-    """With `once`, not 0: the client keeps the answer. If that has `once` and entries, it counts as confirmed, as after a Keep with this mark.
-    Only for a server that has said `tells_changes`. Since 0.6.
+    """With `once`, if not 0: the ID under which the client caches the response. A response with `once` and entries counts as confirmed, as
+    after a Keep with this mark. Only for a server that has set `tells_changes`. Since 0.6.
     """
     @_builtins.property
     def topic(self) -> Global___Topic:
@@ -771,8 +779,8 @@ Global___Subscribe: _TypeAlias = Subscribe  # noqa: Y015
 
 @_typing.final
 class Keep(_message.Message):
-    """Keep names an answer about a service or node that the client keeps without a subscription. The server answers with a KeptNotice. If that
-    confirms the answer, one more follows when the topic changes, or when the server has to forget the answer. Since 0.6.
+    """Keep identifies a response for a service or node that the client caches without a subscription. The server responds with a KeptNotice. If
+    that confirms the cached response, one more follows when the topic changes, or when the server stops tracking the response. Since 0.6.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -781,9 +789,9 @@ class Keep(_message.Message):
     TOPIC_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     mark: _builtins.int
-    """Chosen by the client, not 0. It replaces an earlier answer with this mark."""
+    """ID of the cached response, chosen by the client; not 0. It replaces an earlier response with this mark."""
     index: _builtins.int
-    """The index of the answer. It must be of the server's log."""
+    """The index of the cached response. It must refer to the server's log."""
     @_builtins.property
     def topic(self) -> Global___Topic:
         """A service or node."""
@@ -805,8 +813,8 @@ Global___Keep: _TypeAlias = Keep  # noqa: Y015
 
 @_typing.final
 class KeptNotice(_message.Message):
-    """KeptNotice says what has become of a kept answer. Without changed_index and confirmed, the server has forgotten it. What a token may see
-    is not a part of this: TokenStates tell that.
+    """KeptNotice confirms or invalidates a cached response. If neither changed_index nor confirmed is set, the server no longer tracks it.
+    Permission changes are reported separately, in TokenStates.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -815,11 +823,11 @@ class KeptNotice(_message.Message):
     CHANGED_INDEX_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
     mark: _builtins.int
-    """The mark of the answer. 0: the server has forgotten all answers, and the client may name them again."""
+    """The mark of the response. 0: the server no longer tracks any response, and the client may send Keep for each again."""
     changed_index: _builtins.int
-    """Not 0: the topic changed at this log index, so an answer with a lower index is outdated."""
+    """Not 0: the topic changed at this log index, so a response with a lower index is outdated."""
     confirmed: _builtins.bool
-    """The topic has not changed, and the server will tell when it does."""
+    """The topic has not changed, and the server will notify the client when it does."""
     def __init__(
         self,
         *,
@@ -859,8 +867,9 @@ Global___Unsubscribe: _TypeAlias = Unsubscribe  # noqa: Y015
 
 @_typing.final
 class WatchTokens(_message.Message):
-    """WatchTokens starts and stops watching what tokens may do. The server sends the state of each new token, and again after each change,
-    before it answers a later barrier. Each list has at most 1,024 items, and a stream at most 65,536 tokens: more end the stream.
+    """WatchTokens starts and stops watching the permissions of tokens. The server sends the state of each new token, and again after each
+    change, before it responds to a later barrier. It closes the stream if a list has more than 1,024 items, or the stream more than 65,536
+    tokens.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -917,7 +926,7 @@ Global___WatchedToken: _TypeAlias = WatchedToken  # noqa: Y015
 
 @_typing.final
 class TokenStates(_message.Message):
-    """TokenStates says what some tokens may do."""
+    """TokenStates contains the permissions of some watched tokens."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -989,8 +998,8 @@ Global___TokenState: _TypeAlias = TokenState  # noqa: Y015
 
 @_typing.final
 class Barrier(_message.Message):
-    """Barrier asks the server to answer when the topics are fresh enough. The answer counts for every read that started before the barrier was
-    sent.
+    """Barrier requests a response once the topics satisfy a consistency mode. The response covers every read that started before the barrier
+    was sent.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1021,14 +1030,14 @@ Global___Barrier: _TypeAlias = Barrier  # noqa: Y015
 
 @_typing.final
 class Pace(_message.Message):
-    """Pace says how often the client needs a Contact. It holds until the next one. Servers of version 0.2.0 ignore it."""
+    """Pace sets how often the client needs a heartbeat (Contact). It applies until the next Pace. Servers of version 0.2.0 ignore it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     LONGEST_MS_FIELD_NUMBER: _builtins.int
     longest_ms: _builtins.int
     """Longest time between two Contacts that the client accepts. 0, as before the first Pace: a second. If this is less than the server
-    announced, it sends a Contact at once.
+    announced, it sends a Contact immediately.
     """
     def __init__(
         self,
@@ -1070,7 +1079,7 @@ class WatchResponse(_message.Message):
     FINDS_ADDRESSES_FIELD_NUMBER: _builtins.int
     MARKS_MERGED_DELTAS_FIELD_NUMBER: _builtins.int
     relation: Global___PlaceRelation.ValueType
-    """With Hello: what the client's place is to the log."""
+    """With Hello: how the client's log position relates to the server's log."""
     watches_tokens: _builtins.bool
     """With Hello: whether the server knows WatchTokens. Servers of version 0.2.0 have only a topic for each token."""
     batches: _builtins.bool
@@ -1078,7 +1087,7 @@ class WatchResponse(_message.Message):
     fresh_answers: _builtins.bool
     """With Hello: the server understands Subscribe.consistency. Since 0.6."""
     tells_changes: _builtins.bool
-    """With Hello: the server understands Keep and Subscribe.mark. Since 0.6."""
+    """With Hello: the server invalidates cached responses, so it understands Keep and Subscribe.mark. Since 0.6."""
     finds_addresses: _builtins.bool
     """With Hello: the server understands TOPIC_KIND_ADDRESS. Since 0.7."""
     marks_merged_deltas: _builtins.bool
@@ -1105,7 +1114,7 @@ class WatchResponse(_message.Message):
 
     @_builtins.property
     def contact(self) -> Global___Contact:
-        """How fresh this server is; at least every second, unless a Pace permits less. Also at once when the leader changes."""
+        """The server's heartbeat. Sent at least every second, unless a Pace permits a longer interval, and immediately when the leader changes."""
 
     @_builtins.property
     def resumed(self) -> Global___TopicResumed:
@@ -1117,23 +1126,23 @@ class WatchResponse(_message.Message):
 
     @_builtins.property
     def tokens(self) -> Global___TokenStates:
-        """What some of the watched tokens may do."""
+        """The permissions of some watched tokens."""
 
     @_builtins.property
     def kept(self) -> Global___KeptNotice:
-        """What has become of an answer that the client keeps."""
+        """Confirms or invalidates a response that the client caches."""
 
     @_builtins.property
     def batch(self) -> Global___WatchResponses:
-        """Several responses, only to a client that has said `batches`."""
+        """Several responses. Only for a client that has set `batches`."""
 
     @_builtins.property
     def place(self) -> Global___LogPlace:
-        """The last entry that the server has applied. Neither this message nor the next ones without a place show a later entry."""
+        """The log position of the last entry that the server has applied. No message reflects a later entry until this field is set again."""
 
     @_builtins.property
     def datacenters(self) -> Global___DatacenterList:
-        """Only for a client that has asked for it: with Hello, and with a Contact as soon as the list changes. Absent with Hello: the server is
+        """Only for a client that has requested it: with Hello, and with a Contact as soon as the list changes. Absent with Hello: the server is
         of version 0.3 or older, and the client must call ListDatacenters.
         """
 
@@ -1197,14 +1206,14 @@ Global___DatacenterList: _TypeAlias = DatacenterList  # noqa: Y015
 
 @_typing.final
 class WatchResponses(_message.Message):
-    """WatchResponses counts as its responses, one after the other."""
+    """WatchResponses is a batch of responses, which are processed in order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     RESPONSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def responses(self) -> _containers.RepeatedCompositeFieldContainer[Global___WatchResponse]:
-        """No Hello, no fragment, and no further batch."""
+        """Must not contain a Hello, a fragment or another batch."""
 
     def __init__(
         self,
@@ -1247,7 +1256,7 @@ Global___WatchFragment: _TypeAlias = WatchFragment  # noqa: Y015
 
 @_typing.final
 class TopicSnapshot(_message.Message):
-    """TopicSnapshot is the present content of a topic. It may come in several parts. Changes follow after the last part."""
+    """TopicSnapshot is the current content of a topic. It may come in several parts. Changes follow after the last part."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1270,22 +1279,22 @@ class TopicSnapshot(_message.Message):
     more: _builtins.bool
     """Whether more parts follow."""
     visible_set: _builtins.str
-    """Names what the token of the subscription may see; empty: everything. If that changes, a new snapshot with another name follows."""
+    """Identifies what the subscription's token may read; empty: everything. If that changes, a new snapshot with another value follows."""
     hides: _builtins.bool
     """Whether the topic has entries that the token may not see."""
     like: _builtins.int
-    """Not 0: the entries are left out, because they are those that this other subscription has at this place in the stream."""
+    """If not 0, the entries are omitted, because they equal those of the subscription with this number at this point in the stream."""
     receipt: _builtins.int
-    """Not 0: the client must send this back, also if it has ended the subscription. Only for a client that has said `receipts`."""
+    """If not 0, the client must send this value back, even if it has unsubscribed. Only for a client that has set `receipts`."""
     once: _builtins.bool
-    """Answers Subscribe.once: no changes follow."""
+    """Whether this is the response to a one-shot read (Subscribe.once). No changes follow."""
     packed_instances: _builtins.bytes
-    """With `once`, the entries of a service may be here instead, in rostra's own encoding. Only for a client whose packed_layout is that of
-    the server.
+    """With `once`, the entries of a service may be here instead, in rostra's own encoding. Only for a client whose packed_layout matches the
+    server's.
     """
     fresh: _builtins.bool
-    """With `once`: the answer is as fresh as Subscribe.consistency demands, and so are the TokenStates before it. It counts for every read
-    that started before the question was sent.
+    """With `once`: whether the response, and the TokenStates before it, satisfy Subscribe.consistency. If so, it covers every read that
+    started before the Subscribe was sent.
     """
     stamp: _builtins.int
     """LogPlace.stamp of the entry at the index; 0: unknown, or with `once`. Since 0.9."""
@@ -1369,7 +1378,7 @@ Global___TopicDelta: _TypeAlias = TopicDelta  # noqa: Y015
 
 @_typing.final
 class TopicResumed(_message.Message):
-    """TopicResumed says that the subscription continues after the client's index."""
+    """TopicResumed confirms that the subscription continues after the client's index."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1382,7 +1391,9 @@ class TopicResumed(_message.Message):
     index: _builtins.int
     """Log index of the topic's last change."""
     once: _builtins.bool
-    """Answers Subscribe.once: the topic has not changed since the client's index, and no changes follow."""
+    """Whether this is the response to a one-shot read (Subscribe.once): the topic has not changed since the client's index, and no changes
+    follow.
+    """
     fresh: _builtins.bool
     """As TopicSnapshot.fresh."""
     def __init__(
@@ -1431,7 +1442,7 @@ Global___SubscriptionEnded: _TypeAlias = SubscriptionEnded  # noqa: Y015
 
 @_typing.final
 class BarrierReached(_message.Message):
-    """BarrierReached answers a barrier, in stream order."""
+    """BarrierReached is the response to a barrier, in stream order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1439,7 +1450,7 @@ class BarrierReached(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     barrier: _builtins.int
-    """Number of the Barrier. 0: not an answer to a barrier, but a write of the client was applied at index."""
+    """Number of the Barrier. 0: this message reports that one of the client's writes was applied at index."""
     index: _builtins.int
     """The server has applied the log at least up to this index."""
     @_builtins.property
@@ -1515,7 +1526,7 @@ Global___GetBarrierResponse: _TypeAlias = GetBarrierResponse  # noqa: Y015
 
 @_typing.final
 class Contact(_message.Message):
-    """Contact says how fresh a server is."""
+    """Contact is the server's heartbeat, which reports how current its state is."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1540,13 +1551,13 @@ class Contact(_message.Message):
     leader_address: _builtins.str
     """HOST:PORT of the leader's port 8300, if known."""
     caught_up: _builtins.bool
-    """Whether it has been as fresh as the leader at least once since it started. Before that, things may exist that it does not show."""
+    """Whether it has caught up with the leader at least once since it started. Until then, it may lack records that exist."""
     hindrance: _builtins.str
-    """Why it cannot reach barriers now, as a text for a person, such as a full disk. Empty: there is no reason, or only that it has no leader."""
+    """Human-readable reason why it cannot complete barriers now, such as a full disk. Empty if there is none, or if it only lacks a leader."""
     next_within_ms: _builtins.int
     """Milliseconds within which the next Contact comes; 0: a second. Never more than the client's Pace."""
     clock_ms: _builtins.int
-    """Its wall clock, in Unix milliseconds; 0: not told."""
+    """Its wall clock, in Unix milliseconds; 0: not reported."""
     consensus_process: _builtins.str
     """The process_id in the Hello of its consensus process; empty if that has none, or is not connected."""
     def __init__(
@@ -1573,7 +1584,7 @@ Global___Contact: _TypeAlias = Contact  # noqa: Y015
 
 @_typing.final
 class CheckMembersRequest(_message.Message):
-    """CheckMembersRequest has what the certificates of callers say."""
+    """CheckMembersRequest contains the claims from the callers' certificates."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1597,7 +1608,7 @@ Global___CheckMembersRequest: _TypeAlias = CheckMembersRequest  # noqa: Y015
 
 @_typing.final
 class MemberClaim(_message.Message):
-    """MemberClaim says that a key is that of an admitted node."""
+    """MemberClaim claims that a key belongs to an admitted node."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1609,13 +1620,13 @@ class MemberClaim(_message.Message):
     key: _builtins.bytes
     """SHA-256 of the public key in DER."""
     node: _builtins.str
-    """The node, if a trusted authority has named it. Then a record without a key is enough. Empty: any node that has this key."""
+    """The node name, if a trusted CA has certified it. A record without a key is then sufficient. Empty: any node that has this key."""
     as_server: _builtins.bool
     """The node must have been admitted as a server."""
     is_unnamed: _builtins.bool
-    """A trusted authority has signed the key without a node, as version 0.3 does. Then any client's record without a key is enough."""
+    """Whether a trusted CA has signed the key without a node name, as version 0.3 does. Any client's record without a key is then sufficient."""
     as_link: _builtins.bool
-    """The node must be a link with this key. Without this field, a link supports no claim. Since 0.7."""
+    """The node must be a link with this key. Without this field, a link's record confirms no claim. Since 0.7."""
     def __init__(
         self,
         *,
@@ -1635,7 +1646,7 @@ Global___MemberClaim: _TypeAlias = MemberClaim  # noqa: Y015
 
 @_typing.final
 class CheckMembersResponse(_message.Message):
-    """CheckMembersResponse names the claims that are not true, by their place in the request."""
+    """CheckMembersResponse lists the rejected claims, by their index in the request."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1643,12 +1654,12 @@ class CheckMembersResponse(_message.Message):
     REFUSED_FIELD_NUMBER: _builtins.int
     IS_CERTAIN_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """The verdicts stay the same while this index does."""
+    """The results remain valid while this index is unchanged."""
     is_certain: _builtins.bool
-    """Whether the catalog was as fresh as the leader when it refused. If not, it may lag behind an admission."""
+    """Whether the catalog had caught up with the leader when it rejected the claims. If not, it may have missed an admission."""
     @_builtins.property
     def refused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The claims that no record supports."""
+        """The claims that no record confirms."""
 
     def __init__(
         self,
@@ -1682,15 +1693,15 @@ class ListTopicRequest(_message.Message):
     ONLY_IF_LARGE_FIELD_NUMBER: _builtins.int
     PACKED_LAYOUT_FIELD_NUMBER: _builtins.int
     fields: Global___FilterFields.ValueType
-    """What the filter is about."""
+    """The fields that the filter can use."""
     passing_only: _builtins.bool
     """For a service: all checks of each instance pass."""
     wan_addresses: _builtins.bool
-    """Nodes and services have their address with the tag "wan", also for the filter."""
+    """Whether nodes and services use their tagged address "wan", also in the filter."""
     only_if_large: _builtins.bool
-    """For a topic with few entries, the only answer has is_small."""
+    """If the topic has few entries, send only one response, with is_small."""
     packed_layout: _builtins.int
-    """Names the layout in which the client reads packed_records. 0: it reads only `entries`."""
+    """The layout version in which the client can decode packed_records. 0: it reads only `entries`."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -1705,11 +1716,11 @@ class ListTopicRequest(_message.Message):
 
     @_builtins.property
     def node_meta(self) -> _containers.RepeatedCompositeFieldContainer[Global___MetaPair]:
-        """The node of each entry has all of these."""
+        """Only entries whose node has all of these pairs in its meta."""
 
     @_builtins.property
     def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """For a service: each instance has all of these tags, in any case."""
+        """For a service: each instance has all of these tags, ignoring case."""
 
     def __init__(
         self,
@@ -1761,7 +1772,7 @@ Global___MetaPair: _TypeAlias = MetaPair  # noqa: Y015
 
 @_typing.final
 class ListTopicResponse(_message.Message):
-    """ListTopicResponse is a part of the list. The first one has all fields but the entries, and the others only these."""
+    """ListTopicResponse is a part of the list. The first part has every field except the entries, and later parts have only entries."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1776,16 +1787,16 @@ class ListTopicResponse(_message.Message):
     is_empty: _builtins.bool
     """Whether the topic has no entries at all."""
     is_small: _builtins.bool
-    """Answers only_if_large: nothing was read."""
+    """With only_if_large: whether the topic is small, so nothing was read."""
     packed_records: _builtins.bytes
-    """The records in rostra's own encoding, in place of `entries`. Only for a client whose packed_layout is that of the server."""
+    """The records in rostra's own encoding, instead of `entries`. Only for a client whose packed_layout matches the server's."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
 
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
-        """How fresh the answer is. The index is the last change of the topics that it is made of."""
+        """Consistency metadata. The index is that of the last change to the topics that the list is built from."""
 
     def __init__(
         self,
@@ -1807,7 +1818,7 @@ Global___ListTopicResponse: _TypeAlias = ListTopicResponse  # noqa: Y015
 
 @_typing.final
 class TrackReplicasRequest(_message.Message):
-    """TrackReplicasRequest is a heartbeat, or without a name a query."""
+    """TrackReplicasRequest is a replica's heartbeat or, without a name, a query for the state of the replicas."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -77,7 +77,7 @@ class CatalogStreamServiceServicer(object):
     """
 
     def Write(self, request_iterator, context):
-        """Write takes commands in batches, and responds to each one when this catalog has applied it.
+        """Write accepts commands in batches, and responds to each one when this catalog has applied it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,21 +100,21 @@ class CatalogStreamServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def CheckMembers(self, request, context):
-        """CheckMembers tells an agent's listener whether the keys of its callers are those of admitted nodes.
+        """CheckMembers reports to an agent's listener whether its callers' keys belong to admitted nodes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TrackReplicas(self, request, context):
-        """TrackReplicas forwards a replica's heartbeat to the leader, or asks it which replicas have failed. Only for servers.
+        """TrackReplicas forwards a replica's heartbeat to the leader, or queries the leader for which replicas have failed. Only for servers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListTopic(self, request, context):
-        """ListTopic gives an agent the entries of a topic that meet some conditions, in parts from one consistent state.
+        """ListTopic returns to an agent the entries of a topic that match the given conditions, in several parts from one consistent state.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

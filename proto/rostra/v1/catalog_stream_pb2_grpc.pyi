@@ -34,7 +34,7 @@ class CatalogStreamServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> CatalogStreamServiceAsyncStub: ...
     Write: _grpc.StreamStreamMultiCallable[_catalog_stream_pb2.WriteRequest, _catalog_stream_pb2.WriteResponse]
-    """Write takes commands in batches, and responds to each one when this catalog has applied it."""
+    """Write accepts commands in batches, and responds to each one when this catalog has applied it."""
     Watch: _grpc.StreamStreamMultiCallable[_catalog_stream_pb2.WatchRequest, _catalog_stream_pb2.WatchResponse]
     """Watch sends topics and their changes, and responds to barriers in stream order. All updates that a barrier requires are sent before its
     response.
@@ -44,11 +44,11 @@ class CatalogStreamServiceStub:
     the Watch stream still has messages to send. The client must then send a barrier on the stream.
     """
     CheckMembers: _grpc.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]
-    """CheckMembers tells an agent's listener whether the keys of its callers are those of admitted nodes."""
+    """CheckMembers reports to an agent's listener whether its callers' keys belong to admitted nodes."""
     TrackReplicas: _grpc.UnaryUnaryMultiCallable[_catalog_stream_pb2.TrackReplicasRequest, _catalog_stream_pb2.TrackReplicasResponse]
-    """TrackReplicas forwards a replica's heartbeat to the leader, or asks it which replicas have failed. Only for servers."""
+    """TrackReplicas forwards a replica's heartbeat to the leader, or queries the leader for which replicas have failed. Only for servers."""
     ListTopic: _grpc.UnaryStreamMultiCallable[_catalog_stream_pb2.ListTopicRequest, _catalog_stream_pb2.ListTopicResponse]
-    """ListTopic gives an agent the entries of a topic that meet some conditions, in parts from one consistent state."""
+    """ListTopic returns to an agent the entries of a topic that match the given conditions, in several parts from one consistent state."""
 
 @_typing.type_check_only
 class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
@@ -56,7 +56,7 @@ class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Write: _aio.StreamStreamMultiCallable[_catalog_stream_pb2.WriteRequest, _catalog_stream_pb2.WriteResponse]  # type: ignore[assignment]
-    """Write takes commands in batches, and responds to each one when this catalog has applied it."""
+    """Write accepts commands in batches, and responds to each one when this catalog has applied it."""
     Watch: _aio.StreamStreamMultiCallable[_catalog_stream_pb2.WatchRequest, _catalog_stream_pb2.WatchResponse]  # type: ignore[assignment]
     """Watch sends topics and their changes, and responds to barriers in stream order. All updates that a barrier requires are sent before its
     response.
@@ -66,11 +66,11 @@ class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
     the Watch stream still has messages to send. The client must then send a barrier on the stream.
     """
     CheckMembers: _aio.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]  # type: ignore[assignment]
-    """CheckMembers tells an agent's listener whether the keys of its callers are those of admitted nodes."""
+    """CheckMembers reports to an agent's listener whether its callers' keys belong to admitted nodes."""
     TrackReplicas: _aio.UnaryUnaryMultiCallable[_catalog_stream_pb2.TrackReplicasRequest, _catalog_stream_pb2.TrackReplicasResponse]  # type: ignore[assignment]
-    """TrackReplicas forwards a replica's heartbeat to the leader, or asks it which replicas have failed. Only for servers."""
+    """TrackReplicas forwards a replica's heartbeat to the leader, or queries the leader for which replicas have failed. Only for servers."""
     ListTopic: _aio.UnaryStreamMultiCallable[_catalog_stream_pb2.ListTopicRequest, _catalog_stream_pb2.ListTopicResponse]  # type: ignore[assignment]
-    """ListTopic gives an agent the entries of a topic that meet some conditions, in parts from one consistent state."""
+    """ListTopic returns to an agent the entries of a topic that match the given conditions, in several parts from one consistent state."""
 
 class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
     """CatalogStreamService writes and watches over long-lived streams. Each stream has many requests in flight."""
@@ -81,7 +81,7 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_catalog_stream_pb2.WriteRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_catalog_stream_pb2.WriteResponse], _abc.AsyncIterator[_catalog_stream_pb2.WriteResponse]]:
-        """Write takes commands in batches, and responds to each one when this catalog has applied it."""
+        """Write accepts commands in batches, and responds to each one when this catalog has applied it."""
 
     @_abc_1.abstractmethod
     def Watch(
@@ -109,7 +109,7 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _catalog_stream_pb2.CheckMembersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_stream_pb2.CheckMembersResponse, _abc.Awaitable[_catalog_stream_pb2.CheckMembersResponse]]:
-        """CheckMembers tells an agent's listener whether the keys of its callers are those of admitted nodes."""
+        """CheckMembers reports to an agent's listener whether its callers' keys belong to admitted nodes."""
 
     @_abc_1.abstractmethod
     def TrackReplicas(
@@ -117,7 +117,7 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _catalog_stream_pb2.TrackReplicasRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_stream_pb2.TrackReplicasResponse, _abc.Awaitable[_catalog_stream_pb2.TrackReplicasResponse]]:
-        """TrackReplicas forwards a replica's heartbeat to the leader, or asks it which replicas have failed. Only for servers."""
+        """TrackReplicas forwards a replica's heartbeat to the leader, or queries the leader for which replicas have failed. Only for servers."""
 
     @_abc_1.abstractmethod
     def ListTopic(
@@ -125,6 +125,6 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _catalog_stream_pb2.ListTopicRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_catalog_stream_pb2.ListTopicResponse], _abc.AsyncIterator[_catalog_stream_pb2.ListTopicResponse]]:
-        """ListTopic gives an agent the entries of a topic that meet some conditions, in parts from one consistent state."""
+        """ListTopic returns to an agent the entries of a topic that match the given conditions, in several parts from one consistent state."""
 
 def add_CatalogStreamServiceServicer_to_server(servicer: CatalogStreamServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

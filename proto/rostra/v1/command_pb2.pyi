@@ -62,8 +62,8 @@ class Command(_message.Message):
     """Chosen by the client. A repeated request with the same ID gets the first result."""
     @_builtins.property
     def author(self) -> Global___Author:
-        """Who caused it; absent: unknown. The server that proposes the command sets it. From a client, it takes only the kind AGENT. Needs level
-        3 (see common.proto).
+        """The cause of the write; absent: unknown. The server that proposes the command sets it, and accepts only the kind AGENT from a client.
+        Needs level 3 (see common.proto).
         """
 
     @_builtins.property
@@ -100,23 +100,23 @@ class Command(_message.Message):
 
     @_builtins.property
     def create_session(self) -> _sessions_pb2.Session:
-        """Begin a session. Its ID is chosen by the catalog that proposes it."""
+        """Create a session. Its ID is chosen by the catalog that proposes it."""
 
     @_builtins.property
     def destroy_session(self) -> Global___DestroySession:
-        """End a session."""
+        """Destroy a session."""
 
     @_builtins.property
     def set_access(self) -> Global___SetAccess:
-        """Create or replace a record of access control."""
+        """Create or replace an ACL record."""
 
     @_builtins.property
     def remove_access(self) -> Global___RemoveAccess:
-        """Remove a record of access control."""
+        """Remove an ACL record."""
 
     @_builtins.property
     def begin_access(self) -> Global___BeginAccess:
-        """Begin access control, or make the first management token."""
+        """Initialize ACLs, or create the first management token."""
 
     @_builtins.property
     def expire_tokens(self) -> Global___ExpireTokens:
@@ -140,7 +140,7 @@ class Command(_message.Message):
 
     @_builtins.property
     def set_secrets(self) -> Global___ClusterSecrets:
-        """Replace the secrets of a cluster that admits its nodes. The epoch must follow the present one."""
+        """Replace the secrets of a secure cluster. The epoch must be the successor of the current one."""
 
     @_builtins.property
     def history(self) -> _keys_pb2.HistoryChange:
@@ -194,7 +194,7 @@ Global___Command: _TypeAlias = Command  # noqa: Y015
 
 @_typing.final
 class Author(_message.Message):
-    """Author is who caused a command. It is only shown to people."""
+    """Author identifies what caused a command. It is used only for display."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -204,10 +204,10 @@ class Author(_message.Message):
     kind: _common_pb2.AuthorKind.ValueType
     """The kind of cause."""
     accessor_id: _builtins.str
-    """The token that the server has judged; empty: none."""
+    """The token that the server has authorized; empty: none."""
     @_builtins.property
     def ordered(self) -> Global___EarlierCheck:
-        """A change that an agent made by order of this author. The command itself is an empty group."""
+        """A change that an agent made at this author's request. The command itself is then an empty group."""
 
     def __init__(
         self,
@@ -263,7 +263,9 @@ class CommandGroup(_message.Message):
     COMMANDS_FIELD_NUMBER: _builtins.int
     ALIGNS_INDEXES_FIELD_NUMBER: _builtins.int
     aligns_indexes: _builtins.bool
-    """Only in an empty group: the floors replace all ForgottenRemovals. A server asks for this after it has loaded a snapshot without them."""
+    """Only in an empty group: replaces all ForgottenRemovals with the floor indexes. A server proposes this after it has loaded a snapshot
+    without ForgottenRemovals.
+    """
     @_builtins.property
     def commands(self) -> _containers.RepeatedCompositeFieldContainer[Global___Command]:
         """Registrations, deregistrations and new sessions, in order. Their own request IDs are empty."""
@@ -285,7 +287,7 @@ Global___CommandGroup: _TypeAlias = CommandGroup  # noqa: Y015
 @_typing.final
 class RestorePart(_message.Message):
     """RestorePart is one part of a restore. Parts are in order, each in a log entry of its own. Only the last one changes the visible state.
-    The restore ends without effect if a part belongs to another restore, is out of order, or does not arrive within a minute.
+    The restore is aborted without effect if a part belongs to another restore, is out of order, or does not arrive within a minute.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -313,7 +315,7 @@ class RestorePart(_message.Message):
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
-    """From 0 on. Part 0 begins a restore and ends an unfinished one."""
+    """Counts from 0. Part 0 starts a restore, and aborts an unfinished one."""
     frames: _builtins.bytes
     """Length-prefixed StateFrames of records, each after those that it refers to, compressed by zlib (RFC 1950)."""
     last: _builtins.bool
@@ -325,7 +327,7 @@ class RestorePart(_message.Message):
     needs_level_3: _builtins.bool
     """Whether the parts have a field or a value that needs level 3 (see common.proto)."""
     keeps_indexes: _builtins.bool
-    """Whether records keep their indexes, unless this cluster has shown higher ones for them. Needs level 3 (see common.proto)."""
+    """Whether records keep their indexes, unless this cluster has already returned higher ones for them. Needs level 3 (see common.proto)."""
     lock_delay_ns: _builtins.int
     """For how long the keys in LockDelay frames cannot be locked, from this entry on. 0: such frames are refused. Needs level 3 (see
     common.proto).
@@ -339,11 +341,13 @@ class RestorePart(_message.Message):
     needs_level_6: _builtins.bool
     """Whether the parts have a field that needs level 6 (see common.proto)."""
     raises_lock_indexes: _builtins.bool
-    """Whether later holders of a lock get at least the index of this entry as their lock index. That of the last part counts. Needs level 6
-    (see common.proto).
+    """Whether later holders of a lock get at least the index of this entry as their lock index. The value in the last part applies. Needs
+    level 6 (see common.proto).
     """
     lowest_index: _builtins.int
-    """The catalog skips indexes, so that this entry has at least this one. Ignored from 2^53 on. Needs level 7 (see common.proto)."""
+    """The catalog skips indexes, so that the index of this entry is at least this value. Ignored from 2^53 on. Needs level 7 (see
+    common.proto).
+    """
     keeps_virtual: _builtins.bool
     """Whether the restore keeps the current instances of virtual nodes. Set in all parts if the file has such instances. Needs level 7 (see
     common.proto).
@@ -356,13 +360,11 @@ class RestorePart(_message.Message):
     """The highest level of the file's records, if that is 9 or more. Set in all parts. Needs level 9 (see common.proto)."""
     @_builtins.property
     def terms(self) -> Global___RestoreTerms:
-        """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4 (see
-        common.proto).
-        """
+        """Set in a secure cluster, whose members the restore then keeps. The value in the last part applies. Needs level 4 (see common.proto)."""
 
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the clusters that this one continues from now on. Those of the last part count. Needs level 5 (see common.proto)."""
+        """The IDs of the clusters that become ancestors of this one. The value in the last part applies. Needs level 5 (see common.proto)."""
 
     def __init__(
         self,
@@ -398,7 +400,7 @@ Global___RestorePart: _TypeAlias = RestorePart  # noqa: Y015
 
 @_typing.final
 class RestoreTerms(_message.Message):
-    """RestoreTerms is what decides which members and tokens a restore keeps (docs/design/admission.md#restore)."""
+    """RestoreTerms determines which members and tokens a restore keeps (docs/design/admission.md#restore)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -414,18 +416,18 @@ class RestoreTerms(_message.Message):
     cluster: _builtins.str
     """The ID of the cluster that saved the file; empty if the file has none."""
     authority: _builtins.str
-    """The certificate of its authority; empty if the file has none."""
+    """The certificate of that cluster's CA; empty if the file has none."""
     caller: _builtins.str
-    """The accessor ID of the token that asked for the restore."""
+    """The accessor ID of the token that requested the restore."""
     revives_tokens: _builtins.bool
-    """Whether deleted tokens return, unless they are members, invitations or management tokens."""
+    """Whether deleted tokens are restored, except for members, invitations and management tokens."""
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ancestors of that cluster."""
 
     @_builtins.property
     def revived(self) -> _snapshot_pb2.RevivedRecords:
-        """The records that return as the file has them, by ID in lower case. Needs level 5 (see common.proto)."""
+        """The records to restore to their state in the file, by ID in lower case. Needs level 5 (see common.proto)."""
 
     def __init__(
         self,
@@ -448,7 +450,7 @@ Global___RestoreTerms: _TypeAlias = RestoreTerms  # noqa: Y015
 
 @_typing.final
 class DestroySession(_message.Message):
-    """DestroySession ends a session."""
+    """DestroySession destroys a session."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -520,7 +522,7 @@ Global___RemoveQuery: _TypeAlias = RemoveQuery  # noqa: Y015
 
 @_typing.final
 class SetAccess(_message.Message):
-    """SetAccess creates or replaces a record of access control."""
+    """SetAccess creates or replaces an ACL record."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -548,7 +550,7 @@ Global___SetAccess: _TypeAlias = SetAccess  # noqa: Y015
 
 @_typing.final
 class RemoveAccess(_message.Message):
-    """RemoveAccess removes a record of access control. An unknown one is ignored."""
+    """RemoveAccess removes an ACL record. An unknown one is ignored."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -587,7 +589,7 @@ class BeginAccess(_message.Message):
     """The reset index that the operator gave; 0: none."""
     @_builtins.property
     def token(self) -> _acl_pb2.AclToken:
-        """The management token. From then on, a further one needs the reset index."""
+        """The management token. After that, creating another one requires the reset index."""
 
     def __init__(
         self,
@@ -661,7 +663,7 @@ Global___AdmitNode: _TypeAlias = AdmitNode  # noqa: Y015
 
 @_typing.final
 class NoteMember(_message.Message):
-    """NoteMember replaces the membership in the token of a node. Needs level 4 (see common.proto)."""
+    """NoteMember records a node's report, by replacing the membership in its token. Needs level 4 (see common.proto)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -674,7 +676,7 @@ class NoteMember(_message.Message):
     """Its create index, so that a node that has taken the name meanwhile is not changed."""
     @_builtins.property
     def membership(self) -> _acl_pb2.AclMembership:
-        """The new membership. Its time of the log is that of the entry."""
+        """The new membership. Its log timestamp (seen_ns) is taken from the entry."""
 
     def __init__(
         self,
@@ -693,7 +695,7 @@ Global___NoteMember: _TypeAlias = NoteMember  # noqa: Y015
 
 @_typing.final
 class ClusterSecrets(_message.Message):
-    """ClusterSecrets is what the servers of a cluster that admits its nodes share. Certificates and keys are in PEM. Needs level 4 (see
+    """ClusterSecrets contains the secrets that the servers of a secure cluster share. Certificates and keys are in PEM. Needs level 4 (see
     common.proto).
     """
 
@@ -711,30 +713,30 @@ class ClusterSecrets(_message.Message):
     SEAL_TO_FIELD_NUMBER: _builtins.int
     ANCESTORS_FIELD_NUMBER: _builtins.int
     authority: _builtins.str
-    """The certificate of the authority that signs."""
+    """The certificate of the signing CA."""
     authority_key: _builtins.str
-    """Its key."""
+    """The private key of that CA."""
     domain: _builtins.str
     """The domain in the names of certificates."""
     epoch: _builtins.int
-    """Counts the changes, from 1 on."""
+    """The generation number of the secrets. It starts at 1, and increases with each change."""
     trusts_former: _builtins.bool
-    """Whether the newest earlier authority is still trusted."""
+    """Whether the newest former CA is still trusted."""
     next_gossip_key: _builtins.bytes
-    """The gossip key that is to become the only one; empty: no change is under way."""
+    """The gossip key that is to become the only one; empty: no rotation is in progress."""
     seal_to: _builtins.str
-    """The public key with which backups are sealed; empty: none."""
+    """The public key with which backups are encrypted; empty: none."""
     @_builtins.property
     def gossip_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
         """The gossip keys, the primary one first."""
 
     @_builtins.property
     def former_authorities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The certificates of earlier authorities, the newest first."""
+        """The certificates of the former CAs, the newest first."""
 
     @_builtins.property
     def bridges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """For each earlier authority, the certificate of the next one, signed by it."""
+        """For each former CA, the certificate of its successor, cross-signed by the former CA."""
 
     @_builtins.property
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -765,7 +767,7 @@ Global___ClusterSecrets: _TypeAlias = ClusterSecrets  # noqa: Y015
 
 @_typing.final
 class AccessSecrets(_message.Message):
-    """AccessSecrets is the secrets in the state. They are in no part of a restore."""
+    """AccessSecrets is the record of the cluster secrets in the state. A RestorePart never contains it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -775,18 +777,18 @@ class AccessSecrets(_message.Message):
     SINCE_NS_FIELD_NUMBER: _builtins.int
     DATES_FIELD_NUMBER: _builtins.int
     create_index: _builtins.int
-    """Log index of the first ones."""
+    """Log index at which the first secrets were stored."""
     modify_index: _builtins.int
     """Log index of the last change."""
     since_ns: _builtins.int
-    """The time of the log at the first ones."""
+    """The log time at which the first secrets were stored."""
     @_builtins.property
     def secrets(self) -> Global___ClusterSecrets:
         """The secrets."""
 
     @_builtins.property
     def dates(self) -> _secrets_pb2.SecretDates:
-        """Only shown to people, so it has no level. Version 0.4 drops it."""
+        """Used only for display, so it needs no level. Version 0.4 drops it."""
 
     def __init__(
         self,
@@ -931,7 +933,7 @@ Global___RemoveLink: _TypeAlias = RemoveLink  # noqa: Y015
 
 @_typing.final
 class AccessBootstrap(_message.Message):
-    """AccessBootstrap says when the last management token was made by BeginAccess."""
+    """AccessBootstrap records when BeginAccess last created a management token."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -941,9 +943,9 @@ class AccessBootstrap(_message.Message):
     accessor_id: _builtins.str
     """The token."""
     create_index: _builtins.int
-    """Log index of the first one."""
+    """Log index at which the first such token was created."""
     modify_index: _builtins.int
-    """Log index of the last one: the reset index."""
+    """Log index at which the last one was created. This is the reset index."""
     def __init__(
         self,
         *,
@@ -1078,19 +1080,19 @@ class StateFrame(_message.Message):
 
     @_builtins.property
     def policy(self) -> _acl_pb2.AclPolicy:
-        """A policy of access control."""
+        """An ACL policy."""
 
     @_builtins.property
     def role(self) -> _acl_pb2.AclRole:
-        """A role of access control."""
+        """An ACL role."""
 
     @_builtins.property
     def auth_method(self) -> _acl_pb2.AclAuthMethod:
-        """An auth method of access control."""
+        """An ACL auth method."""
 
     @_builtins.property
     def binding_rule(self) -> _acl_pb2.AclBindingRule:
-        """A binding rule of access control."""
+        """An ACL binding rule."""
 
     @_builtins.property
     def token(self) -> _acl_pb2.AclToken:
@@ -1106,7 +1108,7 @@ class StateFrame(_message.Message):
 
     @_builtins.property
     def secrets(self) -> Global___AccessSecrets:
-        """The secrets of a cluster that admits its nodes."""
+        """The secrets of a secure cluster."""
 
     @_builtins.property
     def history_prefix(self) -> Global___PrefixRecord:
@@ -1241,7 +1243,7 @@ class PrefixRecord(_message.Message):
     keep: _builtins.int
     """Versions that are kept of each key."""
     complete_from: _builtins.int
-    """Nothing is known of the keys before this log index."""
+    """No history is available before this log index."""
     complete_from_ns: _builtins.int
     """The leader's clock at that index."""
     base: _builtins.int
@@ -1271,7 +1273,7 @@ Global___PrefixRecord: _TypeAlias = PrefixRecord  # noqa: Y015
 
 @_typing.final
 class PastChange(_message.Message):
-    """PastChange is a change of a key, with what the key was before it."""
+    """PastChange is a change of a key, with the key's previous state."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1281,9 +1283,9 @@ class PastChange(_message.Message):
     MODIFY_INDEX_FIELD_NUMBER: _builtins.int
     MADE_FIELD_NUMBER: _builtins.int
     place: _builtins.bytes
-    """The key, and the number that orders its changes (rostra.common.model.key_history)."""
+    """The sort key of the change: the key, and the number that orders its changes (rostra.common.model.key_history)."""
     is_first: _builtins.bool
-    """Whether what was before has been dropped."""
+    """Whether the previous state has been dropped from the history."""
     modify_index: _builtins.int
     """Log index of the change, or of the restore that brought it."""
     @_builtins.property
@@ -1313,7 +1315,7 @@ Global___PastChange: _TypeAlias = PastChange  # noqa: Y015
 
 @_typing.final
 class LockDelay(_message.Message):
-    """LockDelay keeps a key from being locked after the session that held it ended."""
+    """LockDelay keeps a key from being locked after the session that held it was invalidated."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1322,7 +1324,7 @@ class LockDelay(_message.Message):
     key: _builtins.bytes
     """The key."""
     until_ns: _builtins.int
-    """Time of the log at which it ends, in nanoseconds since 1970."""
+    """Log time at which the delay expires, in nanoseconds since 1970."""
     def __init__(
         self,
         *,
@@ -1339,7 +1341,7 @@ Global___LockDelay: _TypeAlias = LockDelay  # noqa: Y015
 
 @_typing.final
 class KeyDeletion(_message.Message):
-    """KeyDeletion says when a key, or the keys with a prefix, were removed."""
+    """KeyDeletion records when a key, or the keys with a prefix, were removed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1375,7 +1377,7 @@ Global___KeyDeletion: _TypeAlias = KeyDeletion  # noqa: Y015
 
 @_typing.final
 class ForgottenRemovals(_message.Message):
-    """ForgottenRemovals is a bound for the index of removals that are no longer remembered one by one."""
+    """ForgottenRemovals is an upper bound for the index of removals that are no longer tracked individually."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1383,11 +1385,11 @@ class ForgottenRemovals(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     BASE_FIELD_NUMBER: _builtins.int
     prefix: _builtins.bytes
-    """What the removed names begin with."""
+    """The common prefix of the removed names."""
     index: _builtins.int
     """They were removed at this log index or before; 0: the message only has the base."""
     base: _builtins.int
-    """The index that counts for every name, in place of the floor."""
+    """The index that applies to every name, instead of the floor."""
     def __init__(
         self,
         *,
@@ -1432,7 +1434,7 @@ class StatePreamble(_message.Message):
     keys_restored_at: _builtins.int
     """Index of the restore that brought keys with lower indexes of their own; 0: there was none."""
     date_lead_ns: _builtins.int
-    """How far the date is ahead of time_ns. It is only shown to people, so it needs no level."""
+    """How far the date is ahead of time_ns. It is used only for display, so it needs no level."""
     lowest_lock_index: _builtins.int
     """Lowest lock index of a new holder, set by RestorePart.raises_lock_indexes."""
     skipped_indexes: _builtins.int
@@ -1493,7 +1495,7 @@ Global___ServiceRecord: _TypeAlias = ServiceRecord  # noqa: Y015
 
 @_typing.final
 class TopicIndex(_message.Message):
-    """TopicIndex says when a topic last changed, deletions included."""
+    """TopicIndex records when a topic last changed, deletions included."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1529,7 +1531,7 @@ Global___TopicIndex: _TypeAlias = TopicIndex  # noqa: Y015
 
 @_typing.final
 class RememberedResult(_message.Message):
-    """RememberedResult is the answer to a repeated request."""
+    """RememberedResult is the stored result that is returned if a request is repeated."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -136,7 +136,7 @@ class _GatewayPresenceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Gatew
     """No gateway replica is connected."""
 
 class GatewayPresence(_GatewayPresence, metaclass=_GatewayPresenceEnumTypeWrapper):
-    """GatewayPresence tells whether applications without an agent can reach the leader."""
+    """GatewayPresence reports whether applications without an agent can reach the leader."""
 
 GATEWAY_PRESENCE_UNSPECIFIED: GatewayPresence.ValueType  # 0
 """The server or the leader runs a version before 0.8, or the response does not concern virtual nodes."""

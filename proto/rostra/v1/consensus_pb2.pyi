@@ -133,8 +133,8 @@ class Proposal(_message.Message):
     level: _builtins.int
     """Level of the command (see common.proto); 0 means 1. The proposal is refused as Unsupported until every server understands this level."""
     trace: _builtins.str
-    """The followed request that this is for: its "x-request-id", then its "traceparent" and "tracestate" if it has them, each after a
-    space. Only logs and spans have it. One that is empty or invalid is ignored.
+    """The trace context of the originating request: its "x-request-id", then its "traceparent" and "tracestate" if present, separated by
+    spaces. Used only in logs and spans. An empty or invalid value is ignored.
     """
     def __init__(
         self,
@@ -281,7 +281,7 @@ Global___ReadIndexRequest: _TypeAlias = ReadIndexRequest  # noqa: Y015
 
 @_typing.final
 class ReadRound(_message.Message):
-    """ReadRound asks for one index. The answer counts for every read that started before the round was sent."""
+    """ReadRound requests one read index. The result covers every read that started before the round was sent."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -323,7 +323,7 @@ class ReadIndexResponse(_message.Message):
 
     @_builtins.property
     def result(self) -> Global___ReadRoundResult:
-        """An answer."""
+        """The result of a round."""
 
     def __init__(
         self,
@@ -343,7 +343,7 @@ Global___ReadIndexResponse: _TypeAlias = ReadIndexResponse  # noqa: Y015
 
 @_typing.final
 class ReadRoundResult(_message.Message):
-    """ReadRoundResult answers one round."""
+    """ReadRoundResult is the result of one round."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -375,7 +375,7 @@ Global___ReadRoundResult: _TypeAlias = ReadRoundResult  # noqa: Y015
 
 @_typing.final
 class GetReadIndexRequest(_message.Message):
-    """GetReadIndexRequest asks for a read index."""
+    """GetReadIndexRequest requests a read index."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -384,7 +384,7 @@ class GetReadIndexRequest(_message.Message):
     consistency: _common_pb2.Consistency.ValueType
     """DEFAULT or CONSISTENT."""
     timeout_ms: _builtins.int
-    """Milliseconds to wait for the answer of other servers, then NoLeader; 0: do not wait."""
+    """Milliseconds to wait for the response of other servers, then NoLeader; 0: do not wait."""
     def __init__(
         self,
         *,
@@ -448,7 +448,7 @@ class AttachRequest(_message.Message):
 
     @_builtins.property
     def pulse(self) -> Global___Pulse:
-        """Beside applied_index. A primary that has sent one must send one each second, or it counts as hanging."""
+        """Sent with applied_index. After its first pulse, a primary must send one every second, or it is considered hung."""
 
     def __init__(
         self,
@@ -471,7 +471,7 @@ Global___AttachRequest: _TypeAlias = AttachRequest  # noqa: Y015
 
 @_typing.final
 class Pulse(_message.Message):
-    """Pulse shows that the state machine runs, also while the log is idle."""
+    """Pulse is the state machine's heartbeat. It is sent even while the log is idle."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -479,9 +479,11 @@ class Pulse(_message.Message):
     ADVISED_SNAPSHOT_INDEX_FIELD_NUMBER: _builtins.int
     UNREACHED_SERVERS_FIELD_NUMBER: _builtins.int
     lacks_gossip: _builtins.bool
-    """Its gossip does not answer, so as the leader's catalog it would miss members that fail or join."""
+    """Whether its gossip role does not respond. As the leader's catalog, it would then miss members that fail or join."""
     advised_snapshot_index: _builtins.int
-    """A snapshot up to this index would spare each start much work, such as the parts of a restore that was given up; 0: no advice."""
+    """Recommends a snapshot up to this index, because each restart would otherwise replay much work, such as the parts of an aborted restore;
+    0: none.
+    """
     @_builtins.property
     def unreached_servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Node IDs of the other servers whose server port it cannot reach."""
@@ -524,9 +526,9 @@ class AttachOpen(_message.Message):
     observers.
     """
     window_bytes: _builtins.int
-    """Most bytes of entries in flight; 0: 4 MiB."""
+    """Maximum bytes of entries in flight; 0: 4 MiB."""
     command_level: _builtins.int
-    """Highest level of commands (see common.proto) that this state machine understands."""
+    """Highest command level (see common.proto) that this state machine understands."""
     def __init__(
         self,
         *,
@@ -561,8 +563,8 @@ class AttachResponse(_message.Message):
 
     @_builtins.property
     def snapshot(self) -> Global___SnapshotPart:
-        """A snapshot to load first. It is sent if the next entry is no longer in the log, or if the state machine's last entry is of another
-        history.
+        """A snapshot to load first. It is sent if the next entry is no longer in the log, or if the state machine's last entry belongs to a
+        different log history.
         """
 
     @_builtins.property
@@ -571,7 +573,7 @@ class AttachResponse(_message.Message):
 
     @_builtins.property
     def snapshot_wanted(self) -> Global___SnapshotWanted:
-        """Asks the primary for a snapshot."""
+        """Requests a snapshot from the primary."""
 
     def __init__(
         self,
@@ -653,7 +655,7 @@ Global___CommittedEntries: _TypeAlias = CommittedEntries  # noqa: Y015
 
 @_typing.final
 class SnapshotWanted(_message.Message):
-    """SnapshotWanted asks the primary for a snapshot."""
+    """SnapshotWanted requests a snapshot from the primary."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -720,7 +722,7 @@ class WatchLeadershipResponse(_message.Message):
 
     @_builtins.property
     def configuration(self) -> Global___GetConfigurationResponse:
-        """Beside the leadership, if requested: what GetConfiguration returns at this moment."""
+        """Sent with the leadership, if requested: what GetConfiguration returns at this moment."""
 
     def __init__(
         self,
@@ -767,9 +769,9 @@ class Leadership(_message.Message):
     commit_index: _builtins.int
     """Index of the newest committed entry that this server knows."""
     needs_no_leader: _builtins.bool
-    """Nobody leads, but this server takes reads and writes all the same. Only with the log on etcd."""
+    """Whether this server accepts reads and writes although there is no leader. Only with the etcd backend."""
     needed_index: _builtins.int
-    """A state that has applied this index is as fresh as last_contact_ms says. This server may not have the entry yet. 0: not told."""
+    """A state that has applied this index is at most last_contact_ms old. This server may not have the entry yet. 0: not reported."""
     has_diverged: _builtins.bool
     """The cluster has lost entries that this server has committed, so its state is wrong. No leader is named then. Since version 0.12."""
     def __init__(
@@ -795,13 +797,13 @@ Global___Leadership: _TypeAlias = Leadership  # noqa: Y015
 
 @_typing.final
 class ConsensusServiceGetStatusRequest(_message.Message):
-    """ConsensusServiceGetStatusRequest asks for the status."""
+    """ConsensusServiceGetStatusRequest requests the status."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TICKET_FOR_FIELD_NUMBER: _builtins.int
     ticket_for: _builtins.str
-    """Node ID of a server that wants to recognise the calls of the asked one; else empty."""
+    """Node ID of a server that needs ticket_digest, to authenticate calls from the queried server. Otherwise empty."""
     def __init__(
         self,
         *,
@@ -858,7 +860,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     state: _builtins.str
     """"leader", "follower", "candidate", "learner", or "unconfigured"."""
     command_level: _builtins.int
-    """Highest level of commands (see common.proto) that this server understands; 0 means 1."""
+    """Highest command level (see common.proto) that this server understands; 0 means 1."""
     ticket_digest: _builtins.bytes
     """SHA-256 of the metadata "x-rostra-ticket" that this server sends with its calls to the node ticket_for. Empty: a server before version
     0.3, which sends none.
@@ -877,7 +879,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
 
     @_builtins.property
     def progress(self) -> Global___ServerProgress:
-        """Whether this server gets its work done. Absent: a server before version 0.4."""
+        """Whether this server is making progress. Absent: a server before version 0.4."""
 
     @_builtins.property
     def contacts(self) -> Global___ServerContacts:
@@ -893,7 +895,9 @@ class ConsensusServiceGetStatusResponse(_message.Message):
 
     @_builtins.property
     def election(self) -> Global___Election:
-        """What an election or the bootstrap needs. Only while a server with a Raft log knows no leader, and not on port 8502."""
+        """The data for diagnosing a stalled election or bootstrap. Set only while a server with a Raft log knows no leader, and never on port
+        8502.
+        """
 
     def __init__(
         self,
@@ -936,7 +940,7 @@ class Election(_message.Message):
     last_log_index: _builtins.int
     """The index of that entry."""
     bootstrap: _builtins.str
-    """Why it has no cluster yet, as in its log. Empty if it has one."""
+    """Why it has no cluster yet, as in its agent log. Empty if it has one."""
     expected_servers: _builtins.int
     """The highest bootstrap_expect among the live servers."""
     found_servers: _builtins.int
@@ -1003,7 +1007,7 @@ Global___ServerLinks: _TypeAlias = ServerLinks  # noqa: Y015
 
 @_typing.final
 class ServerContacts(_message.Message):
-    """ServerContacts lets a server find out whether it is cut off from the others, or of another cluster."""
+    """ServerContacts lets a server determine whether it is partitioned from the others, or belongs to another cluster."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1011,10 +1015,10 @@ class ServerContacts(_message.Message):
     MET_FIELD_NUMBER: _builtins.int
     JOINING_FIELD_NUMBER: _builtins.int
     joining: _builtins.bool
-    """Whether this server has addresses to join, of which none has answered yet."""
+    """Whether this server has join addresses, none of which has responded yet."""
     @_builtins.property
     def silent(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Store IDs of the servers that did not answer the last status request of this one."""
+        """Store IDs of the servers that did not respond to this server's last status request."""
 
     @_builtins.property
     def met(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -1037,7 +1041,7 @@ Global___ServerContacts: _TypeAlias = ServerContacts  # noqa: Y015
 
 @_typing.final
 class ServerProgress(_message.Message):
-    """ServerProgress says whether a server is fit to lead."""
+    """ServerProgress reports whether a server is fit to lead."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1046,13 +1050,13 @@ class ServerProgress(_message.Message):
     CANNOT_WRITE_FIELD_NUMBER: _builtins.int
     UNFIT_FIELD_NUMBER: _builtins.int
     hindrance: _builtins.str
-    """Why it is not, in words; empty if it is."""
+    """Human-readable reason why it is not fit; empty if it is."""
     longest_wait_ms: _builtins.int
     """The longest time for which its disk or its catalog did not advance, during the last seconds."""
     cannot_write: _builtins.bool
     """Whether it can store neither entries nor votes."""
     unfit: _builtins.str
-    """The hindrance, once it has lasted long enough to make the server unfit. Since version 0.7."""
+    """The value of hindrance, once it has lasted long enough to make the server unfit. Since version 0.7."""
     def __init__(
         self,
         *,
@@ -1077,7 +1081,7 @@ class GetConfigurationRequest(_message.Message):
 
     FROM_LEADER_FIELD_NUMBER: _builtins.int
     from_leader: _builtins.bool
-    """Return the leader's view, even if another server is asked; NoLeader if no leader is known. Default: the view of this server."""
+    """Return the leader's view, even if another server is queried; NoLeader if no leader is known. Default: the view of this server."""
     def __init__(
         self,
         *,
@@ -1126,9 +1130,7 @@ class GetConfigurationResponse(_message.Message):
     index: _builtins.int
     """Index of the log entry with this membership."""
     engine: _builtins.str
-    """What keeps the log: "etcd", or empty for the built-in Raft. Members of
-    a log on etcd join and leave by themselves.
-    """
+    """The storage backend: "etcd", or empty for the built-in Raft. With etcd, members join and leave automatically."""
     @_builtins.property
     def configuration(self) -> _raft_pb2.Configuration:
         """The membership."""
@@ -1176,9 +1178,9 @@ class MemberProgress(_message.Message):
     match_index: _builtins.int
     """Last index that is known to be on its disk."""
     last_contact_ms: _builtins.int
-    """Milliseconds since it answered."""
+    """Milliseconds since it last responded."""
     cannot_write: _builtins.bool
-    """Whether it cannot append to its log, because its disk is full. A server before version 0.3 does not tell."""
+    """Whether it cannot append to its log, because its disk is full. A server before version 0.3 does not report this."""
     @_builtins.property
     def id(self) -> _raft_pb2.PeerId:
         """The member."""
@@ -1211,7 +1213,7 @@ class ChangeMemberRequest(_message.Message):
     action: Global___MemberChangeAction.ValueType
     """What to do."""
     only_at_index: _builtins.int
-    """Only if the configuration still has this index; 0: in any case."""
+    """Only if the configuration still has this index; 0: unconditionally."""
     @_builtins.property
     def member(self) -> _raft_pb2.RaftMember:
         """The member. A removal needs only its ID."""
@@ -1233,7 +1235,7 @@ Global___ChangeMemberRequest: _TypeAlias = ChangeMemberRequest  # noqa: Y015
 
 @_typing.final
 class ChangeMemberResponse(_message.Message):
-    """ChangeMemberResponse says that the change is committed."""
+    """ChangeMemberResponse confirms that the change is committed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1323,7 +1325,7 @@ Global___BootstrapRequest: _TypeAlias = BootstrapRequest  # noqa: Y015
 
 @_typing.final
 class BootstrapResponse(_message.Message):
-    """BootstrapResponse says that the first configuration is on disk."""
+    """BootstrapResponse confirms that the first configuration is on disk."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

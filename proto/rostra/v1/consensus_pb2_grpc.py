@@ -104,7 +104,7 @@ class ConsensusServiceServicer(object):
     """
 
     def Propose(self, request_iterator, context):
-        """Propose takes commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
+        """Propose accepts commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
         definite error if it will never be committed, or with UnknownOutcome.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

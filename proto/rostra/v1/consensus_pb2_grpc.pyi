@@ -36,7 +36,7 @@ class ConsensusServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ConsensusServiceAsyncStub: ...
     Propose: _grpc.StreamStreamMultiCallable[_consensus_pb2.ProposeRequest, _consensus_pb2.ProposeResponse]
-    """Propose takes commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
+    """Propose accepts commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
     definite error if it will never be committed, or with UnknownOutcome.
     """
     ReadIndex: _grpc.StreamStreamMultiCallable[_consensus_pb2.ReadIndexRequest, _consensus_pb2.ReadIndexResponse]
@@ -72,7 +72,7 @@ class ConsensusServiceAsyncStub(ConsensusServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Propose: _aio.StreamStreamMultiCallable[_consensus_pb2.ProposeRequest, _consensus_pb2.ProposeResponse]  # type: ignore[assignment]
-    """Propose takes commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
+    """Propose accepts commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
     definite error if it will never be committed, or with UnknownOutcome.
     """
     ReadIndex: _aio.StreamStreamMultiCallable[_consensus_pb2.ReadIndexRequest, _consensus_pb2.ReadIndexResponse]  # type: ignore[assignment]
@@ -111,7 +111,7 @@ class ConsensusServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_consensus_pb2.ProposeRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_consensus_pb2.ProposeResponse], _abc.AsyncIterator[_consensus_pb2.ProposeResponse]]:
-        """Propose takes commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
+        """Propose accepts commands in batches, with many in flight, and responds to each once: with its log index when it is committed, with a
         definite error if it will never be committed, or with UnknownOutcome.
         """
 

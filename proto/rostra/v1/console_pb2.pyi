@@ -585,7 +585,7 @@ class Change(_message.Message):
     """Whether it was removed."""
     @_builtins.property
     def by(self) -> Global___ChangeAuthor:
-        """Who caused it. Absent unless the caller has acl:read, and from a server of version 0.2."""
+        """The author of the change. Absent unless the caller has acl:read, and from a server of version 0.2."""
 
     def __init__(
         self,
@@ -614,7 +614,7 @@ Global___Change: _TypeAlias = Change  # noqa: Y015
 
 @_typing.final
 class ChangeAuthor(_message.Message):
-    """ChangeAuthor is who caused a change."""
+    """ChangeAuthor identifies what caused a change."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1507,7 +1507,7 @@ class Lock(_message.Message):
     node: _builtins.str
     """Node of the session."""
     ttl_ms: _builtins.int
-    """Time to live of the session in milliseconds; 0: it ends only with its checks or its node."""
+    """Time to live of the session in milliseconds; 0: it is invalidated only with its checks or its node."""
     deletes: _builtins.bool
     """Whether the keys are deleted when the session is invalidated; else they are released."""
     lock_index: _builtins.int
@@ -1518,7 +1518,7 @@ class Lock(_message.Message):
     """When the key was locked, in milliseconds since 1970; 0: before the changes that the server remembers."""
     @_builtins.property
     def checks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Checks that end the session when they fail."""
+        """Checks that invalidate the session when they fail."""
 
     def __init__(
         self,

@@ -65,7 +65,7 @@ class QueryRequest(_message.Message):
     gateway for DNS over HTTPS. All other callers have no recursion.
     """
     name: _builtins.str
-    """In place of `message`: the name to look up, for example "web.service.consul". The response then has `code` and records."""
+    """Instead of `message`: the name to look up, for example "web.service.consul". The response then has `code` and records."""
     type: _builtins.str
     """The type of the records for `name`, for example "SRV"; empty: "A"."""
     @_builtins.property
@@ -289,14 +289,14 @@ class Explanation(_message.Message):
     answered: _builtins.bool
     """Whether a response can contain it."""
     reason: _builtins.str
-    """If it is not answered, why:
+    """If "answered" is false, why responses omit the instance:
     - "critical", and with dns_config.only_passing also "warning";
     - "no_address": its address is neither an IP address nor a host name;
     - "name": no DNS question can name the service, for example because its name has a dot;
     - "hidden": the agent's token for DNS may not read the instance, or the agent has yet to hear of it.
-    If it is answered, why not by every answer:
-    - "host_name": its address is a host name. SRV answers contain it. Answers with addresses contain one host name, and only if no instance
-      has an IP address;
+    If "answered" is true, why some responses omit it:
+    - "host_name": its address is a host name. SRV answers contain it. Answers with addresses contain one host name, and only if no
+      instance has an IP address;
     - "address_type": other instances have an IPv4 or IPv6 address, and it has none;
     - "weight": its weight is 0, so it comes after all others;
     - "limit": there are more instances than one answer can contain;

@@ -262,11 +262,11 @@ class GetStatusResponse(_message.Message):
     build: _builtins.str
     """Build as shown in the member list, for example "0.1.0"."""
     pinned_cluster: _builtins.str
-    """The start of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
+    """A prefix of the ID of the only cluster that this server's services accept; empty: any. Since 0.10."""
     stays_out: _builtins.bool
     """Whether the node left the LAN pool with stays_out, and has not joined it since. Since 0.11."""
     joined_cluster: _builtins.str
-    """The start of the ID of the cluster that the node has joined, whether it is pinned or not; empty: unknown. Since 0.11."""
+    """A prefix of the ID of the cluster that the node has joined, whether it is pinned or not; empty: unknown. Since 0.11."""
     @_builtins.property
     def node(self) -> _common_pb2.NodeIdentity:
         """The node's identity."""
@@ -692,8 +692,8 @@ class LeaveRequest(_message.Message):
     pool: Global___Pool.ValueType
     """Which pool; unspecified: both, at the same time."""
     stays_out: _builtins.bool
-    """Stay out at every later start, until told to join, as after "rostra leave". If false, as at Ctrl-C, a server returns at its next
-    start. Since 0.11.
+    """Stay out of the pool at every later start, until an explicit join, as after "rostra leave". If false, as after Ctrl-C, a server rejoins
+    at its next start. Since 0.11.
     """
     keeps_cluster: _builtins.bool
     """The server is still a member of Raft, so it keeps its pinned cluster. Since 0.11."""

@@ -184,7 +184,7 @@ class GossipServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchUserEvents(self, request, context):
-        """WatchUserEvents sends the events that arrive from now on. A client that is too slow is told how many events it lost.
+        """WatchUserEvents sends the events that arrive from now on. A client that is too slow receives the number of events that it lost.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -205,7 +205,7 @@ class GossipServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def SetKeys(self, request, context):
-        """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+        """SetKeys replaces the gossip keys of this node in all its pools, and notifies no other member. From then on, the node ignores the key
         queries of other members, and broadcasts none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -58,13 +58,13 @@ class GossipServiceStub:
     SendUserEvent: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SendUserEventRequest, _gossip_pb2.SendUserEventResponse]
     """SendUserEvent broadcasts a named event to the pool."""
     WatchUserEvents: _grpc.UnaryStreamMultiCallable[_gossip_pb2.WatchUserEventsRequest, _gossip_pb2.WatchUserEventsResponse]
-    """WatchUserEvents sends the events that arrive from now on. A client that is too slow is told how many events it lost."""
+    """WatchUserEvents sends the events that arrive from now on. A client that is too slow receives the number of events that it lost."""
     ListKeys: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ListKeysRequest, _gossip_pb2.ListKeysResponse]
     """ListKeys queries every member for its gossip keys."""
     ChangeKey: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ChangeKeyRequest, _gossip_pb2.ChangeKeyResponse]
     """ChangeKey installs, uses or removes a gossip key on every member."""
     SetKeys: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]
-    """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+    """SetKeys replaces the gossip keys of this node in all its pools, and notifies no other member. From then on, the node ignores the key
     queries of other members, and broadcasts none.
     """
     ListCoordinates: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]
@@ -100,13 +100,13 @@ class GossipServiceAsyncStub(GossipServiceStub):
     SendUserEvent: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SendUserEventRequest, _gossip_pb2.SendUserEventResponse]  # type: ignore[assignment]
     """SendUserEvent broadcasts a named event to the pool."""
     WatchUserEvents: _aio.UnaryStreamMultiCallable[_gossip_pb2.WatchUserEventsRequest, _gossip_pb2.WatchUserEventsResponse]  # type: ignore[assignment]
-    """WatchUserEvents sends the events that arrive from now on. A client that is too slow is told how many events it lost."""
+    """WatchUserEvents sends the events that arrive from now on. A client that is too slow receives the number of events that it lost."""
     ListKeys: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ListKeysRequest, _gossip_pb2.ListKeysResponse]  # type: ignore[assignment]
     """ListKeys queries every member for its gossip keys."""
     ChangeKey: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ChangeKeyRequest, _gossip_pb2.ChangeKeyResponse]  # type: ignore[assignment]
     """ChangeKey installs, uses or removes a gossip key on every member."""
     SetKeys: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]  # type: ignore[assignment]
-    """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+    """SetKeys replaces the gossip keys of this node in all its pools, and notifies no other member. From then on, the node ignores the key
     queries of other members, and broadcasts none.
     """
     ListCoordinates: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]  # type: ignore[assignment]
@@ -199,7 +199,7 @@ class GossipServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _gossip_pb2.WatchUserEventsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_gossip_pb2.WatchUserEventsResponse], _abc.AsyncIterator[_gossip_pb2.WatchUserEventsResponse]]:
-        """WatchUserEvents sends the events that arrive from now on. A client that is too slow is told how many events it lost."""
+        """WatchUserEvents sends the events that arrive from now on. A client that is too slow receives the number of events that it lost."""
 
     @_abc_1.abstractmethod
     def ListKeys(
@@ -223,7 +223,7 @@ class GossipServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _gossip_pb2.SetKeysRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_gossip_pb2.SetKeysResponse, _abc.Awaitable[_gossip_pb2.SetKeysResponse]]:
-        """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+        """SetKeys replaces the gossip keys of this node in all its pools, and notifies no other member. From then on, the node ignores the key
         queries of other members, and broadcasts none.
         """
 

@@ -700,9 +700,9 @@ class ListKeyValuesRequest(_message.Message):
     limit: _builtins.int
     """Largest number of results; 0: no limit."""
     takes_names: _builtins.bool
-    """With names_only: the server may send names in place of records."""
+    """With names_only: the server may send names instead of records."""
     packed_layout: _builtins.int
-    """Names the layout in which the client reads packed_records. 0: it does not read them."""
+    """The layout version in which the client can decode packed_records. 0: it does not read them."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -739,7 +739,7 @@ class ListKeyValuesResponse(_message.Message):
     NAMES_FIELD_NUMBER: _builtins.int
     PACKED_RECORDS_FIELD_NUMBER: _builtins.int
     packed_records: _builtins.bytes
-    """The records in rostra's own encoding, in place of `records`. Only for a client whose packed_layout is that of the server."""
+    """The records in rostra's own encoding, instead of `records`. Only for a client whose packed_layout matches the server's."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyValue]:
         """Sorted by key."""
@@ -750,7 +750,7 @@ class ListKeyValuesResponse(_message.Message):
 
     @_builtins.property
     def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """With takes_names: the keys in order, in place of records."""
+        """With takes_names: the keys in order, instead of records."""
 
     def __init__(
         self,

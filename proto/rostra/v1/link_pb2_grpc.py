@@ -90,7 +90,7 @@ class LinkServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RevokeLink(self, request, context):
-        """RevokeLink deletes a link and its invitation at the provider, which ends the reader's access.
+        """RevokeLink deletes a link and its invitation at the provider, which revokes the reader's access.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -44,7 +44,7 @@ class LinkServiceStub:
     invitation was used up.
     """
     RevokeLink: _grpc.UnaryUnaryMultiCallable[_link_pb2.RevokeLinkRequest, _link_pb2.RevokeLinkResponse]
-    """RevokeLink deletes a link and its invitation at the provider, which ends the reader's access."""
+    """RevokeLink deletes a link and its invitation at the provider, which revokes the reader's access."""
     RemoveLink: _grpc.UnaryUnaryMultiCallable[_link_pb2.RemoveLinkRequest, _link_pb2.RemoveLinkResponse]
     """RemoveLink deletes a link at the reader, even if the provider is unreachable. The provider is not notified."""
     ListLinks: _grpc.UnaryUnaryMultiCallable[_link_pb2.ListLinksRequest, _link_pb2.ListLinksResponse]
@@ -66,7 +66,7 @@ class LinkServiceAsyncStub(LinkServiceStub):
     invitation was used up.
     """
     RevokeLink: _aio.UnaryUnaryMultiCallable[_link_pb2.RevokeLinkRequest, _link_pb2.RevokeLinkResponse]  # type: ignore[assignment]
-    """RevokeLink deletes a link and its invitation at the provider, which ends the reader's access."""
+    """RevokeLink deletes a link and its invitation at the provider, which revokes the reader's access."""
     RemoveLink: _aio.UnaryUnaryMultiCallable[_link_pb2.RemoveLinkRequest, _link_pb2.RemoveLinkResponse]  # type: ignore[assignment]
     """RemoveLink deletes a link at the reader, even if the provider is unreachable. The provider is not notified."""
     ListLinks: _aio.UnaryUnaryMultiCallable[_link_pb2.ListLinksRequest, _link_pb2.ListLinksResponse]  # type: ignore[assignment]
@@ -103,7 +103,7 @@ class LinkServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _link_pb2.RevokeLinkRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_link_pb2.RevokeLinkResponse, _abc.Awaitable[_link_pb2.RevokeLinkResponse]]:
-        """RevokeLink deletes a link and its invitation at the provider, which ends the reader's access."""
+        """RevokeLink deletes a link and its invitation at the provider, which revokes the reader's access."""
 
     @_abc_1.abstractmethod
     def RemoveLink(

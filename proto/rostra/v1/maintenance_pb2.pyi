@@ -67,7 +67,7 @@ class OrderMaintenanceResponse(_message.Message):
 
     INDEX_FIELD_NUMBER: _builtins.int
     index: _builtins.int
-    """A log index at which the catalog has what the agent had synced when it reported."""
+    """A log index at which the catalog contains everything that the agent had synced when it reported."""
     def __init__(
         self,
         *,
@@ -101,7 +101,7 @@ class MaintenanceOrder(_message.Message):
     enable: _builtins.bool
     """True enables maintenance mode; false disables it."""
     reason: _builtins.str
-    """Why; empty: a default text."""
+    """The reason; empty: a default text."""
     def __init__(
         self,
         *,

@@ -241,13 +241,13 @@ class NodeProcess(_message.Message):
     shared_metrics_address: _builtins.str
     """Its metrics_addr, if another process listens there."""
     advertise_address: _builtins.str
-    """The IP address at which other nodes reach its ports. Empty: that of its node."""
+    """The IP address at which other nodes reach its ports. Empty: the node's address."""
     advertise_wan_address: _builtins.str
     """The same for other datacenters. Empty: advertise_address."""
     keeps_secrets: _builtins.bool
     """Whether it fetches the cluster's secrets itself, because it does not share a data directory with gossip."""
     secrets_epoch: _builtins.int
-    """The epoch of the secrets that it has fetched and loaded; 0: unknown."""
+    """The epoch (generation number) of the cluster secrets that it has fetched and loaded; 0: unknown."""
     pinned_cluster: _builtins.str
     """The pinned cluster as the process knows it, if any. Since 0.11."""
     log_node_id: _builtins.str
@@ -370,7 +370,7 @@ Global___ProcessTrouble: _TypeAlias = ProcessTrouble  # noqa: Y015
 
 @_typing.final
 class ReportRequest(_message.Message):
-    """ReportRequest is a description or an outcome."""
+    """ReportRequest contains the caller's status, or the outcome of an order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -404,7 +404,7 @@ Global___ReportRequest: _TypeAlias = ReportRequest  # noqa: Y015
 
 @_typing.final
 class ReportResponse(_message.Message):
-    """ReportResponse is the response to a description, or an order."""
+    """ReportResponse contains the response to a status report, or an order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -500,7 +500,7 @@ Global___RelayResponse: _TypeAlias = RelayResponse  # noqa: Y015
 
 @_typing.final
 class ProcessOrder(_message.Message):
-    """ProcessOrder is what a process has to do."""
+    """ProcessOrder is a command for a process (an order)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -508,7 +508,7 @@ class ExecuteQueryRequest(_message.Message):
     limit: _builtins.int
     """Maximum number of instances; 0: all."""
     near: _builtins.str
-    """Sort by the distance from this node, in place of the one in the query."""
+    """Sort by the distance from this node, instead of the one in the query."""
     agent: _builtins.str
     """The queried agent, for "_agent"."""
     client: _builtins.str

@@ -83,14 +83,14 @@ class RaftServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def PromiseBootstrap(self, request, context):
-        """PromiseBootstrap asks an empty server for a durable promise to start with this configuration and no other.
+        """PromiseBootstrap requests a durable promise from an empty server to start with this configuration and no other.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CommitBootstrap(self, request, context):
-        """CommitBootstrap tells a server that every server in the configuration has promised. The server then writes the configuration.
+        """CommitBootstrap notifies a server that every server in the configuration has promised. The server then writes the configuration.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -68,7 +68,7 @@ class SecretsFollower(_message.Message):
     is_older: _builtins.bool
     """Whether it is a client of version 0.3, which gets its keys by gossip, and the CA when it renews its certificate."""
     epoch: _builtins.int
-    """The epoch that it has reported; 0: none."""
+    """The epoch (generation number) of the secrets that it has reported; 0: none."""
     has_keys: _builtins.bool
     """Whether it has the current gossip keys."""
     has_authority: _builtins.bool
@@ -197,7 +197,7 @@ class SecretsStatus(_message.Message):
     DATES_FIELD_NUMBER: _builtins.int
     SKIPPED_CLIENTS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
-    """Counts the steps. 0: the log has no secrets, and only refusal is set."""
+    """The generation number of the secrets, which each step increases. 0: the log has no secrets, and only refusal is set."""
     refusal: _builtins.str
     """Why the log has no secrets."""
     gossip_step: _builtins.int
@@ -528,7 +528,9 @@ class SecretHolder(_message.Message):
     IS_EDGE_FIELD_NUMBER: _builtins.int
     IS_LINK_FIELD_NUMBER: _builtins.int
     kind: _builtins.str
-    """"server", "client", "invitation", "token", "auth method", or "rights" for the anonymous token and node tokens, which cannot be deleted."""
+    """"server", "client", "invitation", "token", "auth method", or "rights" for the permissions of the anonymous token and of node tokens,
+    which cannot be deleted.
+    """
     name: _builtins.str
     """The name of a node or an auth method; otherwise an accessor ID."""
     details: _builtins.str

@@ -460,7 +460,9 @@ class ElectRequest(_message.Message):
 
     @_builtins.property
     def session(self) -> Global___Session:
-        """The session to create; it ends with the stream. An empty or zero TTL means 15 s. Absent: the same, with a lock delay of 15 s."""
+        """The session to create; it is destroyed when the stream closes. An empty or zero TTL means 15 s. Absent: the same, with a lock delay of
+        15 s.
+        """
 
     def __init__(
         self,

@@ -338,7 +338,7 @@ class RestoreTokenChange(_message.Message):
     description: _builtins.str
     """The description, shortened."""
     change: _builtins.str
-    """"comes", "goes", "stays deleted" or "keeps its present rights"."""
+    """"comes" (added), "goes" (removed), "stays deleted" or "keeps its present rights" (keeps its current permissions)."""
     is_management: _builtins.bool
     """Whether the token has the policy global-management."""
     def __init__(
@@ -403,7 +403,7 @@ class RestoreFinding(_message.Message):
     is_kept: _builtins.bool
     """Whether the record was restored, but does not act as before. Otherwise it was skipped."""
     is_internal: _builtins.bool
-    """Whether Consul made the record for itself."""
+    """Whether Consul created the record for its own use."""
     def __init__(
         self,
         *,
