@@ -20,7 +20,7 @@
 ``tokens``       the ACL tokens that the agent itself uses
 ``process``      starts all roles in order, runs them, stops them in reverse
 ``housekeeping`` the shared slow timer; monitors open files and event loop lag, and schedules garbage collection
-``vitals``       reports delayed changes, stale views and closed ports; ``own_catalog_ports`` finds the ports
+``vitals``       reports delayed changes, stale views and closed ports; ``own_ports`` finds the ports
 ``first_start``  keeps a new server from warning while it waits for the others
 ``full_ports``   reports the ports that are at their connection limit
 ``workers``      additional processes that serve DNS

@@ -136,7 +136,7 @@ class QuerySlots:
 
 
 class _CacheGeneration:
-    """A period in which no view, no information about the leader and no ``DateHeader`` header changed. A response cached in the current
+    """A period in which no view, no information about the leader and no ``Date`` header changed. A response cached in the current
     generation is still valid. Compared by identity."""
 
     __slots__ = ("changes", "contact", "date")

@@ -1,7 +1,7 @@
 """Caches the last responses of routes that have a ``version`` function, such as the member list. A response is reused while the version
 stays the same.
 
-It is reused only within the second of its ``DateHeader`` header. So a service that hangs, and no longer updates its version, is still
+It is reused only within the second of its ``Date`` header. So a service that hangs, and no longer updates its version, is still
 noticed.
 """
 

@@ -42,8 +42,8 @@ POOLS: Final = {"lan": "local", "wan": "remote"}
 
 
 class Receipt(Struct):
-    """The record of a takeover. ``digests`` has the SHA-256 of each of Consul's files, by relative path. ``skipped`` lists skipped
-    files."""
+    """The record of a takeover. ``digests`` has the SHA-256 of each of Consul's files, by relative path. ``left`` lists the files that were
+    skipped."""
 
     digests: dict[str, str] = {}
     left: list[str] = []

@@ -58,7 +58,7 @@ class _Channel(Struct, eq=False):
 class DatacenterRoute:
     """The route to one datacenter. ``connect`` opens a channel to one of its servers.
 
-    The route implements both interfaces that its ``FailoverDriver`` needs: ``Upstreams`` and ``Watcher``.
+    The route implements both interfaces that its ``FailoverDriver`` needs: ``Upstreams`` and ``StreamUser``.
     """
 
     def __init__(self, identity: Identity, datacenter: str, connect: Callable[[str], aio.Channel], rng: random.Random) -> None:

@@ -148,7 +148,7 @@ class DatacenterRouter:
         return [*(each for each in wan if not self.is_link(each.name)), *(route.describe() for route in links)]
 
     def _announce(self) -> None:
-        """Passes a changed list to the callback of ``await_call``. Links do not wait for gossip."""
+        """Passes a changed list to the callback of ``follow``. Links do not wait for gossip."""
         if self._on_change is None or not (self._wan or self._links or self._announced):
             return
         found = self._with_links(self._wan or [Datacenter(self.own)], self._links.values())

@@ -342,7 +342,7 @@ def _fill_result(result: keys_pb2.KeyResult, found: FoundKey) -> None:
 def _watch_response(
     entries: bytes, caller: Caller, position: keys_pb2.WatchPosition, *, may_hide: bool, present: bool = False, more: bool = False
 ) -> keys_pb2.WatchKeysResponse:
-    """Returns a message with the changes that the caller may see. ``present`` marks a snapshot of the current keys, and ``changed`` a part
+    """Returns a message with the changes that the caller may see. ``present`` marks a snapshot of the current keys, and ``more`` a part
     of it that is not the last."""
     message = keys_pb2.WatchKeysResponse(present=present, more=more, may_hide=may_hide)
     if not more:

@@ -6,9 +6,9 @@ A ``Session`` is alive while it is renewed. A ``Mutex`` or a ``Semaphore`` is he
     session = Session.create(api, "nightly backup")
     lock = Mutex(store, "locks/backup", session.id)
     lock.acquire(on_wait=lambda: print("taken, waiting"))
-    ...                      # the work, while session.renew() is called every RENEW_S
+    ...                      # the work, while session.renew() is called every RENEW_INTERVAL_S
     lock.release()
-    lock.tidy_up()
+    lock.clean_up()
     session.destroy()
 
 Everything blocks, and raises the errors of ``Api``. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions

@@ -40,8 +40,8 @@ class MissingView(Exception):
 
 
 class ViewDependency(Struct, frozen=True, gc=False):
-    """The answer depends on a whole view. ``snapshot_number`` and ``index`` identify its state. There is no reference to the view, so that
-    the hub can release it."""
+    """The answer depends on a whole view. ``loads`` (the view's ``snapshot_number``) and ``index`` identify its state. There is no
+    reference to the view, so that the hub can release it."""
 
     topic: Topic
     loads: int

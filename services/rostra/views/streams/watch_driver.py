@@ -192,7 +192,7 @@ class WatchDriver:
         return future
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
-        """Implements ``BarrierReader.barrier_at_once``."""
+        """Implements ``BarrierReader.immediate_barrier``."""
         # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
         # rollback, which must close the stream.
         if (

@@ -2,7 +2,7 @@
 them.
 
 A *topic* is a watchable part of the catalog, and its *view* is this process's copy (``rostra.views.view``). A subscribed topic is *live*
-once its view has caught up and receives every change. This module does no I/O: each event of the stream is a method call, and ``pop``
+once its view has caught up and receives every change. This module does no I/O: each event of the stream is a method call, and ``take``
 returns the requests to send.
 
 Topics are subscribed on demand. The first reads of a service or node are *one-shot reads*: the server responds to each once, and sends no
