@@ -1,4 +1,4 @@
-"""Builds the gRPC port for clients (docs/design/doors.md)."""
+"""Builds the gRPC port for clients (docs/design/listeners.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Serves watches, and stale or blocking service reads, from the views of this process (docs/design/doors.md#service-watches)."""
+"""Serves watches, and stale or blocking service reads, from the views of this process (docs/design/listeners.md#service-watches)."""
 
 from __future__ import annotations
 

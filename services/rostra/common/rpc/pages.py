@@ -1,5 +1,5 @@
 """Pagination for lists that may be larger than a gRPC message: the server's and the client's side of the fields ``paged``, ``after`` and
-``next`` (docs/design/doors.md#long-lists).
+``next`` (docs/design/listeners.md#long-lists).
 
 The size of a page is limited in bytes, since entries have very different sizes. The server keeps no state between pages: ``next`` holds the
 key of the last entry. So any server can continue a list, and each page reflects the time at which it was built.
