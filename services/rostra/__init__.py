@@ -10,6 +10,8 @@ The services, which use each other through the contracts in ``v1``:
 ``gateway``     Consul's HTTP API; its process also runs ``xds``, with which any gRPC application finds services
 
 ``agent``       runs services in one process
+``config``      reads the settings from flags, environment variables and files
+``views``       in-memory copies of catalog data, from which the services read
 ``cli``         the commands
 ``common``      what all of these share, with ``errors``, ``version`` and ``hidden``, which keeps credentials out of texts
 ``connecting``  opens a connection to a name, also for the client

@@ -3,16 +3,16 @@ Its entry point is ``rostra.agent.compose.gateway``.
 
 Each directory imports only those above it:
 
-``http``     request and response types, and their wire encoding
-``reads``    reads from the views: cached responses and blocking queries
-``api``      the endpoints, one directory for each subject
-``console``  ``/v1/console`` and the web console
-``server``   sockets and connections, and the steps of a request
-``grpc_port`` the gRPC port for clients
+``http``         request and response types, and their wire encoding
+``reads``        reads from the views: cached responses and blocking queries
+``api``          the endpoints, one directory for each subject
+``console``      ``/v1/console`` and the web console
+``server``       sockets and connections, and the steps of a request
+``grpc_port``    the gRPC port for clients
 
-``traffic``  the requests, errors and latencies of the last minutes
-``refusal_log`` logs refused registrations and heartbeats
-``routes``   collects the routes that ``api`` and ``console`` export
-``openapi``  the API description, and the page at ``/``
-``role``     builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics
+``traffic``      the requests, errors and latencies of the last minutes
+``refusal_log``  logs refused registrations and heartbeats
+``routes``       collects the routes that ``api`` and ``console`` export
+``openapi``      the API description, and the page at ``/``
+``role``         builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics
 """

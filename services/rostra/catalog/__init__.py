@@ -7,8 +7,8 @@ Data flows one way::
 
 The state machine. Every version must apply a command identically, so these two are not divided by feature:
 
-``store``      the records and their indexes
-``core``       applies commands to the store
+``store``          the records and their indexes
+``core``           applies commands to the store
 
 Around it:
 
@@ -23,19 +23,19 @@ Around it:
 
 One directory for each subject, with its gRPC service:
 
-``discovery``  nodes, services and checks
-``streams``    the streams of the agents
-``kv``         keys and transactions
-``sessions``   sessions and elections
-``agentless``  virtual nodes, for the clients of gateway replicas
-``queries``    prepared queries
-``acl``        tokens, policies, roles and logins
-``admission``  members, invitations and the secrets of the cluster
-``links``      read-only links to and from other clusters
-``backup``     backup and restore
-``console``    the data of the web console
+``discovery``      nodes, services and checks
+``streams``        the streams of the agents
+``kv``             keys and transactions
+``sessions``       sessions and elections
+``agentless``      virtual nodes, for the clients of gateway replicas
+``queries``        prepared queries
+``acl``            tokens, policies, roles and logins
+``admission``      members, invitations and the secrets of the cluster
+``links``          read-only links to and from other clusters
+``backup``         backup and restore
+``console``        the data of the web console
 
-``role``       builds all of this; ``metrics`` has its Prometheus metrics
+``role``           builds all of this; ``metrics`` has its Prometheus metrics
 
 The types of commands are in ``rostra.common.model.commands``, the rules for their content in ``rules`` and ``key_rules`` beside it.
 """

@@ -10,7 +10,7 @@
 ``kv``          what the commands for keys and locks share
 ``explain``     what ``rostra explain`` requests from its own agent
 ``operations``  backups, restarts and the rotation of secrets
-``migration``      the checks before and after a migration from Consul
+``migration``   the checks before and after a migration from Consul
 ``processes``   the child processes of ``rostra lock`` and ``rostra up``
 
 A client command needs only the standard library, so that it starts fast: no gRPC, no server, no msgspec. The modules that all commands

@@ -2,7 +2,7 @@
 
 ``load``          entry point: reads all sources, applies the rules, reports all problems together
 ``node_review``   the same for all processes of a node
-``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
+``key``           one row of the table of settings; the package ``rows`` defines them all, and ``keys`` joins them
 ``flags``         command line and environment variables
 ``files``         configuration files and directories
 ``definitions``   services and checks in configuration files

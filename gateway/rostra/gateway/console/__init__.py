@@ -4,7 +4,7 @@ These modules serve one HTML page for every path below ``ui_config.content_path`
 
 ``pages``          handles the requests of browsers, and sets the page's headers
 ``shell``          the HTML page
-``initial_data``          chooses the data that is embedded in a page
+``initial_data``   chooses the data that is embedded in a page
 ``assets``         builds the served files from ``static``: scripts, a stylesheet and images
 ``modules``        bundles the ES modules there into a few scripts
 
@@ -17,7 +17,7 @@ These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explai
 ``dns``            checks whether this node's DNS really resolves a name
 ``messages``       converts the servers' responses to JSON fields
 ``hidden``         determines what a token's permissions may hide
-``cluster_lists``      the lists that also need the leader, gossip or other datacenters
+``cluster_lists``  the lists that also need the leader, gossip or other datacenters
 ``cluster``        describes the health of the servers in words
 ``roles``          the roles of each server, as far as other nodes know them
 ``role_reports``   queries the servers for their roles
@@ -28,7 +28,7 @@ These serve ``/v1/console``, which the pages, ``rostra status``, ``rostra explai
 ``troubles``       the verdicts on problems that processes and other nodes report about themselves
 ``split_servers``  the verdicts on servers that run as several processes: the log's disk, and agents too old to use them
 ``runners``        the verdict on whether any agent runs the checks of external nodes
-``node_map``         the coordinates of all nodes, for the map
+``node_map``       the coordinates of all nodes, for the map
 ``watch``          streams a list as server-sent events
 ``differences``    computes what changed between two responses
 ``events``         encodes and compresses such streams

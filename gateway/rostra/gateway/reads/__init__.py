@@ -2,7 +2,7 @@
 
 ``lookup``       the topics that a response needs, and how it is rendered from their views
 ``read``         a lookup together with the options of one request
-``templates``        templates for small reads that need no view; ``key_values`` is the JSON of keys
+``templates``    templates for small reads that need no view; ``key_values`` is the JSON of keys
 ``anonymous``    whether a response is incomplete because its request has no token
 ``hidden``       whether a token's permissions may have filtered a list of keys or sessions
 ``batches``      lets reads that arrive together share one barrier

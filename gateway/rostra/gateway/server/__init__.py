@@ -2,7 +2,7 @@
 
 ``sockets``         the listening sockets
 ``protocol``        one connection: the parser, the order of responses, limits; ``memo`` recognizes known heads without the parser
-``fast_path``         serves a small read on a server straight from the request's bytes
+``fast_path``       serves a small read on a server straight from the request's bytes
 ``cycle``           the steps of every request: rules, token, route, response
 ``rules``           checks that come before the token
 ``guard``           resolves a request's token, and checks its permissions

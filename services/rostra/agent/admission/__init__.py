@@ -5,8 +5,8 @@ new certificate and the current cluster secrets. The *epoch* is the generation n
 
 Before the roles start:
 
-``startup``             handles ``-init``, ``-init-from`` and ``-invite``, and creates the first files for ``auto_encrypt``
-``shared_directory``     lets one process of a data directory write these files, and the others wait for them
+``startup``           handles ``-init``, ``-init-from`` and ``-invite``, and creates the first files for ``auto_encrypt``
+``shared_directory``  lets one process of a data directory write these files, and the others wait for them
 ``repair``            checks the files at each later start, and replaces corrupt ones
 ``keys``              reads and writes the node's keys and certificates
 ``joining_node``      requests admission from the servers
@@ -16,11 +16,11 @@ Before the roles start:
 The admission port:
 
 ``exchange``          its messages and its client
-``signatures``             signs a request with the node's key
+``signatures``        signs a request with the node's key
 ``servers``           finds the admission ports of the ``-retry-join`` hosts
 ``forwarded``         finds forwarded addresses that reach an admission port, for the exported files
 ``port``              the server's listener, which accepts callers without a certificate
-``handler``            handles its requests
+``handler``           handles its requests
 ``referral``          on the other hosts of a split server, redirects callers to the host with the catalog
 
 While the node runs:

@@ -1,7 +1,8 @@
 """The builders of the services. Each service has a module of the same name, which starts with a ``build`` function.
 
 ``composition``  calls the builders in dependency order
-``gossip``, ``consensus``, ``catalog``, ``dns``, ``gateway``, ``local``  the services
+``gossip``, ``consensus``, ``catalog``, ``dns``, ``gateway``, ``local``
+                 the services
 ``colocated``    gives the gateway direct access to services in its process; ``gateway_settings`` selects its settings
 ``views``        the copies of the catalog that dns, the gateway and local read
 ``node``         what every process has: telemetry, the connection to the node's other processes, and checks of these connections

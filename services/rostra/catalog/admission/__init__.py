@@ -11,12 +11,12 @@ A member's *record* is its token. An *edge* is a replica of DNS or the gateway, 
 ``node_policies``  which policies a node's own token may get
 ``link_policies``  which policies a link may get
 ``link_provider``  invites, admits, lists and revokes inbound links
-``member_sweep``      the leader removes the records of silent members, and deregisters nodes without a record
+``member_sweep``   the leader removes the records of silent members, and deregisters nodes without a record
 ``leases``         expires the records of servers on etcd, which keeps no list of absent members
 ``reports``        authenticates and records a member's report
 ``secrets``        keeps the cluster secrets in the log, and drives their rotation
 ``steps``          the steps of a rotation, and which nodes each waits for
-``slow_clients``       how long a step waits for a client
+``slow_clients``   how long a step waits for a client
 ``backup_key``     the key that encrypts backups, and which servers have backed up the current secrets
 ``older_clients``  pushes the gossip keys to clients of version 0.3
 ``servicer``       SecretsService

@@ -1,4 +1,4 @@
-"""Generates completion scripts, with one module for each shell.
+"""Generates completion scripts, with one module for each shell: ``bash``, ``fish`` and ``zsh``.
 
 Each module's ``script(commands)`` translates the command descriptions from ``rostra.cli.command_metadata`` into that shell's language. A
 script contains all commands, so that completion does not start Python.

@@ -7,10 +7,11 @@
 Each process has a new ID, so an old one cannot affect its successor. At SIGTERM it deregisters, and keeps serving until clients
 have noticed. Only then does the server learn of the signal.
 
-``registration``    the arguments of ``registered``: what is registered, and how long it serves after deregistering
-``listening``       finds out where the server listens
-``loopback``        warns if other machines cannot reach that address
-``presence``        keeps an instance registered, in a thread of its own; ``replacement`` does so until a new worker takes over
-``holding``         delays SIGTERM until the instance has deregistered
-``asgi``, ``wsgi``, ``grpc``  one for each kind of server; ``disguise`` makes the ASGI wrapper look like the application
+``registration``  the arguments of ``registered``: what is registered, and how long it serves after deregistering
+``listening``     finds out where the server listens
+``loopback``      warns if other machines cannot reach that address
+``presence``      keeps an instance registered, in a thread of its own; ``replacement`` does so until a new worker takes over
+``holding``       delays SIGTERM until the instance has deregistered
+``asgi``, ``wsgi``, ``grpc``
+                  one for each kind of server; ``disguise`` makes the ASGI wrapper look like the application
 """

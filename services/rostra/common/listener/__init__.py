@@ -8,7 +8,7 @@
 ``failed_logins``       limits the rate of failed logins
 ``rates``               the rate limits of the process; ``rate_limited_methods`` applies them to the methods of a listener
 ``write_queue``         refuses client writes that exceed the capacity of the cluster
-``traced_calls``      reads ``x-request-id`` and ``traceparent`` from a call, and returns the ID in its response
+``traced_calls``        reads ``x-request-id`` and ``traceparent`` from a call, and returns the ID in its response
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC
 ``closed_connections``  finds the connections that a gRPC server has closed

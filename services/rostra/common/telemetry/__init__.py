@@ -14,5 +14,6 @@
 ``garbage``           schedules garbage collections
 ``refusals``          logs what access control would refuse, in report mode
 ``troubles``          persistent problems that make responses wrong, for ``rostra status``
+``clock_check``       detects that this node's wall clock differs from the servers' clocks
 ``certificate_tags``  the gossip tags that report certificates which expire soon
 """

@@ -1,12 +1,12 @@
 """The endpoints of ``/v1/acl``: access control.
 
-``acl``          policies, roles, tokens, auth methods and binding rules
-``requests``     converts request bodies to records; ``records`` converts records to JSON
-``invitations``  invitations for new machines
-``nodes``        the admitted nodes
-``logins``       login and logout
-``authorization_checks``    authorization checks: what a token may do, and why
-``templates``    templated policies
+``acl``                   policies, roles, tokens, auth methods and binding rules
+``requests``              converts request bodies to records; ``records`` converts records to JSON
+``invitations``           invitations for new machines
+``nodes``                 the admitted nodes
+``logins``                login and logout
+``authorization_checks``  authorization checks: what a token may do, and why
+``templates``             templated policies
 """
 
 from rostra.common.role_clients.access import AccessClient

@@ -2,7 +2,7 @@
 
 ``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
 ``local``           services and checks of this agent
-``ca_roots``     the CA certificates: ``/v1/connect/ca/roots``
+``ca_roots``        the CA certificates: ``/v1/connect/ca/roots``
 ``events``          ``/v1/event``
 ``dns_over_https``  ``/dns-query``
 """

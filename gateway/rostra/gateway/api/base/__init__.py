@@ -2,7 +2,7 @@
 
 ``route``               a route, and the routing table
 ``permissions``         the permissions that a route needs
-``endpoint_group``             the base class for a group of endpoints
+``endpoint_group``      the base class for a group of endpoints
 ``upstreams``           interfaces of the services that the endpoints call
 ``commands``            endpoints that write a single command; ``rejected_writes`` has the status for a command that the catalog rejects
 ``last_results``        serves ``?cached`` while no server responds
