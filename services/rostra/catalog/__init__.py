@@ -18,7 +18,7 @@ Around it:
 ``audit``          the audit log
 ``federation``     forwards requests to other datacenters
 ``serving``        what all servicers share: fresh reads and authorized writes
-``selection``      plain reads: selects records by permissions and conditions
+``selection``      reads without a view: selects records by permissions and conditions
 ``cluster``        the leader's work on members and servers
 
 One directory for each subject, with its gRPC service:

@@ -233,8 +233,8 @@ class Hub:
 
     @property
     def changes(self) -> int:
-        near_index = self._in_process_topics.applied_index if self._in_process_topics is not None else 0
-        return self._subscriptions.changes + self.callers.changes + near_index
+        in_process_index = self._in_process_topics.applied_index if self._in_process_topics is not None else 0
+        return self._subscriptions.changes + self.callers.changes + in_process_index
 
     @property
     def supports_address_topics(self) -> bool:
@@ -305,7 +305,7 @@ class Hub:
         return self._watch_driver.read_hint()
 
     def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
-        return self._watch_driver.barrier_at_once(consistency, requests)
+        return self._watch_driver.immediate_barrier(consistency, requests)
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
         self._activity.mark_used()

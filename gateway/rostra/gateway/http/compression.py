@@ -27,8 +27,8 @@ _THREAD: Final = ThreadPoolExecutor(1, "gateway-gzip")
 
 def accepts_gzip(value: str) -> bool:
     """Whether ``Accept-Encoding`` allows gzip."""
-    for deflate_block in value.split(","):
-        name, _, parameters = deflate_block.partition(";")
+    for part in value.split(","):
+        name, _, parameters = part.partition(";")
         if name.strip().lower() in ("gzip", "*"):
             quality = parameters.replace(" ", "").lower()
             return quality not in ("q=0", "q=0.0", "q=0.00", "q=0.000")

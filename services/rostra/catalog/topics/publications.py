@@ -343,9 +343,9 @@ class Publications:
         """Drops publishers that had no watcher for ``IDLE_TIMEOUT_S``, and counts the bytes again. Many feeds take several calls."""
         self._swept_at = now
         unswept = self._unswept or list(self._feeds)
-        update_size = min(max(FEEDS_PER_SWEEP[0], len(self._feeds) // SWEEPS_PER_CYCLE), FEEDS_PER_SWEEP[1])
-        self._unswept = unswept[update_size:]
-        for feed_topic in unswept[:update_size]:
+        count = min(max(FEEDS_PER_SWEEP[0], len(self._feeds) // SWEEPS_PER_CYCLE), FEEDS_PER_SWEEP[1])
+        self._unswept = unswept[count:]
+        for feed_topic in unswept[:count]:
             if (feed := self._feeds.get(feed_topic)) is None or feed.watched:
                 self._idle_since.pop(feed_topic, None)
             elif now - self._idle_since.setdefault(feed_topic, now) >= IDLE_TIMEOUT_S:

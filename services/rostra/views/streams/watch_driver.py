@@ -191,7 +191,7 @@ class WatchDriver:
             self._expiry = self._loop.call_at(now + self._hold_s, self._expire)
         return future
 
-    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Implements ``BarrierReader.immediate_barrier``."""
         # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
         # rollback, which must close the stream.

@@ -151,13 +151,13 @@ class Writes(Generic[P, T]):
         if result.error is None and (write := self._in_flight.get(result.sequence)) is not None:
             self._has_low_latency |= now - write.sent_at < LOW_LATENCY_S
 
-    def on_result(self, on_result: WriteResult) -> FinalResult[T] | PendingWrite[P, T] | None:
+    def on_result(self, result: WriteResult) -> FinalResult[T] | PendingWrite[P, T] | None:
         """Handles a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
         given up."""
-        write = self._in_flight.pop(on_result.sequence, None)
+        write = self._in_flight.pop(result.sequence, None)
         if write is None:
             return None
-        error = on_result.error
+        error = result.error
         if isinstance(error, Overloaded) and write.may_be_applied:  # another attempt would reset the stream, and make all others uncertain
             write.state = WriteState.FORGOTTEN
             return FinalResult(
@@ -172,7 +172,7 @@ class Writes(Generic[P, T]):
             self._queue_again([write])
             return write
         write.state = WriteState.FORGOTTEN
-        return FinalResult(write.future, on_result.index, error)
+        return FinalResult(write.future, result.index, error)
 
     def on_stream_lost(self) -> None:
         """Requeues the writes in flight. They may have been applied, and are sent again before all others."""

@@ -457,12 +457,12 @@ class Subscriptions:
         subscription.drop()
         return subscription
 
-    def on_cache_notice(self, on_cache_notice: KeptNotice) -> None:
+    def on_cache_notice(self, notice: KeptNotice) -> None:
         """Handles a notice in which the server confirms or invalidates cached responses."""
-        if on_cache_notice.mark == ALL_MARKS:
+        if notice.mark == ALL_MARKS:
             self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=True)
             return
-        refused = self.confirmations.on_notice(on_cache_notice)
+        refused = self.confirmations.on_notice(notice)
         if refused is not None and refused.topic.kind is TopicKind.ADDRESS and refused.topic not in self._topics:
             # The index of an address rises with every registration, so only a new response shows whether the address has changed.
             self._request(self._add(refused.topic, refused.last_used), once=True)

@@ -1,4 +1,4 @@
-"""Each list of the public gRPC API has pages or parts, or a bound that is stated here (docs/design/doors.md#long-lists)."""
+"""Each list of the public gRPC API has pages or parts, or a bound that is stated here (docs/design/listeners.md#long-lists)."""
 
 from __future__ import annotations
 

@@ -159,16 +159,16 @@ def is_permitted(permissions: Sequence[PermissionCheck], allowed: Sequence[bool]
 
 
 def _decision(needed: PermissionCheck, result: AuthorizationDecision) -> DecisionRecord:
-    question = needed.check
+    check = needed.check
     return DecisionRecord(
-        resource=question.resource.value,
-        name=question.name,
-        access=question.level.word,
+        resource=check.resource.value,
+        name=check.name,
+        access=check.level.word,
         allowed=result.allowed,
         granted=result.granted.word,
         policy=result.policy,
         rule=result.rule,
         line=result.line,
-        prefix=(question.is_prefix and question.resource not in UNNAMED) or UNSET,
+        prefix=(check.is_prefix and check.resource not in UNNAMED) or UNSET,
         hides=needed.permission.hides or UNSET,
     )
