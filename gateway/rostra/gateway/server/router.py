@@ -194,7 +194,7 @@ class Router:
         """Returns a response that needs neither a token nor a route. Returns None if the head's route must serve the request."""
         page: HttpResponse | StreamedResponse | None = None
         if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
-            page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
+            page = await self._console.handle(head.method, head.raw_path, head.query, head.headers)
         if page is not None or head.route is not None:
             return page
         if is_redirected(head.raw_path):
