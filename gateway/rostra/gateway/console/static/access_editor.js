@@ -18,9 +18,9 @@ import { t } from "./words.js";
 
 /** `problem` is what the server said of the rules. @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string}} Draft */
 
-const MOST_ROWS = 25;
+const MAX_ROWS = 25;
 /** How the IDs of built-in records begin. */
-const BUILT_IN = "00000000-0000-0000-0000-0000000000";
+const BUILT_IN_ID_PREFIX = "00000000-0000-0000-0000-0000000000";
 
 /** Records that are being edited, by kind and ID: they survive a look at another page. @type {Map<string, Draft>} */
 const drafts = new Map();
@@ -45,7 +45,7 @@ export function recordView(page, kind, id) {
     h(
       "div",
       { class: "actions" },
-      mayWrite(page, "acl") && change(t("keys.edit"), () => (begin(kind, answer), draw()), { class: "primary" }),
+      mayWrite(page, "acl") && change(t("keys.edit"), () => (startDraft(kind, answer), draw()), { class: "primary" }),
       mayDelete(page, answer) && change(t("keys.delete"), () => remove(page, kind, answer), { class: "danger" }),
       copy(page, t("copy.curl"), curl(withQuery(recordPath(kind, answer[KINDS[kind].id]), { dc: page.route.dc }))),
       kind === "tokens" && h("a", { href: to("acls", { token: answer.AccessorID }) }, t("access.questions")),
@@ -53,20 +53,20 @@ export function recordView(page, kind, id) {
     h(
       "div",
       { class: "fields" },
-      shown.map((field) => [h("h2", null, t(`access.field_${field.name}`)), h("div", null, valueOf(page, field, texts[field.name]))]),
-      more(page, kind, answer),
+      shown.map((field) => [h("h2", null, t(`access.field_${field.name}`)), h("div", null, fieldValue(page, field, texts[field.name]))]),
+      readOnlyFields(page, kind, answer),
     ),
   ];
 }
 
 /** No token may delete a built-in record, or itself. @param {Page} page @param {AccessRecord} record */
 function mayDelete(page, { ID, AccessorID }) {
-  if (!mayWrite(page, "acl") || (AccessorID ?? ID)?.startsWith(BUILT_IN)) return false;
+  if (!mayWrite(page, "acl") || (AccessorID ?? ID)?.startsWith(BUILT_IN_ID_PREFIX)) return false;
   return !AccessorID || ![undefined, AccessorID].includes(page.load(SELF).answer?.AccessorID);
 }
 
 /** @param {Page} page @param {Field} field @param {string} text */
-function valueOf(page, field, text) {
+function fieldValue(page, field, text) {
   if (field.isSecret) return secret(page, field.name, text);
   if (field.code) return h("pre", { class: "numbered" }, text.replace(/\n$/, "").split("\n").map((line) => h("span", null, line, "\n")));
   if (field.options) return t(`access.option_${text}`);
@@ -83,7 +83,7 @@ function secret(page, name, text) {
 }
 
 /** What cannot be edited. @param {Page} page @param {string} kind @param {AccessRecord} record */
-function more(page, kind, record) {
+function readOnlyFields(page, kind, record) {
   const row = (/** @type {string} */ name, /** @type {any} */ value) =>
     value && [h("h2", null, t(`access.field_${name}`)), h("div", null, value)];
   return [
@@ -95,7 +95,7 @@ function more(page, kind, record) {
 }
 
 /** @param {string} kind @param {AccessRecord} base */
-function begin(kind, base) {
+function startDraft(kind, base) {
   const draft = { base, texts: textsOf(kind, base), problem: "" };
   drafts.set(`${kind} ${base[KINDS[kind].id] ?? ""}`, draft);
   return draft;
@@ -108,9 +108,9 @@ export function editor(page, kind, record) {
     return isWritable === false && h("p", { class: "empty" }, t(agent.read_only ? "settings.read_only" : "access.not_writable"));
   }
   const name = `${kind} ${record?.[KINDS[kind].id] ?? ""}`;
-  const draft = drafts.get(name) ?? begin(kind, {});
+  const draft = drafts.get(name) ?? startDraft(kind, {});
   const fields = KINDS[kind].fields.filter((field) => !record || !field.once);
-  const leave = () => (drafts.delete(name), record ? page.update() : go(to(`acls/${kind}`)));
+  const cancel = () => (drafts.delete(name), record ? page.update() : go(to(`acls/${kind}`)));
   const submit = (/** @type {Event} */ event) => (event.preventDefault(), save(page, kind, name, draft));
   return h(
     "form",
@@ -127,7 +127,7 @@ export function editor(page, kind, record) {
       "div",
       { class: "actions" },
       change(t("keys.review"), () => {}, { class: "primary", type: "submit" }),
-      h("button", { type: "button", onclick: leave }, t("write.cancel")),
+      h("button", { type: "button", onclick: cancel }, t("write.cancel")),
     ),
   );
 }
@@ -141,48 +141,48 @@ function input(page, field, draft, focus) {
   const words = t(`access.hint_${name}`);
   const hint = words && h("p", { class: "quiet" }, words);
   if (field.isSecret && draft.base[name] && !page.state[name]) return h("div", null, secret(page, name, value));
-  if (options) return h("div", null, choice(field, value, oninput), hint);
-  const rows = Math.min(Math.max(value.split("\n").length + 1, field.code ? 8 : 2), MOST_ROWS);
+  if (options) return h("div", null, optionSelect(field, value, oninput), hint);
+  const rows = Math.min(Math.max(value.split("\n").length + 1, field.code ? 8 : 2), MAX_ROWS);
   const area = field.lines || field.code;
   return h(
     "div",
     null,
     h(area ? "textarea" : "input", { ...props, ...(area ? { rows } : {}), class: area ? "code" : null }),
-    names && add(page, field, draft),
-    field.code && draft.problem && problem(name, draft.problem),
+    names && namePicker(page, field, draft),
+    field.code && draft.problem && errorNotice(name, draft.problem),
     hint,
   );
 }
 
 /** @param {Field} field @param {string} value @param {(event: Event) => void} onchange */
-function choice({ name, options = [] }, value, onchange) {
+function optionSelect({ name, options = [] }, value, onchange) {
   const all = options.includes("") ? options : ["", ...options];
   const words = (/** @type {string} */ option) => (option ? t(`access.option_${option}`) : "–");
   return h("select", { id: name, value, onchange }, all.map((option) => h("option", { value: option }, words(option))));
 }
 
 /** A choice of names that adds one. @param {Page} page @param {Field} field @param {Draft} draft */
-function add(page, { name, names = "", lines }, draft) {
+function namePicker(page, { name, names = "", lines }, draft) {
   const known = page.load(withQuery(listPath(names), { dc: page.route.dc })).answer ?? [];
   const chosen = (draft.texts[name] ?? "").split("\n").filter(Boolean);
-  const free = known.map((/** @type {any} */ each) => each.Name).filter((/** @type {string} */ each) => !chosen.includes(each));
+  const available = known.map((/** @type {any} */ each) => each.Name).filter((/** @type {string} */ each) => !chosen.includes(each));
   const pick = (/** @type {any} */ event) => {
     draft.texts[name] = [...(lines ? chosen : []), event.target.value].join("\n");
     event.target.value = "";
     draw();
   };
-  return free.length > 0 &&
+  return available.length > 0 &&
     select(
       t("access.add"),
       "",
-      free.map((/** @type {string} */ each) => [each, each]),
+      available.map((/** @type {string} */ each) => [each, each]),
       pick,
       t("access.add_to", { field: t(`access.field_${name}`) }),
     );
 }
 
 /** What is wrong, with the way to its place: "… (at 2:3)", "At 3:1: …". @param {string} field @param {string} text */
-function problem(field, text) {
+function errorNotice(field, text) {
   const [, line, column] = (/\b(\d+):(\d+)\b/.exec(text) ?? []).map(Number);
   const show = () => {
     const area = /** @type {HTMLTextAreaElement} */ (document.getElementById(field));
@@ -226,7 +226,7 @@ async function save(page, kind, name, draft) {
     command: curl(path, { method: "PUT", body: JSON.stringify(record) }),
     action: t(id ? "keys.write" : "access.create"),
     write: async () => (written = await send(path, record, draft)),
-    look: () => rebase(page, kind, draft),
+    reload: () => rebase(page, kind, draft),
   });
   if (!done) return page.update();
   drafts.delete(name);
@@ -256,14 +256,14 @@ function mergeEntries(base, mine, theirs) {
 
 /** Puts the own changes on what somebody else wrote. @param {Page} page @param {string} kind @param {Draft} draft */
 async function rebase(page, kind, draft) {
-  const now = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
-  const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, now)];
+  const current = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
+  const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, current)];
   for (const { name, lines, code } of KINDS[kind].fields) {
     if (lines) draft.texts[name] = mergeEntries(old[name], draft.texts[name], theirs[name]);
     else if (code) draft.texts[name] = merge(old[name], draft.texts[name], theirs[name]).text;
     else if (draft.texts[name] === old[name]) draft.texts[name] = theirs[name];
   }
-  draft.base = now;
+  draft.base = current;
   page.update();
 }
 
@@ -272,9 +272,9 @@ async function remove(page, kind, record) {
   const { dc } = page.route;
   const path = withQuery(recordPath(kind, record[KINDS[kind].id]), { dc });
   const filter = { policies: "policy", roles: "role", "auth-methods": "authmethod" }[kind];
-  const users = async (/** @type {string} */ others) =>
+  const countUsers = async (/** @type {string} */ others) =>
     (await get(withQuery(listPath(others), { dc, [filter ?? ""]: record[KINDS[kind].id] }))).length;
-  const [count, roles] = [filter ? await users("tokens") : 0, kind === "policies" ? await users("roles") : 0];
+  const [count, roles] = [filter ? await countUsers("tokens") : 0, kind === "policies" ? await countUsers("roles") : 0];
   const done = await review(page, {
     title: t("keys.delete_title", { key: KINDS[kind].label(record) }),
     changes: [h("p", null, t(`access.delete_${kind}`, { count, roles })), difference(asText(kind, textsOf(kind, record)), "")],

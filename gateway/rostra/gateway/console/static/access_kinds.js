@@ -18,14 +18,14 @@
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
-/** @param {string} name @param {Partial<Field>} [more] @returns {Field} */
-const text = (name, more) => ({ name, read: (record) => String(record[name] ?? ""), write: (value) => value, ...more });
+/** @param {string} name @param {Partial<Field>} [overrides] @returns {Field} */
+const textField = (name, overrides) => ({ name, read: (record) => String(record[name] ?? ""), write: (value) => value, ...overrides });
 
 /**
  * A list with one entry in each line. Entries whose line stays are kept as they were, with what the line does not say.
- * @param {string} name @param {(entry: any) => string} lineOf @param {(line: string) => any} entryOf @param {Partial<Field>} [more] @returns {Field}
+ * @param {string} name @param {(entry: any) => string} lineOf @param {(line: string) => any} entryOf @param {Partial<Field>} [overrides] @returns {Field}
  */
-function entries(name, lineOf, entryOf, more) {
+function listField(name, lineOf, entryOf, overrides) {
   return {
     name,
     lines: true,
@@ -35,49 +35,53 @@ function entries(name, lineOf, entryOf, more) {
       const found = value.split("\n").map((line) => line.trim()).filter(Boolean);
       return found.map((line) => old.get(line) ?? entryOf(line));
     },
-    ...more,
+    ...overrides,
   };
 }
 
 /** @param {string} name @param {string} kind */
-const links = (name, kind) => entries(name, (link) => link.Name, (Name) => ({ Name }), { names: kind });
+const linkField = (name, kind) => listField(name, (link) => link.Name, (Name) => ({ Name }), { names: kind });
 
 /** @param {string} line @param {string} separator */
 const partsOf = (line, separator) => line.split(separator).map((part) => part.trim());
 
 /** "web", or "web:dc1,dc2" for some datacenters. */
-const services = entries(
+const services = listField(
   "ServiceIdentities",
   ({ ServiceName, Datacenters }) => (Datacenters?.length ? `${ServiceName}:${Datacenters.join(",")}` : ServiceName),
   (line) => {
-    const [ServiceName, places] = partsOf(line, ":");
-    return { ServiceName, ...(places ? { Datacenters: partsOf(places, ",") } : {}) };
+    const [ServiceName, datacenterNames] = partsOf(line, ":");
+    return { ServiceName, ...(datacenterNames ? { Datacenters: partsOf(datacenterNames, ",") } : {}) };
   },
 );
 
 /** "web-1:dc1". */
-const nodes = entries(
+const nodes = listField(
   "NodeIdentities",
   ({ NodeName, Datacenter }) => `${NodeName}:${Datacenter}`,
   (line) => ({ NodeName: partsOf(line, ":")[0], Datacenter: partsOf(line, ":")[1] ?? "" }),
 );
 
 /** "builtin/dns", or "builtin/service:web" with the name that it needs; then "@dc1,dc2" for some datacenters. */
-const templates = entries(
+const templates = listField(
   "TemplatedPolicies",
   ({ TemplateName, TemplateVariables, Datacenters }) => {
     const template = TemplateVariables?.Name ? `${TemplateName}:${TemplateVariables.Name}` : TemplateName;
     return Datacenters?.length ? `${template}@${Datacenters.join(",")}` : template;
   },
   (line) => {
-    const [template, places] = partsOf(line, "@");
+    const [template, datacenterNames] = partsOf(line, "@");
     const [TemplateName, Name] = partsOf(template, ":");
-    return { TemplateName, ...(Name ? { TemplateVariables: { Name } } : {}), ...(places ? { Datacenters: partsOf(places, ",") } : {}) };
+    return {
+      TemplateName,
+      ...(Name ? { TemplateVariables: { Name } } : {}),
+      ...(datacenterNames ? { Datacenters: partsOf(datacenterNames, ",") } : {}),
+    };
   },
 );
 
-const rights = [links("Policies", "policies"), links("Roles", "roles"), services, nodes, templates];
-const datacenters = entries("Datacenters", (name) => name, (line) => line);
+const permissionFields = [linkField("Policies", "policies"), linkField("Roles", "roles"), services, nodes, templates];
+const datacenters = listField("Datacenters", (name) => name, (line) => line);
 
 /** By their name in the address. @type {Record<string, Kind>} */
 export const KINDS = {
@@ -85,32 +89,32 @@ export const KINDS = {
     path: "token",
     id: "AccessorID",
     label: (record) => record.Name || record.Description || record.AccessorID,
-    fields: [text("Description"), ...rights, text("ExpirationTTL", { once: true, only: true }), yes("Local")],
+    fields: [textField("Description"), ...permissionFields, textField("ExpirationTTL", { once: true, only: true }), booleanField("Local")],
   },
   policies: {
     path: "policy",
     id: "ID",
     label: (record) => record.Name,
-    fields: [text("Name"), text("Description"), text("Rules", { code: true }), datacenters],
+    fields: [textField("Name"), textField("Description"), textField("Rules", { code: true }), datacenters],
   },
   roles: {
     path: "role",
     id: "ID",
     label: (record) => record.Name,
-    fields: [text("Name"), text("Description"), ...rights.filter(({ name }) => name !== "Roles")],
+    fields: [textField("Name"), textField("Description"), ...permissionFields.filter(({ name }) => name !== "Roles")],
   },
   "auth-methods": {
     path: "auth-method",
     id: "Name",
     label: (record) => record.DisplayName || record.Name,
     fields: [
-      text("Name", { once: true }),
-      text("Type", { once: true, options: ["jwt", "kubernetes", "oidc"] }),
-      text("DisplayName"),
-      text("Description"),
-      text("MaxTokenTTL"),
-      text("TokenLocality", { options: ["local", "global"] }),
-      json("Config", { isSecret: true }),
+      textField("Name", { once: true }),
+      textField("Type", { once: true, options: ["jwt", "kubernetes", "oidc"] }),
+      textField("DisplayName"),
+      textField("Description"),
+      textField("MaxTokenTTL"),
+      textField("TokenLocality", { options: ["local", "global"] }),
+      jsonField("Config", { isSecret: true }),
     ],
   },
   "binding-rules": {
@@ -118,11 +122,11 @@ export const KINDS = {
     id: "ID",
     label: (record) => record.Description || `${record.BindType} ${record.BindName}`,
     fields: [
-      text("AuthMethod", { once: true, names: "auth-methods" }),
-      text("Description"),
-      text("Selector"),
-      text("BindType", { options: ["service", "node", "role", "policy", "templated-policy"] }),
-      text("BindName"),
+      textField("AuthMethod", { once: true, names: "auth-methods" }),
+      textField("Description"),
+      textField("Selector"),
+      textField("BindType", { options: ["service", "node", "role", "policy", "templated-policy"] }),
+      textField("BindName"),
       {
         name: "BindVars",
         read: (record) => record.BindVars?.Name ?? "",
@@ -133,18 +137,18 @@ export const KINDS = {
 };
 
 /** A choice when the record is made. @param {string} name @returns {Field} */
-function yes(name) {
+function booleanField(name) {
   return { name, once: true, options: ["", "true"], read: (record) => (record[name] ? "true" : ""), write: (value) => value === "true" };
 }
 
-/** @param {string} name @param {Partial<Field>} more @returns {Field} */
-function json(name, more) {
+/** @param {string} name @param {Partial<Field>} overrides @returns {Field} */
+function jsonField(name, overrides) {
   return {
     name,
     code: true,
     read: (record) => JSON.stringify(record[name] ?? {}, null, 2),
     write: (value) => JSON.parse(value || "{}"),
-    ...more,
+    ...overrides,
   };
 }
 

@@ -3,7 +3,7 @@
 import { explain as inWords } from "./app.js";
 import { h } from "./dom.js";
 import { badge, copy, quoted, select, withoutToken } from "./parts.js";
-import { ask, authorize, recordLink } from "./rights.js";
+import { authorize, readWithBody, recordLink } from "./rights.js";
 import { to } from "./routes.js";
 import { token } from "./server.js";
 import { t } from "./words.js";
@@ -28,7 +28,7 @@ export function questions(page) {
     withoutToken(),
     h("h2", null, t("access.why")),
     form(page),
-    query.get("path") ? answer(page) : examples(page),
+    query.get("path") ? explanation(page) : examples(page),
     overview(page),
   ];
 }
@@ -38,8 +38,8 @@ function form(page) {
   const { query } = page.route;
   const submit = (/** @type {any} */ event) => {
     event.preventDefault();
-    const { method, path, token: other } = event.target.elements;
-    page.ask({ method: method.value, path: path.value.trim(), token: other.value.trim() });
+    const { method, path, token: otherToken } = event.target.elements;
+    page.ask({ method: method.value, path: path.value.trim(), token: otherToken.value.trim() });
   };
   return h(
     "form",
@@ -82,17 +82,17 @@ function examples(page) {
 }
 
 /** @param {Page} page */
-function answer(page) {
+function explanation(page) {
   const { query } = page.route;
-  const [method, path, other] = ["method", "path", "token"].map((name) => query.get(name) ?? "");
-  const question = { method, path, token: other };
-  const { answer: found, failure } = page.load(`explain ${JSON.stringify(question)}`, {
-    by: () => ask(page, "PUT", "/v1/acl/explain", question),
+  const [method, path, otherToken] = ["method", "path", "token"].map((name) => query.get(name) ?? "");
+  const explainRequest = { method, path, token: otherToken };
+  const { answer: found, failure } = page.load(`explain ${JSON.stringify(explainRequest)}`, {
+    by: () => readWithBody(page, "PUT", "/v1/acl/explain", explainRequest),
   });
   if (failure) return h("p", { class: "notice", role: "status" }, inWords(failure));
   if (!found) return h("p", null, t("live.loading"));
   const decisions = found.Decisions.map((/** @type {any} */ needed) => decision(page, needed));
-  const command = `rostra acl explain ${other ? `-token-of ${quoted(other)} ` : ""}${method} ${quoted(path)}`;
+  const command = `rostra acl explain ${otherToken ? `-token-of ${quoted(otherToken)} ` : ""}${method} ${quoted(path)}`;
   return h(
     "div",
     { role: "status" },
@@ -124,8 +124,8 @@ const policy = (page, name) => (/^[\w-]+$/.test(name) ? recordLink(page, { href:
 
 /** What the token in use may do with names that have no rule of their own. @param {Page} page */
 function overview(page) {
-  const asked = RESOURCES.flatMap((Resource) => LEVELS.map((Access) => ({ Resource, Access })));
-  const { answer: found } = page.load("overview", { by: () => authorize(page, asked) });
+  const checks = RESOURCES.flatMap((Resource) => LEVELS.map((Access) => ({ Resource, Access })));
+  const { answer: found } = page.load("overview", { by: () => authorize(page, checks) });
   if (!found) return null;
   const cell = (/** @type {string} */ resource, /** @type {string} */ level) => {
     const allowed = found.find((/** @type {any} */ each) => each.Resource === resource && each.Access === level)?.Allow;

@@ -23,7 +23,7 @@ const VIRTUAL_NODE = /^agentless(-[0-9a-f-]+)?$/;
 export const hasAgent = (checks) => checks.some(({ id }) => id === "serfHealth");
 
 /** Whether the agent of this page keeps the node's services. @param {Page} page @param {string} node */
-const isOwn = (page, node) => node === agent.node && page.route.dc === agent.datacenter;
+const isLocalNode = (page, node) => node === agent.node && page.route.dc === agent.datacenter;
 
 /** Takes an instance out of use, or back. `loss` is what its service loses: undefined before it is known. @param {Page} page @param {any} instance @param {Losses | undefined} loss */
 export function instanceMaintenance(page, { service, node, id, checks }, loss) {
@@ -36,12 +36,12 @@ export function instanceMaintenance(page, { service, node, id, checks }, loss) {
 export const nodeMaintenance = (page, node, checks, loss) =>
   mayWrite(page, "node", node) && maintenance(page, { isOn: checks.some(({ id }) => IN_MAINTENANCE.test(id)), node, id: "", loss });
 
-/** The agent of this page is asked directly, which needs no leader. @param {Page} page @param {string} node @param {string} id @param {Record<string, string>} wish */
-function maintenancePath(page, node, id, wish) {
-  if (!isOwn(page, node)) {
-    return withQuery(`/v1/catalog/maintenance/${encodeURIComponent(node)}`, { dc: page.route.dc, service: id, ...wish });
+/** The agent of this page is asked directly, which needs no leader. @param {Page} page @param {string} node @param {string} id @param {Record<string, string>} parameters */
+function maintenancePath(page, node, id, parameters) {
+  if (!isLocalNode(page, node)) {
+    return withQuery(`/v1/catalog/maintenance/${encodeURIComponent(node)}`, { dc: page.route.dc, service: id, ...parameters });
   }
-  return withQuery(id ? `/v1/agent/service/maintenance/${encodeURIComponent(id)}` : "/v1/agent/maintenance", wish);
+  return withQuery(id ? `/v1/agent/service/maintenance/${encodeURIComponent(id)}` : "/v1/agent/maintenance", parameters);
 }
 
 /** `id` is that of an instance; empty: the whole node. @param {Page} page @param {{isOn: boolean, node: string, id: string, loss: Losses | undefined}} what */
@@ -49,10 +49,10 @@ function maintenance(page, { isOn, node, id, loss }) {
   const name = id || node;
   const command = (/** @type {string} */ reason) => {
     const flags = Object.entries({ node, datacenter: page.route.dc === agent.datacenter ? "" : page.route.dc, service: id, reason });
-    const given = flags.filter(([, value]) => value).map(([flag, value]) => ` -${flag}=${quoted(value)}`);
-    return `rostra maint ${isOn ? "-disable" : "-enable"}${given.join("")}`;
+    const options = flags.filter(([, value]) => value).map(([flag, value]) => ` -${flag}=${quoted(value)}`);
+    return `rostra maint ${isOn ? "-disable" : "-enable"}${options.join("")}`;
   };
-  const begin = () =>
+  const openReview = () =>
     review(page, {
       title: t(isOn ? "act.back_title" : "act.out_title", { name }),
       changes: [
@@ -64,35 +64,35 @@ function maintenance(page, { isOn, node, id, loss }) {
       field: isOn ? undefined : t("act.reason"),
       write: (reason) => write("PUT", maintenancePath(page, node, id, { enable: String(!isOn), reason })),
     });
-  return change(t(isOn ? "act.end_maintenance" : "act.maintenance"), begin, { key: "maintenance", disabled: loss === undefined });
+  return change(t(isOn ? "act.end_maintenance" : "act.maintenance"), openReview, { key: "maintenance", disabled: loss === undefined });
 }
 
 /** Removes an instance: from its agent, or from the catalog if its node has none. @param {Page} page @param {any} instance */
 export function deregister(page, { service, node, id, checks }) {
   const { dc } = page.route;
-  const isOfAgent = hasAgent(checks);
-  const path = isOfAgent ? `/v1/agent/service/deregister/${encodeURIComponent(id)}` : "/v1/catalog/deregister";
-  const body = isOfAgent ? undefined : { Datacenter: dc, Node: node, ServiceID: id };
-  const isHere = !isOfAgent || isOwn(page, node);
-  async function begin() {
+  const isOnAgent = hasAgent(checks);
+  const path = isOnAgent ? `/v1/agent/service/deregister/${encodeURIComponent(id)}` : "/v1/catalog/deregister";
+  const body = isOnAgent ? undefined : { Datacenter: dc, Node: node, ServiceID: id };
+  const canRunHere = !isOnAgent || isLocalNode(page, node);
+  async function openReview() {
     const done = await review(page, {
       title: t("act.deregister_title", { name: id }),
-      changes: [h("p", null, t("act.deregister_effect", { service })), !isHere && h("p", null, t("act.there", { node }))],
-      command: isOfAgent ? `rostra services deregister -id=${quoted(id)}` : curl(path, { method: "PUT", body: JSON.stringify(body) }),
+      changes: [h("p", null, t("act.deregister_effect", { service })), !canRunHere && h("p", null, t("act.there", { node }))],
+      command: isOnAgent ? `rostra services deregister -id=${quoted(id)}` : curl(path, { method: "PUT", body: JSON.stringify(body) }),
       action: t("act.deregister_do", { name: id }),
       danger: true,
-      write: isHere ? () => write("PUT", path, body) : undefined,
+      write: canRunHere ? () => write("PUT", path, body) : undefined,
     });
     if (done) go(toService(service));
   }
-  const mayRemove = mayWrite(page, "service", service) || (!isOfAgent && mayWrite(page, "node", node));
-  return mayRemove && change(t("act.deregister"), begin);
+  const mayRemove = mayWrite(page, "service", service) || (!isOnAgent && mayWrite(page, "node", node));
+  return mayRemove && change(t("act.deregister"), openReview);
 }
 
 /** Removes a failed node, or one without an agent. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
-  const way = !kind ? fromCatalog(page, name) : agent.secure_cluster ? memberRemoval(page, name) : fromGossip(page, name);
-  async function begin() {
+  const method = !kind ? fromCatalog(page, name) : agent.secure_cluster ? memberRemoval(page, name) : fromGossip(page, name);
+  async function openReview() {
     const done = await review(page, {
       title: t("act.remove_title", { name }),
       changes: (update) => [
@@ -100,18 +100,18 @@ export function removeNode(page, { name, kind, instances: count }, instances, lo
         h("ul", null, instances.map(({ service, id }) => h("li", null, id === service ? id : `${id} (${service})`))),
         hiddenNotice(page.data),
         h("ul", { class: "impact" }, lockLines(locks, name)),
-        way.effect,
-        way.options?.(update),
+        method.effect,
+        method.options?.(update),
       ],
-      command: way.command,
+      command: method.command,
       action: t("act.remove_do", { name }),
       danger: true,
-      write: way.write,
+      write: method.write,
     });
     if (done) go(to("nodes"));
-    way.report?.();
+    method.report?.();
   }
-  return way.isAllowed && change(t("act.remove"), begin, { class: "danger" });
+  return method.isAllowed && change(t("act.remove"), openReview, { class: "danger" });
 }
 
 /**
@@ -123,10 +123,10 @@ export function removeNode(page, { name, kind, instances: count }, instances, lo
  *   command: string | (() => string),
  *   write?: () => Promise<unknown>,
  *   report?: () => unknown,
- * }} Way
+ * }} RemovalMethod
  */
 
-/** @param {Page} page @param {string} name @returns {Way} */
+/** @param {Page} page @param {string} name @returns {RemovalMethod} */
 function fromCatalog(page, name) {
   const path = "/v1/catalog/deregister";
   const body = { Datacenter: page.route.dc, Node: name };
@@ -138,17 +138,17 @@ function fromCatalog(page, name) {
   };
 }
 
-/** @param {Page} page @param {string} name @returns {Way} */
+/** @param {Page} page @param {string} name @returns {RemovalMethod} */
 function fromGossip(page, name) {
   const { dc } = page.route;
-  const isHere = dc === agent.datacenter && !agent.replica;
+  const canRunHere = dc === agent.datacenter && !agent.replica;
   return {
     isAllowed: mayWrite(page, "operator"),
     effect: [
       h("p", { class: "quiet" }, t("act.remove_returns")),
-      !isHere && h("p", null, t(agent.replica ? "act.there_agent" : "act.there_dc", { dc })),
+      !canRunHere && h("p", null, t(agent.replica ? "act.there_agent" : "act.there_dc", { dc })),
     ],
     command: `rostra force-leave -prune ${quoted(name)}`,
-    write: isHere ? () => write("PUT", `/v1/agent/force-leave/${encodeURIComponent(name)}?prune`) : undefined,
+    write: canRunHere ? () => write("PUT", `/v1/agent/force-leave/${encodeURIComponent(name)}?prune`) : undefined,
   };
 }

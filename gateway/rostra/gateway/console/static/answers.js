@@ -1,6 +1,6 @@
 // What DNS answers at this moment, so that nobody has to trust the console.
 
-import { askDns, dnsPath } from "./dns.js";
+import { dnsPath, queryDns } from "./dns.js";
 import { h } from "./dom.js";
 import { to } from "./routes.js";
 import { agent } from "./server.js";
@@ -9,7 +9,7 @@ import { number, t } from "./words.js";
 /** @typedef {import("./app.js").Page} Page */
 
 const TYPES = ["SRV", "A", "AAAA"];
-const EVERY_S = 10;
+const POLL_INTERVAL_S = 10;
 
 /** The name that the page's service has in DNS. @param {Page} page */
 export const dnsName = ({ data, route: { names, dc } }) =>
@@ -24,16 +24,16 @@ export function answers(page) {
   const name = dnsName(page);
   const found = TYPES.map((type) => {
     const path = dnsPath(name, type);
-    return { type, path, ...(path ? page.load(path, { every_s: EVERY_S, by: askDns }) : { answer: undefined, failure: null }) };
+    return { type, path, ...(path ? page.load(path, { every_s: POLL_INTERVAL_S, by: queryDns }) : { answer: undefined, failure: null }) };
   });
   if (!found[0]?.path) return h("p", { class: "quiet" }, t("dns.no_name", { name }));
-  const short = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? count(answer) : "…"}`);
+  const counts = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? count(answer) : "…"}`);
   const title = dns_service === "running" ? "dns.says" : agent.replica ? "dns.records" : "dns.would_say";
   const ttl = page.data.dns_name && ` · ${t("dns.ttl", { count: page.data.dns_ttl_s })}`;
   return h(
     "details",
     { class: "dns" },
-    h("summary", null, t(title), h("b", null, short.join(" ·")), ttl),
+    h("summary", null, t(title), h("b", null, counts.join(" ·")), ttl),
     h(
       "div",
       { class: "records" },

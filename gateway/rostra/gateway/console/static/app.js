@@ -1,7 +1,7 @@
 // The frame around all pages: head, find, the way from an address to a page, and its updates.
 
 import { h, render } from "./dom.js";
-import { hiddenNotice, hides, news } from "./parts.js";
+import { announcement, hiddenNotice, hides } from "./parts.js";
 import { isLink } from "./rights.js";
 import { chooseDatacenter, routeOf } from "./routes.js";
 import { agent, assets, Failure, get, sleep, token, withQuery } from "./server.js";
@@ -27,7 +27,7 @@ import { hasWords, language, t } from "./words.js";
 
 const REDRAW_MS = 250;
 const TICK_MS = 10_000;
-const MOST_TRIES = 8;
+const MAX_ATTEMPTS = 8;
 const RETRY_S = 5;
 
 /** One visit to a page: its answer, and what the view remembers between updates. */
@@ -49,20 +49,20 @@ export class Page {
     /** For the view's own use. @type {Record<string, any>} */
     this.state = {};
     /** @type {any} */
-    this.waiting = null;
+    this.deferred = null;
     /** @type {Map<string, {answer: any, failure: Failure | null, timer: number}>} */
     this.loaded = new Map();
     this.stopped = new AbortController();
     this.stop_following = () => {};
-    this.begin();
+    this.subscribe();
   }
 
-  begin() {
+  subscribe() {
     const source = this.module.source?.(this.route);
     this.list = source?.list ?? "";
     this.question = source ? withQuery(source.list, { dc: this.route.dc, ...source.parameters }) : "";
-    this.paused = false; // the paused rows belong to another question
-    this.waiting = null;
+    this.paused = false; // the paused rows belong to the previous request
+    this.deferred = null;
     this.stop_following();
     if (!source) return;
     const parameters = { dc: this.route.dc, ...source.parameters };
@@ -73,9 +73,9 @@ export class Page {
   receive(answer) {
     if (answer.now_ms) setClock(answer.now_ms);
     const isFirst = !this.data;
-    if (this.paused && this.data) this.waiting = answer;
+    if (this.paused && this.data) this.deferred = answer;
     else this.data = answer;
-    isFirst ? this.go_on() : this.update();
+    isFirst ? this.updateNextFrame() : this.update();
   }
 
   /** @param {Failure | null} failure */
@@ -87,12 +87,12 @@ export class Page {
 
   /** Draws the page again soon. */
   update() {
-    if (this === visible) redraw();
+    if (this === currentPage) redraw();
   }
 
   /** Draws the rest in the next frame. */
-  go_on() {
-    if (this === visible) next_frame ||= requestAnimationFrame(draw);
+  updateNextFrame() {
+    if (this === currentPage) next_frame ||= requestAnimationFrame(draw);
   }
 
   /**
@@ -122,20 +122,20 @@ export class Page {
       if (signal.aborted) return;
       entry.failure = error instanceof Failure ? error : new Failure(0, String(error));
     }
-    const pause_s = entry.failure && isPart(path) ? RETRY_S : every_s;
+    const pause_s = entry.failure && isContentPath(path) ? RETRY_S : every_s;
     if (pause_s && this.loaded.get(path) === entry) entry.timer = setTimeout(() => this.fetch(path, entry, every_s, by), pause_s * 1000);
     this.update();
   }
 
   /** Why a further list that the view has asked for is missing or old, or null. */
-  get lacking() {
-    return [...this.loaded].find(([path, { failure }]) => failure && isPart(path))?.[1].failure ?? null;
+  get partialFailure() {
+    return [...this.loaded].find(([path, { failure }]) => failure && isContentPath(path))?.[1].failure ?? null;
   }
 
   /** Whether the page cannot vouch for a tick: what it shows is old, or a sum of only some entries. */
   get isUnsure() {
     const { sums } = this.module;
-    return !!(this.failure || this.lacking) || this.data?.known_leader === false || (!!sums && hides(this.data, ...sums));
+    return !!(this.failure || this.partialFailure) || this.data?.known_leader === false || (!!sums && hides(this.data, ...sums));
   }
 
   /** Loads the answers whose path begins so again, after a write. @param {string} [prefix] */
@@ -154,20 +154,20 @@ export class Page {
     for (const [name, value] of Object.entries(changes)) value ? url.searchParams.set(name, value) : url.searchParams.delete(name);
     history.replaceState(null, "", url);
     this.route = /** @type {Route} */ (routeOf(url));
-    const question = this.module.source?.(this.route);
-    if (question && withQuery(question.list, { dc: this.route.dc, ...question.parameters }) !== this.question) this.begin();
+    const source = this.module.source?.(this.route);
+    if (source && withQuery(source.list, { dc: this.route.dc, ...source.parameters }) !== this.question) this.subscribe();
     this.update();
   }
 
   /** Stops and resumes updates. */
   pause() {
     this.paused = !this.paused;
-    if (!this.paused && this.waiting) this.data = this.waiting;
-    this.waiting = null;
+    if (!this.paused && this.deferred) this.data = this.deferred;
+    this.deferred = null;
     this.update();
   }
 
-  end() {
+  close() {
     this.stop_following();
     this.stopped.abort();
     for (const entry of this.loaded.values()) clearTimeout(entry.timer);
@@ -175,34 +175,34 @@ export class Page {
 }
 
 /** Whether the path is a list for the content of a page. The head handles its own failures. @param {string} path */
-const isPart = (path) => path.startsWith("/v1/console/") && !/^\/v1\/console\/(cluster|rights)/.test(path);
+const isContentPath = (path) => path.startsWith("/v1/console/") && !/^\/v1\/console\/(cluster|rights)/.test(path);
 
 /** @type {Page | null} */
-let visible = null;
+let currentPage = null;
 /** Draws the head of the page. @type {(page: Page | null) => Child} */
 let head;
 /** Draws what takes the place of a page until the visitor has logged in; false if nothing does. @type {(page: Page) => Child} */
 let gate;
 let drawn_ms = 0;
 let next_frame = 0;
-let later = 0;
+let redraw_timer = 0;
 
 /** At most four times a second. */
 function redraw() {
-  if (next_frame || later) return;
+  if (next_frame || redraw_timer) return;
   const wait = Math.max(0, drawn_ms + REDRAW_MS - performance.now());
-  if (wait) later = setTimeout(draw, wait);
+  if (wait) redraw_timer = setTimeout(draw, wait);
   else next_frame = requestAnimationFrame(draw);
 }
 
 /** Draws at once: for what the user does, as typing in the find field. */
 export function draw() {
   cancelAnimationFrame(next_frame);
-  clearTimeout(later);
-  next_frame = later = 0;
+  clearTimeout(redraw_timer);
+  next_frame = redraw_timer = 0;
   drawn_ms = performance.now();
   const app = /** @type {Element} */ (document.getElementById("app"));
-  const page = visible;
+  const page = currentPage;
   const main = { id: "main", key: page?.route.url.pathname ?? "none", class: page?.isUnsure ? "unsure" : null };
   render(app, head(page), h("main", main, page ? gate(page) || content(page) : t("error.page")));
 }
@@ -216,16 +216,16 @@ function content(page) {
   }
   const view = h("div", { key: "content", class: page.failure ? "old content" : "content" }, page.module.view(page));
   const limits = isLink(page) ? h("p", { class: "notice" }, t("links.only_shared", { dc: page.route.dc })) : hiddenNotice(page.data);
-  return [title, h("div", { key: "limits", role: "status" }, oldNotice(page), limits), view, news(page)];
+  return [title, h("div", { key: "limits", role: "status" }, staleNotice(page), limits), view, announcement(page)];
 }
 
 /** Says why the page may not show the present state, or lacks its actions; false otherwise. @param {Page} page */
-function oldNotice({ failure, lost_ms, lacking, data, state }) {
+function staleNotice({ failure, lost_ms, partialFailure, data, state }) {
   const notice = (/** @type {string[]} */ ...words) => h("p", { class: "notice" }, words.join(" "));
   if (failure) return notice(t("live.lost", { time: exactly(lost_ms, false) }), explain(failure));
   if (data?.known_leader === false) return notice(t("live.no_leader"));
-  if (lacking) return notice(t("live.part"), explain(lacking));
-  return !!state.rights_failure && notice(t("live.no_rights"), explain(state.rights_failure));
+  if (partialFailure) return notice(t("live.part"), explain(partialFailure));
+  return !!state.permissions_failure && notice(t("live.no_rights"), explain(state.permissions_failure));
 }
 
 /** A failed request in words. @param {Failure} failure */
@@ -246,11 +246,11 @@ async function open() {
   const route = routeOf(new URL(location.href));
   const module = route && await load(route.page);
   if (route && (!module || location.href !== route.url.href)) return;
-  visible?.end();
-  visible = null;
+  currentPage?.close();
+  currentPage = null;
   if (route && module) {
     chooseDatacenter(route.dc);
-    visible = new Page(module, route);
+    currentPage = new Page(module, route);
     document.title = `${module.title(route)} – rostra`;
   }
   draw();
@@ -265,7 +265,7 @@ const modules = /** @type {any} */ (globalThis).$pages;
  * @param {string} page
  */
 async function load(page) {
-  for (let tries = 0; !modules[page] && tries < MOST_TRIES; tries++) {
+  for (let tries = 0; !modules[page] && tries < MAX_ATTEMPTS; tries++) {
     if (tries) await sleep(2 ** tries / 10);
     await import(new URL(`pages/${page}.js${tries ? `?try=${tries}` : ""}`, assets).href).catch(() => null);
   }
@@ -283,10 +283,10 @@ async function onclick(event) {
   document.querySelector("h1")?.focus();
 }
 
-/** Shows the page of the address, below this head. @param {typeof head} withHead @param {typeof gate} withGate */
-export function start(withHead, withGate) {
-  head = withHead;
-  gate = withGate;
+/** Shows the page of the address, below this head. @param {typeof head} headView @param {typeof gate} gateView */
+export function start(headView, gateView) {
+  head = headView;
+  gate = gateView;
   // The address of the icon is relative to the first page, and browsers load it again when the address changes.
   const icon = /** @type {HTMLLinkElement} */ (document.querySelector("link[rel=icon]"));
   icon.href = String(icon.href);
@@ -294,6 +294,6 @@ export function start(withHead, withGate) {
   document.documentElement.dataset.theme = localStorage.getItem("rostra.theme") ?? "system";
   document.addEventListener("click", onclick);
   addEventListener("popstate", open);
-  setInterval(() => visible && !document.hidden && redraw(), TICK_MS);
+  setInterval(() => currentPage && !document.hidden && redraw(), TICK_MS);
   open();
 }

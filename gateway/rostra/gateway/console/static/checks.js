@@ -9,15 +9,15 @@ import { t } from "./words.js";
 
 const SHOWN_LINES = 8;
 const SHOWN_CHARACTERS = 1200;
-const SHORT = 200;
-const END = 3;
+const INLINE_CHARACTERS = 200;
+const TAIL_LINES = 3;
 
 /** The worst first. @param {Page} page @param {any[]} checks */
 export function checkList(page, checks) {
   const order = ["maintenance", "critical", "warning", "passing"];
   const sorted = [...checks].sort((one, other) => order.indexOf(one.state) - order.indexOf(other.state));
   const item = (/** @type {any} */ check) => {
-    const isShort = check.state === "passing" && !check.output.trim().includes("\n") && check.output.length < SHORT;
+    const isShort = check.state === "passing" && !check.output.trim().includes("\n") && check.output.length < INLINE_CHARACTERS;
     const about = [check.target || check.type, isShort && check.output.trim(), check.notes].filter(Boolean).join(" · ");
     return h(
       "li",
@@ -50,16 +50,18 @@ function output(page, { id, output, output_truncated }) {
     page.update();
   };
   // The reason is often at the end, as in a traceback.
-  const short = lines.length > SHOWN_LINES ? [...lines.slice(0, SHOWN_LINES - END), "…", ...lines.slice(-END)].join("\n") : text;
+  const short = lines.length > SHOWN_LINES
+    ? [...lines.slice(0, SHOWN_LINES - TAIL_LINES), "…", ...lines.slice(-TAIL_LINES)].join("\n")
+    : text;
   return [
-    text && h("pre", null, isLong && !isOpen ? cut(short) : text),
+    text && h("pre", null, isLong && !isOpen ? truncate(short) : text),
     isLong && h("button", { "aria-expanded": String(isOpen), onclick: toggle }, t(isOpen ? "checks.less" : "checks.more")),
     output_truncated && (isOpen || !isLong) && h("p", { class: "quiet" }, t("checks.cut")),
   ];
 }
 
 /** @param {string} text */
-const cut = (text) => (text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)} …` : text);
+const truncate = (text) => (text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)} …` : text);
 
 /** Metadata. An address of a page becomes a link, because it may lead to what to do now. @param {Record<string, string>} meta */
 export const metaList = (meta) =>

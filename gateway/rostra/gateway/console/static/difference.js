@@ -7,40 +7,42 @@
  * @typedef {{from: number, to: number, new_from: number, new_to: number}} Change */
 
 /** Above this number of changed lines the rest counts as replaced: the time grows with its square. */
-const MOST_STEPS = 400;
+const MAX_EDIT_DISTANCE = 400;
 
 /** The lines of a text, each with its end. @param {string} text @returns {string[]} */
 export const lines = (text) => text.match(/[^\n]*\n|[^\n]+$/g) ?? [];
 
-/** What changed from the old lines to the new ones, in their order. @param {string[]} old @param {string[]} now @returns {Change[]} */
-export function changes(old, now) {
+/** What changed from the old lines to the new ones, in their order. @param {string[]} old @param {string[]} updated @returns {Change[]} */
+export function changes(old, updated) {
   let start = 0;
-  while (start < old.length && start < now.length && old[start] === now[start]) start += 1;
+  while (start < old.length && start < updated.length && old[start] === updated[start]) start += 1;
   let end = 0;
-  while (end < old.length - start && end < now.length - start && old[old.length - 1 - end] === now[now.length - 1 - end]) end += 1;
-  const equal = equalLines(old.slice(start, old.length - end), now.slice(start, now.length - end));
+  while (end < old.length - start && end < updated.length - start && old[old.length - 1 - end] === updated[updated.length - 1 - end]) {
+    end += 1;
+  }
+  const equal = equalLines(old.slice(start, old.length - end), updated.slice(start, updated.length - end));
   /** @type {Change[]} */
   const found = [];
   let [from, new_from] = [start, start];
-  for (const [at, new_at] of [...equal.map(([x, y]) => [x + start, y + start]), [old.length - end, now.length - end]]) {
+  for (const [at, new_at] of [...equal.map(([x, y]) => [x + start, y + start]), [old.length - end, updated.length - end]]) {
     if (at > from || new_at > new_from) found.push({ from, to: at, new_from, new_to: new_at });
     [from, new_from] = [at + 1, new_at + 1];
   }
   return found;
 }
 
-/** Pairs of places of equal lines, as many as possible. @param {string[]} old @param {string[]} now @returns {[number, number][]} */
-function equalLines(old, now) {
+/** Pairs of places of equal lines, as many as possible. @param {string[]} old @param {string[]} updated @returns {[number, number][]} */
+function equalLines(old, updated) {
   /** The furthest old line on each diagonal, before each step. @type {Map<number, number>[]} */
   const steps = [];
   let furthest = new Map([[1, 0]]);
-  for (let step = 0; step <= Math.min(old.length + now.length, MOST_STEPS); step += 1) {
+  for (let step = 0; step <= Math.min(old.length + updated.length, MAX_EDIT_DISTANCE); step += 1) {
     steps.push(new Map(furthest));
     for (let diagonal = -step; diagonal <= step; diagonal += 2) {
       let x = comesFromAbove(furthest, diagonal, step) ? (furthest.get(diagonal + 1) ?? 0) : (furthest.get(diagonal - 1) ?? 0) + 1;
-      while (x < old.length && x - diagonal < now.length && old[x] === now[x - diagonal]) x += 1;
+      while (x < old.length && x - diagonal < updated.length && old[x] === updated[x - diagonal]) x += 1;
       furthest.set(diagonal, x);
-      if (x >= old.length && x - diagonal >= now.length) return walkBack(steps, old.length, now.length);
+      if (x >= old.length && x - diagonal >= updated.length) return walkBack(steps, old.length, updated.length);
     }
   }
   return [];
@@ -75,8 +77,8 @@ export function merge(base, mine, theirs) {
   const [old, own, other] = [base, mine, theirs].map((text) => lines(text && `${text}\n`));
   const ours = changes(old, own).map((change) => ({ ...change, lines: own.slice(change.new_from, change.new_to) }));
   const others = changes(old, other).map((change) => ({ ...change, lines: other.slice(change.new_from, change.new_to) }));
-  const news = others.filter((change) => !ours.some((each) => isSame(each, change)));
-  const kept = news.filter((change) => !ours.some((each) => overlap(each, change)));
+  const theirsOnly = others.filter((change) => !ours.some((each) => isSame(each, change)));
+  const kept = theirsOnly.filter((change) => !ours.some((each) => overlap(each, change)));
   /** @type {string[]} */
   const merged = [];
   let at = 0;
@@ -84,7 +86,7 @@ export function merge(base, mine, theirs) {
     merged.push(...old.slice(at, change.from), ...change.lines);
     at = change.to;
   }
-  return { text: [...merged, ...old.slice(at)].join("").slice(0, -1), clashes: news.length - kept.length };
+  return { text: [...merged, ...old.slice(at)].join("").slice(0, -1), clashes: theirsOnly.length - kept.length };
 }
 
 /** @param {Change & {lines: string[]}} a @param {Change & {lines: string[]}} b */
@@ -102,14 +104,14 @@ export function withLineEnds(original, edited) {
   if (!original.includes("\r")) return edited;
   const raw = original.match(/[^\r\n]*(?:\r\n|\r|\n)|[^\r\n]+$/g) ?? [];
   const old = raw.map((line) => line.replace(/\r\n?$/, "\n"));
-  const now = lines(edited);
+  const updated = lines(edited);
   const end = /\r\n|\r|\n/.exec(original)?.[0] ?? "\n";
   /** @type {string[]} */
   const restored = [];
   let at = 0;
-  for (const change of changes(old, now)) {
+  for (const change of changes(old, updated)) {
     restored.push(...raw.slice(at, change.from));
-    restored.push(...now.slice(change.new_from, change.new_to).map((line) => line.replace(/\n$/, end)));
+    restored.push(...updated.slice(change.new_from, change.new_to).map((line) => line.replace(/\n$/, end)));
     at = change.to;
   }
   return [...restored, ...raw.slice(at)].join("");

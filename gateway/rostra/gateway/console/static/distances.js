@@ -4,10 +4,10 @@
 
 /** The estimated round trip between two nodes in milliseconds. @param {Place} a @param {Place} b */
 export function roundTrip(a, b) {
-  const raw = apart(a.vec, b.vec) + a.height + b.height;
+  const raw = euclideanDistance(a.vec, b.vec) + a.height + b.height;
   const adjusted = raw + a.adjustment + b.adjustment;
   return adjusted > 0 ? adjusted : raw;
 }
 
 /** @param {number[]} a @param {number[]} b */
-export const apart = (a, b) => Math.hypot(...a.map((value, at) => value - b[at]));
+export const euclideanDistance = (a, b) => Math.hypot(...a.map((value, at) => value - b[at]));

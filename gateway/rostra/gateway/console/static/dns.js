@@ -8,26 +8,26 @@ import { request } from "./server.js";
 const TYPES = /** @type {Record<string, number>} */ ({ A: 1, CNAME: 5, SOA: 6, TXT: 16, AAAA: 28, SRV: 33 });
 const TYPE_NAMES = Object.fromEntries(Object.entries(TYPES).map(([name, number]) => [number, name]));
 const CODES = ["NOERROR", "FORMERR", "SERVFAIL", "NXDOMAIN", "NOTIMP", "REFUSED"];
-const LONGEST_LABEL = 63;
-const LONGEST_NAME = 255;
-const HEADER = 12;
+const MAX_LABEL_BYTES = 63;
+const MAX_NAME_BYTES = 255;
+const HEADER_BYTES = 12;
 const RECURSION_DESIRED = 1;
-const INTERNET = 1;
+const CLASS_IN = 1;
 const POINTER = 0xc0;
 
 /** The API path that asks for the records of a name; null if DNS cannot have such a name. @param {string} name @param {string} type */
 export function dnsPath(name, type) {
   const labels = name.replace(/\.$/, "").split(".").map((label) => new TextEncoder().encode(label));
   const length = labels.reduce((sum, label) => sum + label.length + 1, 1);
-  if (length > LONGEST_NAME || labels.some((label) => !label.length || label.length > LONGEST_LABEL)) return null;
+  if (length > MAX_NAME_BYTES || labels.some((label) => !label.length || label.length > MAX_LABEL_BYTES)) return null;
   const header = [0, 0, RECURSION_DESIRED, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-  const message = [...header, ...labels.flatMap((label) => [label.length, ...label]), 0, 0, TYPES[type], 0, INTERNET];
+  const message = [...header, ...labels.flatMap((label) => [label.length, ...label]), 0, 0, TYPES[type], 0, CLASS_IN];
   const text = btoa(String.fromCharCode(...message)).replaceAll("+", "-").replaceAll("/", "_").replace(/=+$/, "");
   return `/dns-query?dns=${text}`;
 }
 
 /** Asks. @param {string} path @param {AbortSignal} [signal] @returns {Promise<DnsAnswer>} */
-export async function askDns(path, signal) {
+export async function queryDns(path, signal) {
   const response = await request(path, { signal, headers: { Accept: "application/dns-message" } });
   return readMessage(new DataView(await response.arrayBuffer()));
 }
@@ -35,7 +35,7 @@ export async function askDns(path, signal) {
 /** @param {DataView} message @returns {DnsAnswer} */
 export function readMessage(message) {
   const code = message.getUint8(3) & 15;
-  let at = HEADER;
+  let at = HEADER_BYTES;
   for (let count = message.getUint16(4); count > 0; count--) at = readName(message, at).end + 4;
   /** @param {number} count */
   function section(count) {

@@ -8,7 +8,7 @@
 const SVG = "http://www.w3.org/2000/svg";
 const SVG_TAGS = new Set(["svg", "g", "path", "rect", "circle", "line", "polyline", "text", "title", "use", "defs", "pattern"]);
 /** Properties that the user changes too. They are set only when the description changes, so typing is never undone. */
-const EDITED = new Set(["value", "checked", "selected"]);
+const USER_EDITED_PROPERTIES = new Set(["value", "checked", "selected"]);
 
 /**
  * Describes an element. `key` names it among its siblings. `on...` are listeners, `style` is an object, true and false add and remove an
@@ -57,7 +57,7 @@ function patchChildren(parent, children) {
   let next = parent.firstChild;
   for (const child of children) {
     const found = typeof child === "object" && child.props.key !== undefined ? keyed.get(child.props.key) : unkeyed(next);
-    if (found && fits(found, child)) {
+    if (found && canReuse(found, child)) {
       if (found === next) next = next.nextSibling;
       else parent.insertBefore(found, next);
       patch(found, child);
@@ -78,7 +78,7 @@ function unkeyed(node) {
 }
 
 /** @param {ChildNode} node @param {string | Description} child */
-function fits(node, child) {
+function canReuse(node, child) {
   if (typeof child === "string") return node.nodeType === Node.TEXT_NODE;
   const old = drawn.get(node);
   return old !== undefined && old.tag === child.tag && old.props.key === child.props.key;
@@ -120,7 +120,7 @@ function set(element, name, value, old) {
   } else if (name === "style") {
     for (const property of Object.keys(old ?? {})) element.style.removeProperty(property);
     for (const [property, text] of Object.entries(value ?? {})) element.style.setProperty(property, text);
-  } else if (EDITED.has(name)) {
+  } else if (USER_EDITED_PROPERTIES.has(name)) {
     /** @type {any} */ (element)[name] = value ?? (name === "value" ? "" : false);
   } else if (value === undefined || value === null || value === false) {
     element.removeAttribute(name);

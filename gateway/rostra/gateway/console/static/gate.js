@@ -2,7 +2,7 @@
 
 import { go } from "./app.js";
 import { h } from "./dom.js";
-import { forgetToken, loginButtons, wayBack } from "./login.js";
+import { forgetToken, loginButtons, returnUrl } from "./login.js";
 import { isRejected, readable } from "./rights.js";
 import { token } from "./server.js";
 import { t } from "./words.js";
@@ -11,14 +11,14 @@ import { t } from "./words.js";
 /** @typedef {import("./dom.js").Child} Child */
 
 /** Pages that need no token. */
-const OPEN = ["settings", "login"];
+const PUBLIC_PAGES = ["settings", "login"];
 
 /** Whether the visitor has no valid token, and may read nothing. @param {Page} page */
 export const needsLogin = (page) => readable(page)?.length === 0 && (!token.get() || isRejected(page));
 
 /** What the visitor sees instead of the page; false if the page is shown. @param {Page} page @returns {Child} */
 export function gate(page) {
-  if (OPEN.includes(page.route.page)) return false;
+  if (PUBLIC_PAGES.includes(page.route.page)) return false;
   if (!token.get() && readable(page) === undefined) return h("p", { class: "quiet" }, t("live.loading"));
   return needsLogin(page) && [h("h1", { tabindex: -1 }, t("login.title")), loginChoices(page, token.get() && t("login.rejected"))];
 }
@@ -33,19 +33,19 @@ export function loginChoices(page, problem) {
     h("div", { class: "providers" }, buttons),
     h("h2", null, t(buttons.length ? "login.or_token" : "login.token")),
     tokenForm(
-      () => go(wayBack(page), { replace: true }),
+      () => go(returnUrl(page), { replace: true }),
       token.get() && h("button", { type: "button", onclick: forgetToken }, t("nav.forget")),
     ),
   );
 }
 
-/** The field for a token. @param {() => void} entered @param {Child} [more] Further buttons. */
-export function tokenForm(entered, more) {
+/** The field for a token. @param {() => void} onEntered @param {Child} [extraButtons] Further buttons. */
+export function tokenForm(onEntered, extraButtons) {
   const onsubmit = (/** @type {any} */ event) => {
     event.preventDefault();
     token.set(event.target.elements.secret.value.trim());
     event.target.reset();
-    entered();
+    onEntered();
   };
   const name = t("settings.secret");
   // A browser sends no request at all if a header has other characters.
@@ -64,7 +64,7 @@ export function tokenForm(entered, more) {
         ...ascii,
       }),
       h("button", { class: "primary" }, t("settings.use")),
-      more,
+      extraButtons,
     ),
     h("p", { class: "quiet" }, t("settings.where")),
     h("p", { class: "quiet" }, t("settings.kept")),

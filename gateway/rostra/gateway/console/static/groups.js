@@ -1,32 +1,32 @@
 // Groups of near nodes, and their places on the map. Pure.
 
-import { apart } from "./distances.js";
+import { euclideanDistance } from "./distances.js";
 
 /** @typedef {import("./distances.js").Place} Place */
 /** @typedef {{name: string, nodes: Place[], vec: number[], x: number, y: number}} Group */
 
-const NEAR_MS = 8;
-const MOST_GROUPS = 40;
-const TURNS = 60;
+const SAME_LAN_MS = 8;
+const MAX_GROUPS = 40;
+const ITERATIONS = 60;
 
-/** Nodes by zone; those without one by nearness. @param {Place[]} places @returns {Group[]} */
-export function groups(places) {
+/** Nodes by zone; those without one by nearness. @param {Place[]} located @returns {Group[]} */
+export function groups(located) {
   /** @type {Map<string, Place[]>} */
   const zones = new Map();
   /** @type {Place[][]} */
-  const near = [];
-  for (const place of places) {
-    if (place.zone) zones.set(place.zone, [...(zones.get(place.zone) ?? []), place]);
+  const byDistance = [];
+  for (const node of located) {
+    if (node.zone) zones.set(node.zone, [...(zones.get(node.zone) ?? []), node]);
     else {
-      const distances = near.map((group) => apart(group[0].vec, place.vec));
-      const least = Math.min(...distances);
-      if (least < NEAR_MS || near.length === MOST_GROUPS) near[distances.indexOf(least)].push(place);
-      else near.push([place]);
+      const distances = byDistance.map((group) => euclideanDistance(group[0].vec, node.vec));
+      const min = Math.min(...distances);
+      if (min < SAME_LAN_MS || byDistance.length === MAX_GROUPS) byDistance[distances.indexOf(min)].push(node);
+      else byDistance.push([node]);
     }
   }
   const named = [...zones].map(([name, nodes]) => ({ name, nodes }));
-  const found = [...named, ...near.map((nodes) => ({ name: nodes[0].name, nodes }))];
-  return onPlane(found.map((group) => ({ ...group, vec: middle(group.nodes) })));
+  const found = [...named, ...byDistance.map((nodes) => ({ name: nodes[0].name, nodes }))];
+  return projectOntoPlane(found.map((group) => ({ ...group, vec: centroid(group.nodes) })));
 }
 
 /** @typedef {{x: number, y: number}} Point */
@@ -34,21 +34,21 @@ export function groups(places) {
 /**
  * Scales the groups to fill a drawing around the origin. A group that would overlap a larger one joins it, and adds "…" to its name.
  * Returns no group if all are in one LAN: there, the differences are mostly errors of measurement.
- * @param {Group[]} found @param {Point} size Of the drawing. @param {Point} room What a group needs with its label. @returns {Group[]}
+ * @param {Group[]} found @param {Point} size Of the drawing. @param {Point} footprint What a group needs with its label. @returns {Group[]}
  */
-export function fitted(found, size, room) {
+export function fitted(found, size, footprint) {
   const [across, down] = [extent(found.map(({ x }) => x)), extent(found.map(({ y }) => y))];
-  if (across.length < NEAR_MS) return [];
-  const scale = Math.min((size.x - room.x) / across.length, (size.y - room.y) / down.length);
+  if (across.length < SAME_LAN_MS) return [];
+  const scale = Math.min((size.x - footprint.x) / across.length, (size.y - footprint.y) / down.length);
   /** @type {Group[]} */
   const placed = [];
   const joined = new Set();
   for (const group of found.toSorted((one, other) => other.nodes.length - one.nodes.length)) {
     const point = { x: (group.x - across.centre) * scale, y: (group.y - down.centre) * scale };
-    const home = placed.find((other) => overlap(point, other, room));
-    if (home) {
-      home.nodes.push(...group.nodes);
-      joined.add(home);
+    const overlapped = placed.find((other) => overlap(point, other, footprint));
+    if (overlapped) {
+      overlapped.nodes.push(...group.nodes);
+      joined.add(overlapped);
     } else placed.push({ ...group, ...point, nodes: [...group.nodes] });
   }
   return placed.map((group) => joined.has(group) ? { ...group, name: `${group.name}, …` } : group);
@@ -59,15 +59,15 @@ export const overlap = (a, b, size) => Math.abs(a.x - b.x) < size.x && Math.abs(
 
 /** @param {number[]} values */
 function extent(values) {
-  const [least, most] = [Math.min(...values), Math.max(...values)];
-  return { centre: (least + most) / 2, length: most - least };
+  const [min, max] = [Math.min(...values), Math.max(...values)];
+  return { centre: (min + max) / 2, length: max - min };
 }
 
 /** @param {Place[]} nodes */
-const middle = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
+const centroid = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
 
 /** Places the groups along the two directions in which they differ most. @param {Omit<Group, "x" | "y">[]} found @returns {Group[]} */
-function onPlane(found) {
+function projectOntoPlane(found) {
   const centre = found[0]?.vec.map((_, at) => found.reduce((sum, group) => sum + group.vec[at], 0) / found.length) ?? [];
   let points = found.map((group) => group.vec.map((value, at) => value - centre[at]));
   /** @type {number[][]} */
@@ -83,7 +83,7 @@ function onPlane(found) {
 /** By power iteration. @param {number[][]} points */
 function mainDirection(points) {
   let direction = (points[0] ?? []).map((_, at) => 1 / (at + 1));
-  for (let turn = 0; turn < TURNS; turn++) {
+  for (let iteration = 0; iteration < ITERATIONS; iteration++) {
     const next = direction.map(() => 0);
     for (const point of points) {
       const share = dot(point, direction);

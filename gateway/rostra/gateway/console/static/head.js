@@ -14,25 +14,25 @@ import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 
-const MOST_CLOCK_S = 5;
+const MAX_CLOCK_SKEW_S = 5;
 /** A token may expire or be deleted while a page is open. */
-const TOKEN_S = 60;
+const TOKEN_POLL_INTERVAL_S = 60;
 
 /** @param {Page | null} page */
 export function head(page) {
-  const place = page?.route.page;
-  const isOutside = !!page && (place === "login" || needsLogin(page) || (!token.get() && readable(page) === undefined));
+  const pageName = page?.route.page;
+  const hidesNavigation = !!page && (pageName === "login" || needsLogin(page) || (!token.get() && readable(page) === undefined));
   const top = h(
     "header",
     { key: "head" },
     h("a", { class: "skip", href: "#main" }, t("nav.skip")),
     h("a", { class: "logo", href: to("now") }, "rostra"),
     datacenters(page),
-    !isOutside && [menu(page), find(page)],
-    h("a", { class: "settings", href: toSettings(), "aria-current": place === "settings" ? "page" : null }, t("nav.settings")),
-    page && !isOutside && status(page),
+    !hidesNavigation && [menu(page), searchBox(page)],
+    h("a", { class: "settings", href: toSettings(), "aria-current": pageName === "settings" ? "page" : null }, t("nav.settings")),
+    page && !hidesNavigation && status(page),
   );
-  return [top, !isOutside && submenu(page)];
+  return [top, !hidesNavigation && submenu(page)];
 }
 
 /** @param {Page | null} page */
@@ -62,15 +62,16 @@ function status(page) {
     token.get() && tokenInUse(page),
     token.get() && h("button", { class: "plain", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "nav.forget")),
     agent.acl && !token.get() && h("a", { href: toSettings() }, t("nav.no_token")),
-    agent.acl && (!token.get() || page.load(SELF, { every_s: TOKEN_S }).failure?.status === 403) && loginButtons(page),
+    agent.acl && (!token.get() || page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }).failure?.status === 403) && loginButtons(page),
     h("span", { title: exactly(now()) }, `${exactly(now(), false)} ${zoneName(now())}`),
-    Math.abs(ahead) > MOST_CLOCK_S && h("span", { class: "state warning" }, t("time.differs", { seconds: Math.round(Math.abs(ahead)) })),
+    Math.abs(ahead) > MAX_CLOCK_SKEW_S &&
+      h("span", { class: "state warning" }, t("time.differs", { seconds: Math.round(Math.abs(ahead)) })),
   );
 }
 
 /** Names the token. @param {Page} page */
 function tokenInUse(page) {
-  const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_S }) : { answer: null, failure: null };
+  const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }) : { answer: null, failure: null };
   const words = answer ? t("nav.token", { name: tokenName(answer) }) : failure?.status === 403 && t("nav.bad_token");
   return words && h("a", { class: "whose", href: toSettings() }, words);
 }
@@ -78,14 +79,14 @@ function tokenInUse(page) {
 // --- find: typing does not wait for the page, so its state is here ---
 
 /** @type {{text: string, answer: any, failure: Failure | null, chosen: number, open: boolean}} */
-const found = { text: "", answer: null, failure: null, chosen: 0, open: false };
-let asked = new AbortController();
+const searchState = { text: "", answer: null, failure: null, chosen: 0, open: false };
+let searchAbort = new AbortController();
 /** The answer for what is in the field now. */
-let answered = Promise.resolve();
+let searchFinished = Promise.resolve();
 
 /** @param {Page | null} page */
-function find(page) {
-  const { answer, failure } = found;
+function searchBox(page) {
+  const { answer, failure } = searchState;
   const options = /** @type {any[] | undefined} */ (answer?.hits)?.map((hit, at) =>
     h(
       "a",
@@ -93,7 +94,7 @@ function find(page) {
         key: `${hit.kind} ${hit.name} ${hit.id} ${hit.node}`,
         role: "option",
         id: `hit-${at}`,
-        "aria-selected": String(at === found.chosen),
+        "aria-selected": String(at === searchState.chosen),
         href: toHit(hit),
         onclick: close,
       },
@@ -107,8 +108,9 @@ function find(page) {
       ),
     )
   );
-  const isOpen = found.open && found.text !== "" && !!(answer || failure);
-  const nothing = !options?.length && h("p", null, failure ? explain(failure) : nothingIn(answer, t("find.nothing", { text: found.text })));
+  const isOpen = searchState.open && searchState.text !== "" && !!(answer || failure);
+  const nothing = !options?.length &&
+    h("p", null, failure ? explain(failure) : nothingIn(answer, t("find.nothing", { text: searchState.text })));
   const isUnsure = answer?.known_leader === false || hides(answer, "node");
   return h(
     "div",
@@ -123,10 +125,10 @@ function find(page) {
       "aria-label": t("find.label"),
       "aria-expanded": String(isOpen),
       "aria-controls": "hits",
-      "aria-activedescendant": isOpen && options?.length ? `hit-${found.chosen}` : null,
-      oninput: (/** @type {any} */ event) => (answered = search(event.target.value, page)),
+      "aria-activedescendant": isOpen && options?.length ? `hit-${searchState.chosen}` : null,
+      oninput: (/** @type {any} */ event) => (searchFinished = search(event.target.value, page)),
       onkeydown: (/** @type {KeyboardEvent} */ event) => keydown(event, page),
-      onfocus: () => ((found.open = true), page?.update()),
+      onfocus: () => ((searchState.open = true), page?.update()),
     }),
     h(
       "div",
@@ -139,35 +141,37 @@ function find(page) {
 
 /** @param {string} text @param {Page | null} page */
 async function search(text, page) {
-  found.text = text.trim();
-  found.open = true;
-  asked.abort();
-  asked = new AbortController();
-  const { signal } = asked;
+  searchState.text = text.trim();
+  searchState.open = true;
+  searchAbort.abort();
+  searchAbort = new AbortController();
+  const { signal } = searchAbort;
   try {
-    const answer = found.text ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: found.text }), signal) : null;
-    if (!signal.aborted) Object.assign(found, { answer, failure: null, chosen: 0 });
+    const answer = searchState.text ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text }), signal) : null;
+    if (!signal.aborted) Object.assign(searchState, { answer, failure: null, chosen: 0 });
   } catch (error) {
-    if (!signal.aborted) Object.assign(found, { answer: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
+    if (!signal.aborted) {
+      Object.assign(searchState, { answer: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
+    }
   }
   page?.update();
 }
 
 /** @param {KeyboardEvent} event @param {Page | null} page */
 function keydown(event, page) {
-  const count = found.answer?.hits.length ?? 0;
+  const count = searchState.answer?.hits.length ?? 0;
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (event.key === "Escape") close();
   // The hits on the screen may still be those of the first letters.
-  else if (event.key === "Enter") answered.then(openChosen);
-  else if (step && count) found.chosen = (found.chosen + step + count) % count;
+  else if (event.key === "Enter") searchFinished.then(openChosen);
+  else if (step && count) searchState.chosen = (searchState.chosen + step + count) % count;
   else return;
   event.preventDefault();
   page?.update();
 }
 
 async function openChosen() {
-  const hit = found.answer?.hits[found.chosen];
+  const hit = searchState.answer?.hits[searchState.chosen];
   if (!hit) return;
   const field = /** @type {HTMLInputElement} */ (document.getElementById("find"));
   field.value = "";
@@ -177,7 +181,7 @@ async function openChosen() {
 }
 
 function close() {
-  found.open = false;
+  searchState.open = false;
 }
 
 // --- keys of the keyboard ---

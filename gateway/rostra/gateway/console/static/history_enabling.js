@@ -28,18 +28,18 @@ export const enableButton = (page, prefix) => mayWrite(page, "operator") && chan
 /** @param {Page} page @param {string} prefix */
 async function enable(page, prefix) {
   const { dc } = page.route;
-  const wish = { prefix, keep: "20" };
-  const where = dc === agent.datacenter ? "" : `-datacenter ${quoted(dc)} `;
+  const form = { prefix, keep: "20" };
+  const flag = dc === agent.datacenter ? "" : `-datacenter ${quoted(dc)} `;
   const done = await review(page, {
     title: t("enable.title"),
     changes: (update) => [
-      field(t("enable.prefix"), wish, "prefix", update),
-      field(t("enable.keep"), wish, "keep", update),
+      field(t("enable.prefix"), form, "prefix", update),
+      field(t("enable.keep"), form, "keep", update),
       h("p", { class: "notice" }, t("enable.warning")),
     ],
-    command: () => `rostra kv history enable ${where}-keep ${quoted(wish.keep)} ${quoted(wish.prefix)}`,
+    command: () => `rostra kv history enable ${flag}-keep ${quoted(form.keep)} ${quoted(form.prefix)}`,
     action: t("enable.do"),
-    write: () => write("PUT", keyPath(wish.prefix, dc, { keep: wish.keep }).replace("/v1/kv/", "/v1/operator/kv-history/")),
+    write: () => write("PUT", keyPath(form.prefix, dc, { keep: form.keep }).replace("/v1/kv/", "/v1/operator/kv-history/")),
   });
   if (done) page.forget("/v1/kv-history/");
 }

@@ -6,11 +6,11 @@ import { toKey, toService } from "./routes.js";
 import { t } from "./words.js";
 
 /** @typedef {{service: string, usable: number, left: number}} Loss */
-/** `doubt` names the words for why `services` may not be all; empty: they are. @typedef {{services: Loss[], doubt: string}} Losses */
+/** `caveat` names the words for why `services` may not be all; empty: they are. @typedef {{services: Loss[], caveat: string}} Losses */
 
 /** The service of the servers themselves. */
 export const SERVERS = "consul";
-const SHOWN = 12;
+const MAX_SERVICES = 12;
 
 /**
  * The losses that follow from a loaded answer; undefined while it is on its way.
@@ -19,18 +19,18 @@ const SHOWN = 12;
  * @returns {Losses | undefined}
  */
 export function lossesIn({ answer, failure }, servicesOf) {
-  if (failure) return { services: [], doubt: "impact.unknown" };
-  return answer && { services: servicesOf(answer), doubt: hides(answer) ? "impact.hidden" : answer.known_leader ? "" : "impact.unknown" };
+  if (failure) return { services: [], caveat: "impact.unknown" };
+  return answer && { services: servicesOf(answer), caveat: hides(answer) ? "impact.hidden" : answer.known_leader ? "" : "impact.unknown" };
 }
 
 /** The services that would have nothing left, and those that would have fewer instances. @param {Losses} losses */
-export function losses({ services, doubt }) {
+export function losses({ services, caveat }) {
   const lost = services.filter(({ usable, left }) => usable && !left);
   const fewer = services.filter(({ usable, left }) => left && left < usable);
   return [
     lost.length > 0 && line("critical", t("impact.lost"), " ", links(lost)),
     fewer.length > 0 && line("warning", t("impact.fewer"), " ", links(fewer)),
-    doubt ? line("unknown", t(doubt)) : !lost.length && !fewer.length && line("passing", t("impact.none")),
+    caveat ? line("unknown", t(caveat)) : !lost.length && !fewer.length && line("passing", t("impact.none")),
   ];
 }
 
@@ -50,10 +50,10 @@ export const line = (state, ...words) => h("li", null, mark(state), " ", words);
 
 /** @param {Loss[]} services */
 function links(services) {
-  const shown = services.slice(0, SHOWN).map(({ service, usable, left }, at) => [
+  const shown = services.slice(0, MAX_SERVICES).map(({ service, usable, left }, at) => [
     at > 0 && ", ",
     h("a", { href: toService(service) }, service),
     left > 0 && h("span", { class: "quiet" }, ` ${t("now.usable", { usable: left, instances: usable })}`),
   ]);
-  return [shown, services.length > SHOWN && ` ${t("impact.more", { count: services.length - SHOWN })}`];
+  return [shown, services.length > MAX_SERVICES && ` ${t("impact.more", { count: services.length - MAX_SERVICES })}`];
 }

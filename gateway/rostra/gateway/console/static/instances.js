@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { t } from "./words.js";
 
-const LONGEST_LINE = 300;
+const MAX_LINE_CHARACTERS = 300;
 
 /** Address and port. @param {any} instance */
 export const place = ({ address, port }) => (port ? `${address.includes(":") ? `[${address}]` : address}:${port}` : address);
@@ -11,11 +11,11 @@ export const place = ({ address, port }) => (port ? `${address.includes(":") ? `
 /** Whether DNS gives it, and what its worst check says. @param {any} row */
 export function inDns(row) {
   const worst = worstCheck(row.checks);
-  const idle = row.checks.find((/** @type {any} */ check) => check.not_run);
+  const notRun = row.checks.find((/** @type {any} */ check) => check.not_run);
   return [
     row.dns?.answered === false ? h("b", null, reason(row)) : reason(row),
     worst && ` – ${firstLine(worst)}`,
-    idle && ` – ${t("checks.some_not_run", { name: idle.name || idle.id })}`,
+    notRun && ` – ${t("checks.some_not_run", { name: notRun.name || notRun.id })}`,
   ];
 }
 
@@ -33,4 +33,4 @@ const worstCheck = (checks) =>
   ["maintenance", "critical", "warning"].map((state) => checks.find((check) => check.state === state)).find(Boolean);
 
 /** @param {any} check */
-const firstLine = ({ output, notes, name }) => (output || notes || name).trim().split("\n", 1)[0]?.slice(0, LONGEST_LINE);
+const firstLine = ({ output, notes, name }) => (output || notes || name).trim().split("\n", 1)[0]?.slice(0, MAX_LINE_CHARACTERS);

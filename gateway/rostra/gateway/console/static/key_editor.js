@@ -18,11 +18,11 @@ import { t } from "./words.js";
 
 /** A text that is being edited, and the entry that it was made from. @typedef {{text: string, base: Entry | null, clashes: number, compares: boolean}} Draft */
 
-const LOOK_S = 2;
-const MOST_ROWS = 30;
+const POLL_INTERVAL_S = 2;
+const MAX_ROWS = 30;
 const SHOWN_BYTES = 4096;
 /** A longer text is cut, and cannot be edited: a browser needs many seconds to lay out megabytes. */
-const SHOWN_TEXT = 1_048_576;
+const SHOWN_CHARACTERS = 1_048_576;
 const LARGE_BYTES = 32_768;
 
 /** Texts that are not written yet, by datacenter and key: they survive a look at another page. @type {Map<string, Draft>} */
@@ -37,7 +37,7 @@ const shownText = (entry) => (entry?.text ?? "").replace(/\r\n?/g, "\n");
 
 /** @param {Page} page @param {string} key */
 export function valueView(page, key) {
-  const { answer, failure } = loadKeys(page, key, {}, { every_s: LOOK_S, by: reader() });
+  const { answer, failure } = loadKeys(page, key, {}, { every_s: POLL_INTERVAL_S, by: entryPoller() });
   if (answer !== undefined) page.state.entry = answer;
   const entry = /** @type {Entry | null | undefined} */ (page.state.entry);
   const isWritable = mayWrite(page, "key", key);
@@ -49,10 +49,10 @@ export function valueView(page, key) {
     ];
   }
   const draft = isWritable &&
-    (drafts.get(draftName(page, key)) ?? (!entry && page.route.query.has("new") ? begin(page, key, null) : undefined));
+    (drafts.get(draftName(page, key)) ?? (!entry && page.route.query.has("new") ? startDraft(page, key, null) : undefined));
   return [
     failure && h("p", { class: "notice" }, explain(failure)),
-    page.state.old !== undefined && !draft && written(page, key, entry),
+    page.state.old !== undefined && !draft && writtenNotice(page, key, entry),
     entry && facts(page, entry),
     draft ? editor(page, key, entry, draft) : entry ? value(page, key, entry) : missing(page, key),
     isWritable === false && !agent.read_only && h("p", { class: "quiet" }, t("keys.not_writable")),
@@ -61,12 +61,12 @@ export function valueView(page, key) {
 }
 
 /** Reads a key again and again; a large one only every tenth time. */
-function reader() {
+function entryPoller() {
   /** @type {Entry | null} */
   let last = null;
-  let turn = 0;
+  let polls = 0;
   return async (/** @type {string} */ path, /** @type {AbortSignal | undefined} */ signal) => {
-    if (turn++ % 10 === 0 || !last || last.bytes.length < LARGE_BYTES) last = await readEntry(path, signal);
+    if (polls++ % 10 === 0 || !last || last.bytes.length < LARGE_BYTES) last = await readEntry(path, signal);
     return last;
   };
 }
@@ -75,7 +75,7 @@ function reader() {
 const draftName = (page, key) => `${page.route.dc} ${key}`;
 
 /** @param {Page} page @param {string} key @param {Entry | null} entry */
-function begin(page, key, entry) {
+function startDraft(page, key, entry) {
   const draft = { text: shownText(entry), base: entry, clashes: 0, compares: false };
   drafts.set(draftName(page, key), draft);
   return draft;
@@ -83,7 +83,7 @@ function begin(page, key, entry) {
 
 /** @param {Page} page @param {string} key @param {Entry | null} entry */
 function edit(page, key, entry) {
-  begin(page, key, entry);
+  startDraft(page, key, entry);
   draw();
 }
 
@@ -103,12 +103,12 @@ function facts(page, entry) {
     entry.text === null && h("li", null, t("keys.no_text")),
     problem === "" && entry.key.toLowerCase().endsWith(".json") && h("li", null, mark("passing"), " JSON"),
     problem && h("li", { class: "state warning" }, mark("warning"), " ", t("keys.no_json")),
-    entry.session && h("li", null, holder(page, entry)),
+    entry.session && h("li", null, lockHolder(page, entry)),
   );
 }
 
 /** @param {Page} page @param {Entry} entry */
-function holder(page, { key, session }) {
+function lockHolder(page, { key, session }) {
   const found = page.load(withQuery(`/v1/session/info/${session}`, { dc: page.route.dc })).answer?.[0];
   const link = h("a", { href: to("locks", { q: key }) }, found ? found.Name || t("locks.no_name") : session);
   return [t("keys.locked_by"), " ", link, found && [` ${t("locks.on")} `, h("a", { href: toNode(found.Node) }, found.Node)]];
@@ -122,14 +122,19 @@ function value(page, key, entry) {
     h(
       "div",
       { class: "actions" },
-      isWritable && text !== null && text.length <= SHOWN_TEXT &&
+      isWritable && text !== null && text.length <= SHOWN_CHARACTERS &&
         change(t("keys.edit"), () => edit(page, key, entry), { class: "primary" }),
       isWritable && change(t("keys.delete"), () => deleteKey(page, key, entry), { class: "danger" }),
       copy(page, t("copy.curl"), curl(keyPath(key, page.route.dc, { raw: "true" }))),
     ),
     bytes.length === 0 && h("p", { class: "quiet" }, t("keys.empty")),
     text !== null && bytes.length > 0 &&
-    h("pre", { class: "value", tabindex: 0, "aria-label": t("keys.value") }, text.slice(0, SHOWN_TEXT), text.length > SHOWN_TEXT && "…"),
+    h(
+      "pre",
+      { class: "value", tabindex: 0, "aria-label": t("keys.value") },
+      text.slice(0, SHOWN_CHARACTERS),
+      text.length > SHOWN_CHARACTERS && "…",
+    ),
     text === null &&
     h(
       "pre",
@@ -141,7 +146,7 @@ function value(page, key, entry) {
 }
 
 /** Consul's console has the addresses KEY/edit and FOLDER/create. @param {string} key */
-function consulsAddress(key) {
+function consulRedirect(key) {
   const [, name = "", action] = /^(?:(.*)\/)?(edit|create)$/.exec(key) ?? [];
   if (action === "create") return toKey(name && `${name}/`, { create: "1" });
   return action && name ? toKey(name) : "";
@@ -149,8 +154,8 @@ function consulsAddress(key) {
 
 /** @param {Page} page @param {string} key */
 function missing(page, key) {
-  const consuls = page.state.old === undefined && !page.route.query.has("new") && consulsAddress(key);
-  if (consuls) queueMicrotask(() => go(consuls, { replace: true }));
+  const redirect = page.state.old === undefined && !page.route.query.has("new") && consulRedirect(key);
+  if (redirect) queueMicrotask(() => go(redirect, { replace: true }));
   return h(
     "div",
     { class: "empty" },
@@ -163,13 +168,13 @@ function missing(page, key) {
 function editor(page, key, entry, draft) {
   // A lock changes the index too, but not the value.
   if (entry && draft.base && areEqual(entry.bytes, draft.base.bytes)) draft.base = entry;
-  const isBehind = entry?.index !== draft.base?.index;
+  const hasConflict = entry?.index !== draft.base?.index;
   const problem = jsonProblem(key, draft.text);
-  const rows = Math.min(Math.max(draft.text.split("\n").length + 1, 4), MOST_ROWS);
+  const rows = Math.min(Math.max(draft.text.split("\n").length + 1, 4), MAX_ROWS);
   const oninput = (/** @type {any} */ event) => ((draft.text = event.target.value), page.update());
-  const leave = () => (drafts.delete(draftName(page, key)), entry ? page.update() : go(toKey(key.replace(/[^/]*\/?$/, ""))));
+  const cancel = () => (drafts.delete(draftName(page, key)), entry ? page.update() : go(toKey(key.replace(/[^/]*\/?$/, ""))));
   return [
-    isBehind && overtaken(page, entry, draft),
+    hasConflict && conflictNotice(page, entry, draft),
     draft.clashes > 0 && h("p", { class: "notice", role: "status" }, t("keys.clashes", { count: draft.clashes })),
     h("textarea", {
       class: "value",
@@ -185,15 +190,15 @@ function editor(page, key, entry, draft) {
     h(
       "div",
       { class: "actions" },
-      change(t("keys.review"), () => reviewDraft(page, key, draft), { class: "primary", disabled: isBehind }),
-      h("button", { onclick: leave }, t("write.cancel")),
+      change(t("keys.review"), () => reviewDraft(page, key, draft), { class: "primary", disabled: hasConflict }),
+      h("button", { onclick: cancel }, t("write.cancel")),
     ),
   ];
 }
 
 /** Somebody else was faster. @param {Page} page @param {Entry | null} entry @param {Draft} draft */
-function overtaken(page, entry, draft) {
-  const mine = () => {
+function conflictNotice(page, entry, draft) {
+  const keepMine = () => {
     const merged = merge(shownText(draft.base), draft.text, shownText(entry));
     Object.assign(draft, entry ? merged : {}, { base: entry, compares: false });
     draw();
@@ -207,7 +212,7 @@ function overtaken(page, entry, draft) {
       "div",
       { class: "actions" },
       entry && h("button", { "aria-expanded": String(draft.compares), onclick: compare }, t("keys.theirs")),
-      entry?.text !== null && h("button", { onclick: mine }, t(entry ? "keys.mine_on_theirs" : "keys.keep_mine")),
+      entry?.text !== null && h("button", { onclick: keepMine }, t(entry ? "keys.mine_on_theirs" : "keys.keep_mine")),
     ),
     draft.compares && entry && differenceOf(draft.base?.bytes ?? bytesOf(""), entry.bytes),
   );
@@ -240,9 +245,9 @@ async function reviewWrite(page, key, before, bytes, flags) {
       page.state.entry = undefined;
       page.forget("/v1/kv/");
     },
-    look: () => page.forget(keyPath(key, dc)),
+    reload: () => page.forget(keyPath(key, dc)),
   });
-  if (done) await changed(page, key, before);
+  if (done) await afterWrite(page, key, before);
 }
 
 /** @param {Page} page @param {string} key @param {Entry} entry */
@@ -256,11 +261,11 @@ async function deleteKey(page, key, entry) {
     danger: true,
     write: () => deleteEntry(path),
   });
-  if (done) await changed(page, key, entry);
+  if (done) await afterWrite(page, key, entry);
 }
 
 /** Reads the key again, and remembers what it was. @param {Page} page @param {string} key @param {Entry | null} old */
-async function changed(page, key, old) {
+async function afterWrite(page, key, old) {
   page.state.entry = await readEntry(keyPath(key, page.route.dc)).catch(() => page.state.entry);
   page.state.old = old;
   page.forget();
@@ -268,7 +273,7 @@ async function changed(page, key, old) {
 }
 
 /** After a write. @param {Page} page @param {string} key @param {Entry | null} entry */
-function written(page, key, entry) {
+function writtenNotice(page, key, entry) {
   const { old } = page.state;
   return h(
     "p",

@@ -16,11 +16,11 @@ import { hasWords, t } from "./words.js";
 /** @typedef {{Key: string, Index: number, Time: string | null, Deleted: boolean, Size: number, Flags: string, Author: any, Restored: boolean}} Version */
 
 const ROUTE = "/v1/kv-history/";
-const LOOK_S = 10;
-const WINDOW = 200;
+const POLL_INTERVAL_S = 10;
+const PAGE_SIZE = 200;
 
 /** @param {Page} page @returns {import("./parts.js").Column[]} */
-const whenAndWho = (page) => [
+const timeAndAuthorColumns = (page) => [
   { title: t("versions.time"), class: "tight", cell: ({ Time }) => (Time ? exactly(Date.parse(Time)) : t("versions.older")) },
   { title: t("versions.who"), narrow: "under", named: true, cell: ({ Author }) => author(page, Author) },
 ];
@@ -32,10 +32,10 @@ const whenAndWho = (page) => [
 export function versions(page, key, index, restore) {
   if (page.state.versions_of !== index) page.forget(ROUTE);
   page.state.versions_of = index;
-  const { answer, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: LOOK_S, by: readAll });
+  const { answer, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: POLL_INTERVAL_S, by: readAll });
   const history = page.state.history = answer ?? page.state.history;
   const heading = h("h2", null, t("versions.title"));
-  if (failure || !history) return [heading, unknown(failure)];
+  if (failure || !history) return [heading, loadingOrError(failure)];
   if (!history.Enabled) {
     const prefix = key.replace(/\/[^/]*$/, "/");
     const command = h("code", { class: "lines" }, `rostra kv history enable ${quoted(prefix)}`);
@@ -49,7 +49,7 @@ export function versions(page, key, index, restore) {
   ];
   /** @type {import("./parts.js").Column[]} */
   const columns = [
-    ...whenAndWho(page),
+    ...timeAndAuthorColumns(page),
     { title: t("versions.value"), cell: (row) => (row.Deleted ? t("versions.deleted") : t("keys.bytes", { count: row.Size })) },
     { title: t("versions.index"), narrow: false, cell: (row) => [String(row.Index), row.Restored && ` ${t("versions.of_backup")}`] },
     { title: t("locks.actions"), class: "tight", narrow: "under", cell: actions },
@@ -57,31 +57,38 @@ export function versions(page, key, index, restore) {
   return [
     heading,
     rows.length > 0 && table(columns, rows, (row) => `${row.Index} ${row.Time}`, { label: t("versions.title") }),
-    h("p", { class: "foot" }, !rows.length && `${t("versions.none")} `, reach(history), " ", t("versions.keep", { count: history.Keep })),
+    h(
+      "p",
+      { class: "foot" },
+      !rows.length && `${t("versions.none")} `,
+      completeSince(history),
+      " ",
+      t("versions.keep", { count: history.Keep }),
+    ),
   ];
 }
 
 /** Also those in folders below. @param {Page} page @param {string} prefix */
 export function deletedKeys(page, prefix) {
-  const parameters = { recurse: "true", deleted: "true", limit: WINDOW, page: page.route.query.get("after") };
+  const parameters = { recurse: "true", deleted: "true", limit: PAGE_SIZE, page: page.route.query.get("after") };
   const { answer, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
-  if (!answer) return unknown(failure);
+  if (!answer) return loadingOrError(failure);
   if (!answer.Enabled) return [h("p", { class: "notice" }, t("versions.folder_off")), enableButton(page, prefix)];
   const link = (/** @type {Version} */ { Key }) => h("a", { href: toKey(Key, { value: Key.endsWith("/") && "1" }) }, Key);
-  const columns = [{ title: t("keys.name"), class: "name", cell: link }, ...whenAndWho(page)];
-  const next = answer.Next && h("button", { onclick: () => page.ask({ after: answer.Next }) }, t("list.next", { count: WINDOW }));
+  const columns = [{ title: t("keys.name"), class: "name", cell: link }, ...timeAndAuthorColumns(page)];
+  const next = answer.Next && h("button", { onclick: () => page.ask({ after: answer.Next }) }, t("list.next", { count: PAGE_SIZE }));
   return [
     answer.Versions.length > 0 && table(columns, answer.Versions, ({ Key }) => Key, { label: t("versions.deleted_keys") }),
-    h("p", { class: "foot" }, !answer.Versions.length && !next && `${t("versions.none_deleted")} `, reach(answer), " ", next),
+    h("p", { class: "foot" }, !answer.Versions.length && !next && `${t("versions.none_deleted")} `, completeSince(answer), " ", next),
   ];
 }
 
 /** @param {Failure | null} failure */
-const unknown = (failure) =>
+const loadingOrError = (failure) =>
   failure ? h("p", { class: "notice" }, t("versions.unknown"), " ", explain(failure)) : h("p", null, t("live.loading"));
 
 /** @param {{CompleteFromTime: string}} answer */
-const reach = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(Date.parse(CompleteFromTime)) });
+const completeSince = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(Date.parse(CompleteFromTime)) });
 
 /** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string, Account?: string}} by */
 function author(page, { Kind, AccessorID, Name, Account }) {
@@ -93,21 +100,21 @@ function author(page, { Kind, AccessorID, Name, Account }) {
 
 /** Shows what a version changed. @param {Page} page @param {Version} version @param {Version | undefined} before @param {number} completeFrom */
 async function compare(page, version, before, completeFrom) {
-  const [old, now] = await Promise.all([bytesAt(page, before), bytesAt(page, version)]);
+  const [old, updated] = await Promise.all([bytesAt(page, before), bytesAt(page, version)]);
   const isKnown = before || (!version.Restored && version.Index > completeFrom);
   const flags = before && !version.Deleted && before.Flags !== version.Flags;
   show(
     h("h2", null, t("versions.change", { key: version.Key, index: String(version.Index) })),
     !isKnown && h("p", { class: "notice" }, t("versions.no_before")),
     flags && h("p", null, t("keys.flags", { flags: `${before.Flags} → ${version.Flags}` })),
-    h("div", { class: "plan", tabindex: 0 }, areEqual(old, now) ? h("p", null, t("versions.no_lines")) : differenceOf(old, now)),
+    h("div", { class: "plan", tabindex: 0 }, areEqual(old, updated) ? h("p", null, t("versions.no_lines")) : differenceOf(old, updated)),
   );
 }
 
 /** The difference of two values, in hex unless both are text. @param {Uint8Array} before @param {Uint8Array} after */
 export function differenceOf(before, after) {
-  const [old, now] = [textOf(before), textOf(after)];
-  return old === null || now === null ? difference(hex(before), hex(after)) : difference(old, now);
+  const [old, updated] = [textOf(before), textOf(after)];
+  return old === null || updated === null ? difference(hex(before), hex(after)) : difference(old, updated);
 }
 
 /** A version from a backup may have the index of another one. @param {Page} page @param {Version | undefined} version */

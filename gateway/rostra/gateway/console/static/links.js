@@ -8,7 +8,7 @@ import { agent } from "./server.js";
 import { ago } from "./times.js";
 import { hasWords, t } from "./words.js";
 
-const LINKS_S = 5;
+const POLL_INTERVAL_S = 5;
 const FINGERPRINT_CHARACTERS = 16;
 /** A provider never warns about its readers. @type {Record<string, string>} */
 const MARKS = { up: "passing", reporting: "passing", down: "warning", refused: "warning" };
@@ -16,7 +16,7 @@ const MARKS = { up: "passing", reporting: "passing", down: "warning", refused: "
 /** The section; false if the cluster has no links, or the token may not list them. @param {import("./app.js").Page} page */
 export function links(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return false;
-  const { answer, failure } = page.load("/v1/links", { every_s: LINKS_S });
+  const { answer, failure } = page.load("/v1/links", { every_s: POLL_INTERVAL_S });
   if (failure ? failure.status === 501 : !answer?.length) return false; // 501: the servers are too old to have links
   const content = failure
     ? h("p", null, badge("unknown"), " ", explain(failure))
@@ -27,8 +27,8 @@ export function links(page) {
 /** @returns {import("./parts.js").Column[]} */
 const columns = () => [
   { title: t("links.name"), cell: (link) => h("b", null, link.Name) },
-  { title: t("links.direction"), cell: (link) => word(link.Direction) },
-  { title: t("services.state"), cell: (link) => badge(MARKS[link.State] ?? "unknown", word(link.State)) },
+  { title: t("links.direction"), cell: (link) => translated(link.Direction) },
+  { title: t("services.state"), cell: (link) => badge(MARKS[link.State] ?? "unknown", translated(link.State)) },
   {
     title: t("cluster.contact"),
     narrow: false,
@@ -38,7 +38,7 @@ const columns = () => [
 ];
 
 /** @param {string} name */
-const word = (name) => hasWords(`links.${name}`) ? t(`links.${name}`) : name;
+const translated = (name) => hasWords(`links.${name}`) ? t(`links.${name}`) : name;
 
 /** @param {any} link */
 function details(link) {

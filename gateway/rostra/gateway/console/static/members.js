@@ -15,21 +15,21 @@ import { t } from "./words.js";
  */
 
 export const SECRETS = "/v1/operator/secrets";
-const LOOK_S = 1;
-const MOST_NAMES = 5;
+const POLL_INTERVAL_S = 1;
+const MAX_NAMES = 5;
 
 /** Without the second right, the machine would keep a valid gossip key. @param {import("./app.js").Page} page */
 export const mayRemoveMember = (page) => mayWrite(page, "acl") && mayWrite(page, "keyring");
 
 /**
  * The agent of this page could not finish its own removal.
- * @param {import("./app.js").Page} page @param {string} name @returns {import("./actions.js").Way}
+ * @param {import("./app.js").Page} page @param {string} name @returns {import("./actions.js").RemovalMethod}
  */
 export function memberRemoval(page, name, { isReplica = false, isLink = false } = {}) {
-  const wish = { revokes: false, keepsKey: false };
+  const form = { revokes: false, keepsKey: false };
   const isOwn = name.toLowerCase() === agent.node.toLowerCase();
   /** @type {Promise<Removal> | undefined} */
-  let begun;
+  let pendingRemoval;
   return {
     isAllowed: mayRemoveMember(page),
     effect: [h("p", null, t("member.effect")), isOwn && h("p", { class: "notice" }, t("member.own"))],
@@ -37,15 +37,15 @@ export function memberRemoval(page, name, { isReplica = false, isLink = false } 
       h(
         "p",
         null,
-        t(isLink ? "member.link_removal" : isReplica ? "replicas.removal" : wish.keepsKey ? "member.key_kept" : "member.key_effect"),
+        t(isLink ? "member.link_removal" : isReplica ? "replicas.removal" : form.keepsKey ? "member.key_kept" : "member.key_effect"),
       ),
-      field(t("member.revoke"), wish, "revokes", update),
-      !isReplica && field(t("member.keep_key"), wish, "keepsKey", update),
+      field(t("member.revoke"), form, "revokes", update),
+      !isReplica && field(t("member.keep_key"), form, "keepsKey", update),
     ],
     command: () =>
-      `rostra node remove ${wish.revokes ? "-revoke-invitation " : ""}${wish.keepsKey ? "-keep-gossip-key " : ""}${quoted(name)}`,
-    write: isOwn ? undefined : () => (begun = removeMember(name, wish)),
-    report: () => begun?.then(showRemoval, () => {}), // also if the review was closed during the write
+      `rostra node remove ${form.revokes ? "-revoke-invitation " : ""}${form.keepsKey ? "-keep-gossip-key " : ""}${quoted(name)}`,
+    write: isOwn ? undefined : () => (pendingRemoval = removeMember(name, form)),
+    report: () => pendingRemoval?.then(showRemoval, () => {}), // also if the review was closed during the write
   };
 }
 
@@ -85,7 +85,7 @@ async function showRemoval(removal) {
   if (!removal.secrets) return;
   while (!isOver(removal.secrets.GossipKey)) {
     if (removal.failure?.status === 403) return;
-    await sleep(LOOK_S * (1 + removal.secrets.Nodes / 1000));
+    await sleep(POLL_INTERVAL_S * (1 + removal.secrets.Nodes / 1000));
     Object.assign(removal, await get(SECRETS).then((secrets) => ({ secrets, failure: undefined }), (failure) => ({ failure })));
     draw();
   }
@@ -99,10 +99,10 @@ function progress({ found, secrets, failure }) {
   if (!secrets) return t("member.key_kept") + (failure ? ` (${explain(failure)})` : "");
   const change = secrets.GossipKey;
   if (isOver(change)) return t("member.key_changed", { count: secrets.Nodes });
-  const off = change.Waiting.filter((/** @type {any} */ node) => !node.Alive);
+  const offline = change.Waiting.filter((/** @type {any} */ node) => !node.Alive);
   return [
     failure ? explain(failure) : t("member.key_step", { step: change.Step, steps: change.Steps }),
-    off.length > 0 && t("member.key_waits", { names: listed(namesOf(off)) }),
+    offline.length > 0 && t("member.key_waits", { names: listed(namesOf(offline)) }),
     t("member.key_goes_on"),
   ].filter(Boolean).join(" ");
 }
@@ -125,4 +125,4 @@ export const isOver = (change) => change.Step === change.Steps && !change.Waitin
 export const namesOf = (nodes) => nodes.map((node) => node.Node);
 
 /** @param {string[]} names */
-export const listed = (names) => names.slice(0, MOST_NAMES).join(", ") + (names.length > MOST_NAMES ? ", …" : "");
+export const listed = (names) => names.slice(0, MAX_NAMES).join(", ") + (names.length > MAX_NAMES ? ", …" : "");

@@ -18,7 +18,7 @@ const TABS = {
   access: ["access"],
 };
 /** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
-const NEEDS = {
+const REQUIRED_RESOURCES = {
   now: [["node"], ["key"], ["operator"], ["agent"]],
   services: [["service", "node"]],
   nodes: [["node"]],
@@ -30,21 +30,21 @@ const NEEDS = {
   keys: [["key"]],
   locks: [["key"], ["session"]],
 };
-const THROUGH_LINKS = ["now", "changes", "services", "nodes", "cluster"];
+const LINKED_CLUSTER_PAGES = ["now", "changes", "services", "nodes", "cluster"];
 /** The list that a page of details belongs to. @type {Record<string, string>} */
-const PLACES = { service: "services", instance: "services", query: "services", node: "nodes" };
+const PARENT_PAGES = { service: "services", instance: "services", query: "services", node: "nodes" };
 /** Paths that differ from the name of their page. @type {Record<string, string>} */
 const PATHS = { keys: "kv/", access: "acls/" };
 
 /** @param {Page | null} page */
-const placeOf = (page) => (page ? PLACES[page.route.page] ?? page.route.page : "");
+const menuPageOf = (page) => (page ? PARENT_PAGES[page.route.page] ?? page.route.page : "");
 
 /** Those of the pages that have anything for this token. @param {Page | null} page @param {string[]} names */
 function offered(page, names) {
   const resources = page && readable(page);
   if (!resources) return resources === null ? names : [];
-  const served = isLink(page) ? names.filter((name) => THROUGH_LINKS.includes(name)) : names;
-  return served.filter((name) => NEEDS[name]?.some((all) => all.every((resource) => resources.includes(resource))) ?? true);
+  const served = isLink(page) ? names.filter((name) => LINKED_CLUSTER_PAGES.includes(name)) : names;
+  return served.filter((name) => REQUIRED_RESOURCES[name]?.some((all) => all.every((resource) => resources.includes(resource))) ?? true);
 }
 
 /** @param {string} name @param {string} words @param {boolean} isCurrent */
@@ -54,16 +54,16 @@ const link = (name, words, isCurrent) => h("a", { key: name, href: to(PATHS[name
 export function menu(page) {
   const links = Object.entries(TABS).map(([tab, names]) => {
     const [first] = offered(page, names);
-    return first && link(first, t(`nav.${tab}`), names.includes(placeOf(page)));
+    return first && link(first, t(`nav.${tab}`), names.includes(menuPageOf(page)));
   });
   return h("nav", { "aria-label": t("nav.menu") }, links);
 }
 
 /** The pages of the open tab; false if it has only one. @param {Page | null} page */
 export function submenu(page) {
-  const place = placeOf(page);
-  const [tab, names] = Object.entries(TABS).find(([, names]) => names.includes(place)) ?? ["", []];
-  const links = offered(page, names).map((name) => link(name, t(name === tab ? `nav.first_${name}` : `nav.${name}`), name === place));
+  const current = menuPageOf(page);
+  const [tab, names] = Object.entries(TABS).find(([, names]) => names.includes(current)) ?? ["", []];
+  const links = offered(page, names).map((name) => link(name, t(name === tab ? `nav.first_${name}` : `nav.${name}`), name === current));
   return links.length > 1 &&
     h("nav", { key: "submenu", class: "tabs submenu", "aria-label": t("nav.pages", { tab: t(`nav.${tab}`) }) }, links);
 }

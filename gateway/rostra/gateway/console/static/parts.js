@@ -30,61 +30,63 @@ export const badge = (state, word) => h("span", { class: `state ${state}` }, mar
  */
 export function list(page, columns, { label, empty, keyOf }) {
   const key = keyOf ?? rowKey(page.list);
-  const { rows, moved } = steady(page, page.data.rows, key);
+  const { rows, moved } = stableOrder(page, page.data.rows, key);
   if (!rows.length) return h("div", { class: "empty" }, empty ?? t("list.all"));
   return [
     moved > 0 && h("button", { class: "moved", onclick: () => sortAgain(page) }, t("list.moved", { count: moved })),
     table(columns, begun(page, rows), key, { label, onpointerenter: () => (page.state.hold = true), onpointerleave: () => release(page) }),
-    windowFoot(page),
+    pagination(page),
   ];
 }
 
 /** Lines of rows that have not changed, so that an update costs as much as what it changes. @type {WeakMap<any, {columns: Column[], tick: number, line: any}>} */
-const lines = new WeakMap();
+const rowCache = new WeakMap();
 const FIRST_ROWS = 20;
 /** Few frames, because the browser lays out all rows again in each. */
-const MORE_ROWS = 40;
+const ROWS_PER_FRAME = 40;
 /** Lines say for how long something lasts. */
-const TICK_MS = 5000;
+const ROW_CACHE_MS = 5000;
 
 /** Cells of columns that are the same object each time may depend on the row alone. @param {Column[]} columns @param {any[]} rows @param {(row: any) => string} keyOf @param {Record<string, any>} [options] */
 export function table(columns, rows, keyOf, { label, ...props } = {}) {
-  const kind = (/** @type {Column} */ column) =>
+  const classOf = (/** @type {Column} */ column) =>
     [column.class, column.narrow === false && "wide-only", column.narrow === "under" && "under"].filter(Boolean).join(" ") || null;
   const stacks = columns.some((column) => column.narrow === "under");
-  const tick = Math.floor(now() / TICK_MS);
-  const line = (/** @type {any} */ row) => {
-    let known = lines.get(row);
-    if (known?.columns !== columns || known.tick !== tick) {
-      const cells = columns.map((column) => h("td", { class: kind(column), "data-title": column.named && column.title }, column.cell(row)));
-      lines.set(row, known = { columns, tick, line: h("tr", { key: keyOf(row) }, cells) });
+  const tick = Math.floor(now() / ROW_CACHE_MS);
+  const renderRow = (/** @type {any} */ row) => {
+    let cached = rowCache.get(row);
+    if (cached?.columns !== columns || cached.tick !== tick) {
+      const cells = columns.map((column) =>
+        h("td", { class: classOf(column), "data-title": column.named && column.title }, column.cell(row))
+      );
+      rowCache.set(row, cached = { columns, tick, line: h("tr", { key: keyOf(row) }, cells) });
     }
-    return known.line;
+    return cached.line;
   };
   return h(
     "table",
     { key: `table ${label}`, "aria-label": label, class: stacks ? "stacks" : null, ...props },
-    h("thead", null, h("tr", null, columns.map((column) => h("th", { scope: "col", class: kind(column) }, column.title)))),
-    h("tbody", null, rows.map(line)),
+    h("thead", null, h("tr", null, columns.map((column) => h("th", { scope: "col", class: classOf(column) }, column.title)))),
+    h("tbody", null, rows.map(renderRow)),
   );
 }
 
 /** The first rows are drawn at once and the others in the next frames, so that no task of the browser takes long. @param {Page} page @param {any[]} rows */
 export function begun(page, rows) {
   const state = page.state;
-  if (state.begun_for !== page.question) Object.assign(state, { begun_for: page.question, begun: 0 });
-  if (state.begun < rows.length) state.begun += state.begun ? MORE_ROWS : FIRST_ROWS;
-  if (state.begun < rows.length) page.go_on();
-  return rows.slice(0, state.begun);
+  if (state.drawn_for !== page.question) Object.assign(state, { drawn_for: page.question, drawn_rows: 0 });
+  if (state.drawn_rows < rows.length) state.drawn_rows += state.drawn_rows ? ROWS_PER_FRAME : FIRST_ROWS;
+  if (state.drawn_rows < rows.length) page.updateNextFrame();
+  return rows.slice(0, state.drawn_rows);
 }
 
 /** The rows in the order that is on the screen, while somebody reads them. @param {Page} page @param {any[]} rows @param {(row: any) => string} keyOf */
-function steady(page, rows, keyOf) {
+function stableOrder(page, rows, keyOf) {
   const state = page.state;
-  const holds = state.hold || document.activeElement?.closest("tbody");
-  if (!holds || !state.order || state.question !== page.question) {
+  const keepsOrder = state.hold || document.activeElement?.closest("tbody");
+  if (!keepsOrder || !state.order || state.order_for !== page.question) {
     state.order = rows.map(keyOf);
-    state.question = page.question;
+    state.order_for = page.question;
     return { rows, moved: 0 };
   }
   const byKey = new Map(rows.map((row) => [keyOf(row), row]));
@@ -108,7 +110,7 @@ function sortAgain(page) {
 }
 
 /** Which rows these are, and the way to the next ones. @param {Page} page */
-function windowFoot(page) {
+function pagination(page) {
   const { total, matching = total, next, rows } = page.data;
   const before = Number(page.route.query.get("before") ?? 0);
   return h(
@@ -129,21 +131,22 @@ function windowFoot(page) {
  */
 export function filters(page, { search, states = [], sorts = [], more }) {
   const value = (/** @type {string} */ name) => page.route.query.get(name) ?? "";
-  const ask = (/** @type {string} */ name) => (/** @type {any} */ event) => page.ask({ [name]: event.target.value, after: "", before: "" });
+  const setParameter = (/** @type {string} */ name) => (/** @type {any} */ event) =>
+    page.ask({ [name]: event.target.value, after: "", before: "" });
   const sort = sorts.length > 0 &&
-    select(null, value("sort"), sorts.map((name, at) => [at ? name : "", t(`list.sort_${name}`)]), ask("sort"));
+    select(null, value("sort"), sorts.map((name, at) => [at ? name : "", t(`list.sort_${name}`)]), setParameter("sort"));
   return h(
     "form",
     { class: "filters", role: "search", onsubmit: (/** @type {Event} */ event) => event.preventDefault() },
-    h("input", { type: "search", name: "q", value: value("q"), placeholder: search, "aria-label": search, oninput: ask("q") }),
-    states.length > 0 && choices(page, states),
+    h("input", { type: "search", name: "q", value: value("q"), placeholder: search, "aria-label": search, oninput: setParameter("q") }),
+    states.length > 0 && stateButtons(page, states),
     sort,
     more,
   );
 }
 
 /** One button for each state, with the number of rows in it. @param {Page} page @param {string[]} states */
-function choices(page, states) {
+function stateButtons(page, states) {
   const { counts, total } = page.data;
   const chosen = page.route.query.get("state") ?? "";
   const choice = (/** @type {string} */ state, /** @type {Child[]} */ ...words) =>
@@ -162,12 +165,12 @@ function choices(page, states) {
   );
 }
 
-/** A choice. @param {string | null} any @param {string} chosen @param {[value: string, words: string][]} options @param {(event: Event) => void} onchange @param {string} [label] */
-export function select(any, chosen, options, onchange, label) {
-  const all = any === null ? options : [["", any], ...options];
+/** A choice. @param {string | null} emptyLabel @param {string} chosen @param {[value: string, words: string][]} options @param {(event: Event) => void} onchange @param {string} [label] */
+export function select(emptyLabel, chosen, options, onchange, label) {
+  const all = emptyLabel === null ? options : [["", emptyLabel], ...options];
   return h(
     "select",
-    { onchange, value: chosen, "aria-label": label ?? any ?? t("list.sort") },
+    { onchange, value: chosen, "aria-label": label ?? emptyLabel ?? t("list.sort") },
     all.map(([value, words]) => h("option", { value }, words)),
   );
 }
@@ -191,10 +194,11 @@ export const withoutToken = () =>
   agent.acl && !token.get() &&
   h("p", { class: "notice" }, t("access.no_token"), " ", h("a", { href: toSettings() }, t("access.enter_token")));
 
-const CLUSTER_S = 15;
+const CLUSTER_POLL_INTERVAL_S = 15;
 
 /** The state of the cluster, for the head and for pages. @param {Page} page */
-export const loadCluster = (page) => page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_S });
+export const loadCluster = (page) =>
+  page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_POLL_INTERVAL_S });
 
 /** The state of the cluster in a few words. @param {any} cluster */
 export function clusterWords(cluster) {
@@ -210,10 +214,10 @@ export const SELF = "/v1/acl/token/self";
 export const tokenName = (record) => record.Name || record.Description || record.AccessorID;
 
 export const STATUS = "/v1/console/status";
-const STATUS_S = 10;
+const STATUS_POLL_INTERVAL_S = 10;
 
 /** The verdicts about the node that serves the page. @param {Page} page */
-export const loadStatus = (page) => page.load(STATUS, { every_s: STATUS_S });
+export const loadStatus = (page) => page.load(STATUS, { every_s: STATUS_POLL_INTERVAL_S });
 
 /** The mark for each state of a process. @type {Record<string, string>} */
 export const PROCESS_MARKS = { running: "passing", waiting: "warning", stopped: "critical", down: "critical" };
@@ -237,11 +241,11 @@ export function copy(page, words, text) {
       await navigator.clipboard.writeText(text);
       page.state.copied = text;
     } catch {
-      page.state.by_hand = text;
+      page.state.manual_copy = text;
     }
     page.update();
   }
-  if (page.state.by_hand === text) {
+  if (page.state.manual_copy === text) {
     const choose = (/** @type {any} */ event) => event.target.select();
     return h(
       "label",
@@ -272,16 +276,16 @@ export const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 /** The flag that sends a command to the page's datacenter; empty for the agent's own. @param {Page} page */
 export const datacenterFlag = ({ route: { dc } }) => (dc === agent.datacenter ? "" : ` -datacenter=${quoted(dc)}`);
 
-const NEWS_MS = 10_000;
+const ANNOUNCE_INTERVAL_MS = 10_000;
 
 /** Tells people who cannot see the page how many more are critical, at most once in ten seconds. @param {Page} page */
-export function news(page) {
+export function announcement(page) {
   const critical = (page.data?.counts ?? page.data?.services)?.critical ?? 0;
-  const told = page.state.told ??= { critical, text: "", time_ms: 0 };
-  const more = critical - told.critical;
-  if (more && Date.now() - told.time_ms >= NEWS_MS) {
+  const announced = page.state.announced ??= { critical, text: "", time_ms: 0 };
+  const more = critical - announced.critical;
+  if (more && Date.now() - announced.time_ms >= ANNOUNCE_INTERVAL_MS) {
     const text = t(more > 0 ? "news.more" : "news.fewer", { count: Math.abs(more) });
-    page.state.told = { critical, text, time_ms: Date.now() };
+    page.state.announced = { critical, text, time_ms: Date.now() };
   }
-  return h("p", { key: "news", class: "unseen", role: "status" }, page.state.told.text);
+  return h("p", { key: "news", class: "unseen", role: "status" }, page.state.announced.text);
 }

@@ -7,7 +7,7 @@ import { ago } from "./times.js";
 import { addWords, t } from "./words.js";
 
 /** @typedef {import("./dom.js").Child} Child */
-/** @typedef {{name: string, state: string, place?: string}} Role */
+/** @typedef {{name: string, state: string, processLabel?: string}} Role */
 
 addWords({
   "picture.label": ["Picture of the cluster", "集群示意图"],
@@ -37,7 +37,7 @@ addWords({
 });
 
 const ROLES = ["gossip", "consensus", "catalog", "dns", "gateway", "local"];
-const MOST_REPLICAS = 12;
+const MAX_REPLICAS = 12;
 
 /** @param {import("./app.js").Page} page */
 export function picture(page) {
@@ -46,8 +46,8 @@ export function picture(page) {
   const status = page.route.dc === agent.datacenter ? loadStatus(page) : null;
   const own = status?.failure ? null : status?.answer;
   const leader = servers.find((server) => server.leader);
-  const unled = t(state === "critical" ? "picture.no_leader" : "picture.unknown_leader");
-  const ill = servers.filter((server) => server.reason).map((server) => server.name);
+  const noLeaderText = t(state === "critical" ? "picture.no_leader" : "picture.unknown_leader");
+  const unhealthy = servers.filter((server) => server.reason).map((server) => server.name);
   const followers = servers.filter((server) => !server.leader).toSorted((one, other) => one.name.localeCompare(other.name));
   const others = [!!status && !servers.some(({ name }) => name === agent.node) && ownCard(own), ...replicaCards(own)].filter(Boolean);
   return h(
@@ -56,7 +56,7 @@ export function picture(page) {
     h(
       "div",
       { class: "top" },
-      leader ? serverCard(leader, own) : h("div", { class: "card vacant" }, badge(state === "critical" ? state : "unknown", unled)),
+      leader ? serverCard(leader, own) : h("div", { class: "card vacant" }, badge(state === "critical" ? state : "unknown", noLeaderText)),
     ),
     followers.length > 0 &&
       h("ul", { class: "followers" }, followers.map((server) => h("li", { key: server.name }, lag(server), serverCard(server, own)))),
@@ -68,8 +68,8 @@ export function picture(page) {
       h(
         "span",
         { role: "status" },
-        leader ? t("picture.led", { leader: leader.name }) : `${unled}.`,
-        ill.length > 0 && ` ${t("picture.not_well", { names: ill.join(", ") })}`,
+        leader ? t("picture.led", { leader: leader.name }) : `${noLeaderText}.`,
+        unhealthy.length > 0 && ` ${t("picture.not_well", { names: unhealthy.join(", ") })}`,
       ),
       ` ${t("picture.legend")}`,
     ),
@@ -90,7 +90,7 @@ function lag(server) {
 function serverCard(server, own) {
   const state = stateOf(server);
   const isHere = own?.node === server.name;
-  const part = server.leader ? t("cluster.leader") : !server.voter ? t("cluster.no_voter") : server.healthy && t("picture.follower");
+  const raftState = server.leader ? t("cluster.leader") : !server.voter ? t("cluster.no_voter") : server.healthy && t("picture.follower");
   const processes = ROLES.flatMap((name) => {
     const { state = "unknown", host = "", processes = [] } = server.roles?.[name] ?? {};
     return /** @type {any[]} */ (processes.length ? processes : [{ state }]).map((each) => ({ ...each, name, host }));
@@ -102,10 +102,12 @@ function serverCard(server, own) {
   const roles = processes.map(({ name, state, hostname, address, host, version }) => ({
     name,
     state,
-    place: [hostnames.length > 1 && hostname, (distinct("address").length > 1 && address) || host, showsEach && version].filter(Boolean)
+    processLabel: [hostnames.length > 1 && hostname, (distinct("address").length > 1 && address) || host, showsEach && version].filter(
+      Boolean,
+    )
       .join(" "),
   }));
-  return card(server.name, server.leader ? `${state} leader` : state, [part, isHere && t("picture.here"), !showsEach && versions[0]], [
+  return card(server.name, server.leader ? `${state} leader` : state, [raftState, isHere && t("picture.here"), !showsEach && versions[0]], [
     h(
       "p",
       null,
@@ -131,11 +133,13 @@ function ownCard(own) {
 /** A role is listed once for each process that has it. @param {any[]} processes @returns {Role[]} */
 function ownRoles(processes) {
   const isSpread = new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1;
-  const place = (/** @type {any} */ { host, pid, version }) =>
+  const processLabel = (/** @type {any} */ { host, pid, version }) =>
     [isSpread && host, processes.length > 1 && pid && `PID ${pid}`, processes.length > 1 && version].filter(Boolean).join(" ");
   return ROLES.flatMap((name) => {
     const found = processes.filter(({ roles }) => roles.includes(name));
-    return found.length ? found.map((each) => ({ name, state: each.state, place: place(each) })) : [{ name, state: "absent", place: "" }];
+    return found.length
+      ? found.map((each) => ({ name, state: each.state, processLabel: processLabel(each) }))
+      : [{ name, state: "absent", processLabel: "" }];
   });
 }
 
@@ -144,14 +148,14 @@ function replicaCards(own) {
   if (own === undefined || !(agent.secure_cluster || own?.replicas)) return [];
   if (!own?.replicas) return [h("div", { key: "replicas", class: "card unknown" }, badge("unknown", t("replicas.unknown")))];
   const found = /** @type {any[]} */ (own.replicas).filter(({ name }) => name !== agent.node);
-  const cards = found.slice(0, MOST_REPLICAS).map(({ name, address, state, reported_ms, version }) => {
+  const cards = found.slice(0, MAX_REPLICAS).map(({ name, address, state, reported_ms, version }) => {
     const shown = state === "reporting" ? "passing" : "none";
     return card(name, shown, [t("replicas.name"), version].filter(Boolean), [
       h("p", null, badge(shown, t(`replicas.${state === "reporting" ? state : "silent"}`)), " ", h("span", { class: "quiet" }, address)),
       h("p", { class: "quiet" }, `${t("replicas.report")}: `, ago(reported_ms)),
     ]);
   });
-  return [...cards, found.length > MOST_REPLICAS && h("p", null, t("picture.more", { count: found.length - MOST_REPLICAS }))];
+  return [...cards, found.length > MAX_REPLICAS && h("p", null, t("picture.more", { count: found.length - MAX_REPLICAS }))];
 }
 
 /** @param {string} name @param {string} kind @param {(string | false)[]} tags @param {Child} content */
@@ -165,7 +169,7 @@ const card = (name, kind, tags, content) =>
 
 /** @param {string} name @param {Role[]} roles */
 function roleList(name, roles) {
-  const item = (/** @type {Role} */ { name, state, place }) => {
+  const item = (/** @type {Role} */ { name, state, processLabel }) => {
     const shown = state === "absent" ? "none" : PROCESS_MARKS[state] ?? "unknown";
     const words = t(state === "absent" ? "picture.absent" : `process.${state}`);
     const isPlain = ["passing", "unknown"].includes(shown);
@@ -175,7 +179,7 @@ function roleList(name, roles) {
       mark(shown),
       ` ${name === "dns" ? "DNS" : name} `,
       h("small", { class: isPlain ? "unseen" : null }, words),
-      place && h("small", null, ` ${place}`),
+      processLabel && h("small", null, ` ${processLabel}`),
     );
   };
   return h("ul", { class: "roles", "aria-label": t("picture.roles", { name }) }, roles.map(item));

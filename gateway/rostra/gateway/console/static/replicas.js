@@ -9,8 +9,8 @@ import { agent } from "./server.js";
 import { ago } from "./times.js";
 import { t } from "./words.js";
 
-const LOOK_S = 10;
-const MOST_ROWS = 20;
+const POLL_INTERVAL_S = 10;
+const MAX_ROWS = 20;
 
 /** A silent replica is no warning: it may have been scaled away. @param {any} replica */
 export const replicaBadge = ({ State }) =>
@@ -19,7 +19,7 @@ export const replicaBadge = ({ State }) =>
 /** The latest reports come first. @param {import("./app.js").Page} page */
 export function replicas(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return null;
-  const { answer, failure } = page.load("/v1/acl/nodes?edge", { every_s: LOOK_S });
+  const { answer, failure } = page.load("/v1/acl/nodes?edge", { every_s: POLL_INTERVAL_S });
   if (failure) return h("p", { class: "quiet" }, t("replicas.unknown"), " ", explain(failure));
   const text = (page.route.query.get("q") ?? "").toLowerCase();
   /** @type {any[]} */
@@ -34,7 +34,7 @@ export function replicas(page) {
   ];
   return found.length > 0 && [
     h("h2", null, t("replicas.title")),
-    table(columns, found.slice(0, MOST_ROWS), ({ Node }) => Node, { label: t("replicas.title") }),
-    found.length > MOST_ROWS && h("p", { class: "foot" }, h("a", { href: to("members") }, t("replicas.all", { count: found.length }))),
+    table(columns, found.slice(0, MAX_ROWS), ({ Node }) => Node, { label: t("replicas.title") }),
+    found.length > MAX_ROWS && h("p", { class: "foot" }, h("a", { href: to("members") }, t("replicas.all", { count: found.length }))),
   ];
 }

@@ -4,14 +4,14 @@ import { h } from "./dom.js";
 import { agent, request, sleep, token, withQuery } from "./server.js";
 
 /** @typedef {import("./app.js").Page} Page */
-/** @typedef {{question: {Resource: string, Segment: string, Access: string}, allowed?: boolean, isAsked?: boolean}} Right */
+/** @typedef {{request: {Resource: string, Segment: string, Access: string}, allowed?: boolean, isSent?: boolean}} AuthorizationCheck */
 
 /** Of one request. */
-const MOST_QUESTIONS = 64;
+const MAX_BATCH_SIZE = 64;
 const RETRY_S = 5;
-const RIGHTS_S = 60;
+const POLL_INTERVAL_S = 60;
 
-/** The last result of `readable`, so that the menu stays while the next page asks again. @type {{whose?: string, resources?: string[], isLink?: boolean}} */
+/** The last result of `readable`, so that the menu stays while the next page asks again. @type {{cacheKey?: string, resources?: string[], isLink?: boolean}} */
 let last = {};
 
 /**
@@ -21,11 +21,11 @@ let last = {};
  */
 export function readable(page) {
   if (!agent.acl) return null;
-  const { answer, failure } = loadRights(page);
-  const whose = `${page.route.dc} ${token.get()}`;
-  if (answer || isRejected(page)) last = { whose, resources: answer?.readable ?? [], isLink: answer?.link };
+  const { answer, failure } = loadPermissions(page);
+  const cacheKey = `${page.route.dc} ${token.get()}`;
+  if (answer || isRejected(page)) last = { cacheKey, resources: answer?.readable ?? [], isLink: answer?.link };
   else if (failure) return null;
-  return last.whose === whose ? last.resources : undefined;
+  return last.cacheKey === cacheKey ? last.resources : undefined;
 }
 
 /** Whether the page's datacenter is a linked cluster, which has only nodes, services and checks; undefined while unknown. @param {Page} page */
@@ -35,18 +35,18 @@ export function isLink(page) {
 }
 
 /** Whether the servers do not know the token. @param {Page} page */
-export const isRejected = (page) => !!loadRights(page).failure?.message.includes("ACL not found");
+export const isRejected = (page) => !!loadPermissions(page).failure?.message.includes("ACL not found");
 
 /** @param {Page} page */
-const loadRights = (page) => page.load(withQuery("/v1/console/rights", { dc: page.route.dc }), { every_s: RIGHTS_S });
+const loadPermissions = (page) => page.load(withQuery("/v1/console/rights", { dc: page.route.dc }), { every_s: POLL_INTERVAL_S });
 
 /** Sends a question to the page's datacenter. @param {Page} page @param {string} method @param {string} path @param {any} body */
-export async function ask({ route: { dc }, stopped: { signal } }, method, path, body) {
+export async function readWithBody({ route: { dc }, stopped: { signal } }, method, path, body) {
   return (await request(withQuery(path, { dc }), { method, body: JSON.stringify(body), signal }, true)).json();
 }
 
-/** Answers questions about the token in use. @param {Page} page @param {object[]} questions @returns {Promise<any[]>} */
-export const authorize = (page, questions) => ask(page, "POST", "/v1/internal/acl/authorize", questions);
+/** Answers questions about the token in use. @param {Page} page @param {object[]} checks @returns {Promise<any[]>} */
+export const authorize = (page, checks) => readWithBody(page, "POST", "/v1/internal/acl/authorize", checks);
 
 /** Whether to offer a write; undefined while that is unknown. @type {typeof may} */
 export const mayWrite = (page, resource, name = "", access = "write") => !agent.read_only && may(page, resource, name, access);
@@ -62,28 +62,28 @@ export function may(page, resource, name = "", access = "read") {
   if (!agent.acl || (agent.acl_report_only && resource !== "acl" && page.route.dc === agent.datacenter)) return true;
   // A link serves no questions about tokens.
   if (isLink(page) !== false) return isLink(page) && access === "read" && readable(page)?.includes(resource);
-  /** @type {Map<string, Right>} */
-  const rights = page.state.rights ??= new Map();
+  /** @type {Map<string, AuthorizationCheck>} */
+  const checks = page.state.authorization_checks ??= new Map();
   const key = `${resource} ${access} ${name}`;
-  if (!rights.has(key)) rights.set(key, { question: { Resource: resource, Segment: name, Access: access } });
-  if (!rights.get(key)?.isAsked) queueMicrotask(() => askNew(page, rights));
-  return rights.get(key)?.allowed;
+  if (!checks.has(key)) checks.set(key, { request: { Resource: resource, Segment: name, Access: access } });
+  if (!checks.get(key)?.isSent) queueMicrotask(() => sendQueuedChecks(page, checks));
+  return checks.get(key)?.allowed;
 }
 
-/** Asks the questions of one drawing together. @param {Page} page @param {Map<string, Right>} rights */
-async function askNew(page, rights) {
-  const asked = [...rights.values()].filter((right) => !right.isAsked).slice(0, MOST_QUESTIONS);
-  if (!asked.length) return;
-  for (const right of asked) right.isAsked = true;
+/** Asks the questions of one drawing together. @param {Page} page @param {Map<string, AuthorizationCheck>} checks */
+async function sendQueuedChecks(page, checks) {
+  const batch = [...checks.values()].filter((check) => !check.isSent).slice(0, MAX_BATCH_SIZE);
+  if (!batch.length) return;
+  for (const check of batch) check.isSent = true;
   try {
-    const answers = await authorize(page, asked.map((right) => right.question));
-    asked.forEach((right, at) => (right.allowed = answers[at].Allow));
-    page.state.rights_failure = null;
+    const results = await authorize(page, batch.map((check) => check.request));
+    batch.forEach((check, at) => (check.allowed = results[at].Allow));
+    page.state.permissions_failure = null;
   } catch (failure) {
-    page.state.rights_failure = failure;
+    page.state.permissions_failure = failure;
     page.update();
     await sleep(RETRY_S, page.stopped.signal);
-    for (const right of asked) right.isAsked = false;
+    for (const check of batch) check.isSent = false;
   }
   page.update();
 }

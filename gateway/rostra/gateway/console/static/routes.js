@@ -39,10 +39,10 @@ const PATTERNS = [
 /** @param {URL} url @returns {Route | null} */
 export function routeOf(url) {
   if (!url.pathname.startsWith(root.pathname)) return null;
-  const below = url.pathname.slice(root.pathname.length);
-  const [dc = "", ...rest] = below.replace(/^\/+/, "").split("/");
+  const relativePath = url.pathname.slice(root.pathname.length);
+  const [dc = "", ...rest] = relativePath.replace(/^\/+/, "").split("/");
   if (dc === "setting" || dc === "settings") return { page: "settings", dc: agent.datacenter, names: {}, query: url.searchParams, url };
-  if (below === "oidc/callback") return { page: "login", dc: agent.datacenter, names: {}, query: url.searchParams, url };
+  if (relativePath === "oidc/callback") return { page: "login", dc: agent.datacenter, names: {}, query: url.searchParams, url };
   const segments = rest.length && rest.at(-1) === "" && rest[0] !== "kv" ? rest.slice(0, -1) : rest;
   for (const [pattern, page] of PATTERNS) {
     const names = match(pattern ? pattern.split("/") : [], segments);

@@ -2,9 +2,9 @@
 
 const settings = JSON.parse(document.getElementById("settings")?.textContent ?? "{}");
 const TOKEN = "rostra.token";
-const MOST_TRIES = 3;
+const MAX_ATTEMPTS = 3;
 /** A load balancer sends these, with a page of its own, if the agent behind it did not answer. The manual's send a 500 with a header. */
-const UNANSWERED = [502, 504];
+const NO_RESPONSE_STATUSES = [502, 504];
 
 /** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, replica, domain, dashboards. @type {Record<string, any>} */
 export const agent = settings;
@@ -40,22 +40,22 @@ export function apiAddress(path) {
 export async function request(path, options = {}, isRead = !options.method) {
   const headers = new Headers(options.headers);
   if (token.get()) headers.set("X-Consul-Token", token.get());
-  const response = await answerOf(apiAddress(path), { ...options, headers, cache: "no-store" }, isRead ? MOST_TRIES : 1);
+  const response = await fetchWithRetries(apiAddress(path), { ...options, headers, cache: "no-store" }, isRead ? MAX_ATTEMPTS : 1);
   if (!response.ok) throw new Failure(response.status, (await response.text()).trim());
   return response;
 }
 
-/** Browsers give up what waits for a connection when the machine's network changes. @param {URL} address @param {RequestInit} options @param {number} most */
-async function answerOf(address, options, most) {
+/** Browsers give up what waits for a connection when the machine's network changes. @param {URL} address @param {RequestInit} options @param {number} maxAttempts */
+async function fetchWithRetries(address, options, maxAttempts) {
   for (let tries = 1;; tries++) {
     try {
       const response = await fetch(address, options);
       const status = Number(response.headers.get("X-Balancer") ?? response.status);
-      if (UNANSWERED.includes(status)) throw new Error(`status ${status}`);
+      if (NO_RESPONSE_STATUSES.includes(status)) throw new Error(`status ${status}`);
       return response;
     } catch (error) {
       if (options.signal?.aborted) throw error;
-      if (tries === most) throw new Failure(0, String(error));
+      if (tries === maxAttempts) throw new Failure(0, String(error));
       await sleep(tries / 10, options.signal);
     }
   }
@@ -92,11 +92,11 @@ export function withQuery(path, parameters) {
 }
 
 /** @type {{path: string, answer: any} | null} */
-let first = JSON.parse(document.getElementById("first")?.textContent ?? "null");
+let initialData = JSON.parse(document.getElementById("first")?.textContent ?? "null");
 
 /** The answer that is in the page already, for the first question if it is this one; else null. @param {string} path @returns {any} */
-export function takeFirst(path) {
-  const found = first?.path === path && !token.get() ? first.answer : null;
-  first = null;
+export function takeInitialData(path) {
+  const found = initialData?.path === path && !token.get() ? initialData.answer : null;
+  initialData = null;
   return found;
 }

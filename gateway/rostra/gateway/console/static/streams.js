@@ -1,13 +1,13 @@
 // Lists of /v1/console that stay up to date.
 
-import { Failure, get, request, sleep, takeFirst, withQuery } from "./server.js";
+import { Failure, get, request, sleep, takeInitialData, withQuery } from "./server.js";
 
-const FIRST_PAUSE_S = 1;
-const LONGEST_PAUSE_S = 30;
-const POLL_S = 10;
+const MIN_BACKOFF_S = 1;
+const MAX_BACKOFF_S = 30;
+const POLL_INTERVAL_S = 10;
 /** The agent sends a comment every 15 s, so a stream that is silent for this long is dead. */
-const SILENCE_S = 45;
-const MOST_STREAMS = 4;
+const IDLE_TIMEOUT_S = 45;
+const MAX_STREAMS = 4;
 /** Of a list at one time. With 200 rows, a tab grew above 100 MB after a few lists: browsers free what was shown before only later. */
 export const ROWS = 100;
 
@@ -20,52 +20,52 @@ export const ROWS = 100;
  * @param {(failure: Failure | null) => void} fail
  */
 export function follow(list, parameters, show, fail) {
-  const plain = withQuery(`/v1/console/${list}`, { ...parameters, limit: ROWS });
-  const streamed = withQuery("/v1/console/watch", { list, ...parameters, limit: ROWS });
+  const pollPath = withQuery(`/v1/console/${list}`, { ...parameters, limit: ROWS });
+  const streamPath = withQuery("/v1/console/watch", { list, ...parameters, limit: ROWS });
   let stopped = new AbortController();
-  let first = takeFirst(plain);
+  let initialData = takeInitialData(pollPath);
 
   /** @param {AbortSignal} signal */
   async function run(signal) {
-    let pause = FIRST_PAUSE_S;
-    if (!first) await ask(signal);
-    first = null;
+    let backoff_s = MIN_BACKOFF_S;
+    if (!initialData) await poll(signal);
+    initialData = null;
     while (!signal.aborted) {
-      const place = takePlace(signal);
+      const slot = claimSlot(signal);
       try {
-        if (!place) throw new Failure(429, "");
-        await stream(place.signal, () => (pause = FIRST_PAUSE_S));
+        if (!slot) throw new Failure(429, "");
+        await stream(slot.signal, () => (backoff_s = MIN_BACKOFF_S));
       } catch (failure) {
         if (signal.aborted) return;
-        if (place?.signal.aborted || /** @type {Failure} */ (failure).status === 429) {
-          await sleep(POLL_S, signal);
-          await ask(signal);
+        if (slot?.signal.aborted || /** @type {Failure} */ (failure).status === 429) {
+          await sleep(POLL_INTERVAL_S, signal);
+          await poll(signal);
           continue;
         }
         report(failure);
       } finally {
-        place?.leave();
+        slot?.leave();
       }
-      await sleep(pause, signal);
-      pause = Math.min(pause * 2, LONGEST_PAUSE_S);
+      await sleep(backoff_s, signal);
+      backoff_s = Math.min(backoff_s * 2, MAX_BACKOFF_S);
     }
   }
 
-  /** @param {AbortSignal} signal @param {() => void} works */
-  async function stream(signal, works) {
+  /** @param {AbortSignal} signal @param {() => void} onEvent */
+  async function stream(signal, onEvent) {
     let answer = null;
-    for await (const { event, data } of events(await request(streamed, { signal }))) {
-      answer = event === "all" ? data : merged(answer, data, rowKey(list));
-      works();
+    for await (const { event, data } of events(await request(streamPath, { signal }))) {
+      answer = event === "all" ? data : applyChange(answer, data, rowKey(list));
+      onEvent();
       fail(null);
       show(answer);
     }
   }
 
   /** @param {AbortSignal} signal */
-  async function ask(signal) {
+  async function poll(signal) {
     try {
-      const answer = await get(plain, signal);
+      const answer = await get(pollPath, signal);
       fail(null);
       show(answer);
     } catch (failure) {
@@ -76,18 +76,18 @@ export function follow(list, parameters, show, fail) {
   /** @param {any} failure */
   const report = (failure) => fail(failure instanceof Failure ? failure : new Failure(0, String(failure)));
 
-  function turn() {
+  function restartIfVisible() {
     stopped.abort();
     if (document.hidden) return;
     stopped = new AbortController();
     run(stopped.signal);
   }
 
-  document.addEventListener("visibilitychange", turn);
-  if (first) show(first);
-  turn();
+  document.addEventListener("visibilitychange", restartIfVisible);
+  if (initialData) show(initialData);
+  restartIfVisible();
   return () => {
-    document.removeEventListener("visibilitychange", turn);
+    document.removeEventListener("visibilitychange", restartIfVisible);
     stopped.abort();
   };
 }
@@ -100,28 +100,28 @@ export function follow(list, parameters, show, fail) {
 const windows = new BroadcastChannel("rostra streams");
 /** The streams of other windows that began after the one here. @type {Set<string>} */
 const newer = new Set();
-let own = "";
-let tooMany = () => {};
+let ownStreamId = "";
+let onTooManyStreams = () => {};
 
 /** @param {MessageEvent<{began?: string, ended?: string}>} event */
 windows.onmessage = ({ data: { began, ended = "" } }) => {
   began ? newer.add(began) : newer.delete(ended);
-  if (newer.size >= MOST_STREAMS) tooMany();
+  if (newer.size >= MAX_STREAMS) onTooManyStreams();
 };
 
-const leave = () => windows.postMessage({ ended: own });
+const leave = () => windows.postMessage({ ended: ownStreamId });
 addEventListener("pagehide", leave);
 
 /** The right to a stream, until the signal says that others need it more; null if there are too many. @param {AbortSignal} signal */
-function takePlace(signal) {
-  if (newer.size >= MOST_STREAMS && !document.hasFocus()) return null;
-  own = `${Date.now()} ${Math.random()}`;
-  const given = new AbortController();
-  tooMany = () => given.abort();
-  signal.addEventListener("abort", tooMany, { once: true });
+function claimSlot(signal) {
+  if (newer.size >= MAX_STREAMS && !document.hasFocus()) return null;
+  ownStreamId = `${Date.now()} ${Math.random()}`;
+  const revoked = new AbortController();
+  onTooManyStreams = () => revoked.abort();
+  signal.addEventListener("abort", onTooManyStreams, { once: true });
   newer.clear();
-  windows.postMessage({ began: own });
-  return { signal: given.signal, leave };
+  windows.postMessage({ began: ownStreamId });
+  return { signal: revoked.signal, leave };
 }
 
 // --- the stream ---
@@ -133,7 +133,7 @@ export function rowKey(list) {
 }
 
 /** @param {any} answer @param {any} change @param {(row: any) => string} keyOf */
-function merged(answer, change, keyOf) {
+function applyChange(answer, change, keyOf) {
   const rows = new Map(answer.rows.map((/** @type {any} */ row) => [keyOf(row), row]));
   for (const key of change.gone ?? []) rows.delete(key);
   for (const [key, row] of Object.entries(change.set ?? {})) rows.set(key, row);
@@ -152,7 +152,7 @@ async function* events(response) {
     reader.cancel();
   };
   for (;;) {
-    const timer = setTimeout(giveUp, SILENCE_S * 1000);
+    const timer = setTimeout(giveUp, IDLE_TIMEOUT_S * 1000);
     const { done, value } = await reader.read().finally(() => clearTimeout(timer));
     if (isSilent) throw new Failure(0, "");
     if (done) return;

@@ -11,30 +11,30 @@ import { t } from "./words.js";
 /** @typedef {{time_ms: number, instances: import("./health.js").Counts}} Step */
 
 const SPANS = /** @type {Record<string, number>} */ ({ "1h": 3_600_000, "6h": 21_600_000, "24h": 86_400_000 });
-const EVERY_S = 15;
-const SHORTEST_MS = 1000;
+const POLL_INTERVAL_S = 15;
+const MIN_SPAN_MS = 1000;
 const WIDTH = 1000;
 const HEIGHT = 24;
 /** What is wrong stays visible, however many are well. */
-const LEAST = 6;
-const THIN = 3;
-const SAID = 8;
+const MIN_UNHEALTHY_HEIGHT = 6;
+const MIN_UNHEALTHY_WIDTH = 3;
+const DESCRIBED_STEPS = 8;
 
 /**
  * The strip with the choice of its span, which is in the address.
  * @param {Page} page
- * @param {Record<string, string>} of Service, or service, node and id
- * @param {string} usual The span without a choice
+ * @param {Record<string, string>} subject Service, or service, node and id
+ * @param {string} defaultSpan The span without a choice
  */
-export function history(page, of, usual) {
+export function history(page, subject, defaultSpan) {
   const chosen = page.route.query.get("last") ?? "";
-  const last = chosen in SPANS ? chosen : usual;
-  const { answer } = page.load(pathOf(page, of, last), { every_s: EVERY_S });
-  const span_ms = fitted([answer], SPANS[last]);
+  const last = chosen in SPANS ? chosen : defaultSpan;
+  const { answer } = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
+  const span_ms = trimmedSpan([answer], SPANS[last]);
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
-      { type: "button", "aria-pressed": String(span === last), onclick: () => page.ask({ last: span === usual ? "" : span }) },
+      { type: "button", "aria-pressed": String(span === last), onclick: () => page.ask({ last: span === defaultSpan ? "" : span }) },
       duration(SPANS[span] ?? 0),
     );
   return h(
@@ -52,8 +52,8 @@ export function histories(page, services, last) {
   // A page may stay open for weeks, so it stops asking about a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
-  const answers = paths.map((path) => page.load(path, { every_s: EVERY_S }).answer);
-  const span_ms = fitted(answers, SPANS[last]);
+  const responses = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }).answer);
+  const span_ms = trimmedSpan(responses, SPANS[last]);
   const time = span_ms < SPANS["1h"] ? clock : moment;
   return services.length > 0 && [
     h("h2", null, t("now.hours", { time: duration(span_ms) })),
@@ -62,42 +62,45 @@ export function histories(page, services, last) {
       { class: "strips" },
       services.map((name, at) => [
         h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
-        strip(answers[at], span_ms),
+        strip(responses[at], span_ms),
       ]),
       h("div", { class: "axis quiet" }, h("span", null, time(now() - span_ms)), h("span", null, time(now()))),
     ),
   ];
 }
 
-/** The span, without the time before the first known instance. @param {any[]} answers @param {number} span_ms */
-function fitted(answers, span_ms) {
-  const begins = answers.filter(Boolean).map(({ steps, reaches_ms }) =>
+/** The span, without the time before the first known instance. @param {any[]} responses @param {number} span_ms */
+function trimmedSpan(responses, span_ms) {
+  const starts = responses.filter(Boolean).map(({ steps, reaches_ms }) =>
     Math.max(reaches_ms, /** @type {Step[]} */ (steps).find((step) => total(step.instances))?.time_ms ?? 0)
   );
-  return begins.length ? Math.min(span_ms, Math.max(SHORTEST_MS, now() - Math.min(...begins))) : span_ms;
+  return starts.length ? Math.min(span_ms, Math.max(MIN_SPAN_MS, now() - Math.min(...starts))) : span_ms;
 }
 
-/** @param {Page} page @param {Record<string, string>} of @param {string} last */
-const pathOf = (page, of, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...of, last });
+/** @param {Page} page @param {Record<string, string>} subject @param {string} last */
+const pathOf = (page, subject, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...subject, last });
 
 /** @param {{steps: Step[], reaches_ms: number} | undefined} answer @param {number} span_ms */
 function strip(answer, span_ms) {
   if (!answer) return h("div", { class: "strip quiet" });
   const { steps, reaches_ms } = answer;
   const end_ms = now();
-  const begin_ms = end_ms - span_ms;
-  const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - begin_ms, 0), span_ms) / span_ms) * WIDTH;
-  const most = Math.max(1, ...steps.map((step) => total(step.instances)));
-  const known_ms = Math.max(begin_ms, reaches_ms);
+  const start_ms = end_ms - span_ms;
+  const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - start_ms, 0), span_ms) / span_ms) * WIDTH;
+  const maxInstances = Math.max(1, ...steps.map((step) => total(step.instances)));
+  const known_ms = Math.max(start_ms, reaches_ms);
   const drawn = steps.map((step, at) => {
     const from = x(Math.max(step.time_ms, known_ms));
-    const isWell = !isTrouble(step);
-    const width = Math.max(x(steps[at + 1]?.time_ms ?? end_ms) - from, isWell ? 0 : THIN);
-    const title = `${moment(Math.max(step.time_ms, begin_ms))}: ${said(step)}`;
-    return { isWell, shape: h("g", null, h("title", null, title), column(step.instances, Math.min(from, WIDTH - width), width, most)) };
+    const isHealthy = !isUnhealthy(step);
+    const width = Math.max(x(steps[at + 1]?.time_ms ?? end_ms) - from, isHealthy ? 0 : MIN_UNHEALTHY_WIDTH);
+    const title = `${moment(Math.max(step.time_ms, start_ms))}: ${describeStep(step)}`;
+    return {
+      isHealthy,
+      shape: h("g", null, h("title", null, title), column(step.instances, Math.min(from, WIDTH - width), width, maxInstances)),
+    };
   });
   // A short trouble is not hidden by what came after it.
-  drawn.sort((one, other) => Number(other.isWell) - Number(one.isWell));
+  drawn.sort((one, other) => Number(other.isHealthy) - Number(one.isHealthy));
   return h(
     "svg",
     {
@@ -105,36 +108,36 @@ function strip(answer, span_ms) {
       viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
       preserveAspectRatio: "none",
       role: "img",
-      "aria-label": inWords(steps, known_ms),
+      "aria-label": describeHistory(steps, known_ms),
     },
     drawn.map(({ shape }) => shape),
   );
 }
 
-/** What is wrong stands on top of what is well. @param {import("./health.js").Counts} counts @param {number} x @param {number} width @param {number} most */
-function column(counts, x, width, most) {
-  let y = HEIGHT - (total(counts) / most) * HEIGHT;
+/** What is wrong stands on top of what is well. @param {import("./health.js").Counts} counts @param {number} x @param {number} width @param {number} maxInstances */
+function column(counts, x, width, maxInstances) {
+  let y = HEIGHT - (total(counts) / maxInstances) * HEIGHT;
   return /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).map((state) => {
     if (!counts[state]) return null;
-    const share = (counts[state] / most) * HEIGHT;
-    const height = Math.min(state === "passing" ? Math.max(0, HEIGHT - y) : Math.max(share, LEAST), HEIGHT - y);
+    const share = (counts[state] / maxInstances) * HEIGHT;
+    const height = Math.min(state === "passing" ? Math.max(0, HEIGHT - y) : Math.max(share, MIN_UNHEALTHY_HEIGHT), HEIGHT - y);
     y += height;
     return h("rect", { class: state, x, y: y - height, width, height });
   });
 }
 
 /** @param {Step} step */
-const isTrouble = ({ instances }) => !["passing", "none"].includes(together(instances));
+const isUnhealthy = ({ instances }) => !["passing", "none"].includes(together(instances));
 
 /** @param {Step} step */
-function said({ instances }) {
+function describeStep({ instances }) {
   const parts = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).filter((state) => instances[state]);
   return parts.map((state) => `${instances[state]} ${t(`state.${state}`)}`).join(", ") || t("history.none");
 }
 
 /** @param {Step[]} steps @param {number} known_ms */
-function inWords(steps, known_ms) {
-  const last = steps.slice(-SAID).map((step) => `${moment(Math.max(step.time_ms, known_ms))} ${said(step)}`);
-  const worst = steps.filter(isTrouble).length;
-  return `${t("history.label", { count: worst })} ${last.join("; ")}`;
+function describeHistory(steps, known_ms) {
+  const last = steps.slice(-DESCRIBED_STEPS).map((step) => `${moment(Math.max(step.time_ms, known_ms))} ${describeStep(step)}`);
+  const unhealthyCount = steps.filter(isUnhealthy).length;
+  return `${t("history.label", { count: unhealthyCount })} ${last.join("; ")}`;
 }

@@ -6,7 +6,7 @@ import { t } from "./words.js";
 const ZONE = "rostra.zone";
 const DAY_MS = 86_400_000;
 /** A date without a year is the last one with this name. */
-const MONTHS_MS = 300 * DAY_MS;
+const OMIT_YEAR_MS = 300 * DAY_MS;
 /** Unknown at first. @type {number | undefined} */
 let ahead_ms;
 
@@ -50,13 +50,13 @@ export function zoneName(time_ms) {
 }
 
 /** Date and time where the reader is, or in UTC. `Intl` would hold up the first page for 30 ms. @param {number} time_ms */
-function written(time_ms) {
+function formatParts(time_ms) {
   const [date, clock] = new Date(time_ms + offset_min(time_ms) * 60_000).toISOString().split(/[T.]/);
   const [year, month, day] = date.split("-");
-  const places = { year, month: t("time.months").split(" ")[Number(month) - 1], day: String(Number(day)) };
+  const values = { year, month: t("time.months").split(" ")[Number(month) - 1], day: String(Number(day)) };
   return {
-    day: t("time.day", { ...places, date: t("time.date", places) }),
-    date: t("time.date", places),
+    day: t("time.day", { ...values, date: t("time.date", values) }),
+    date: t("time.date", values),
     clock,
     minute: clock.slice(0, 5),
   };
@@ -64,7 +64,7 @@ function written(time_ms) {
 
 /** The exact time. @param {number} time_ms @param {boolean} [withDate] */
 export function exactly(time_ms, withDate = true) {
-  const { day, clock } = written(time_ms);
+  const { day, clock } = formatParts(time_ms);
   return withDate ? `${day}, ${clock}` : clock;
 }
 
@@ -79,20 +79,20 @@ export function ago(time_ms) {
 /** "13:58 · 5 min" as an element: since when, and how long; only this on narrow screens. @param {number} time_ms */
 export function start(time_ms) {
   if (!time_ms) return since(0);
-  const begin = h("span", { class: "wide-only" }, `${moment(time_ms)} · `);
-  return h("time", { datetime: new Date(time_ms).toISOString(), title: exactly(time_ms) }, begin, duration(now() - time_ms));
+  const startTime = h("span", { class: "wide-only" }, `${moment(time_ms)} · `);
+  return h("time", { datetime: new Date(time_ms).toISOString(), title: exactly(time_ms) }, startTime, duration(now() - time_ms));
 }
 
 /** "13:58" today, "yesterday 22:10", else "21 Dec". @param {number} time_ms */
 export function moment(time_ms) {
-  const [{ day, date, minute }, today] = [written(time_ms), now()];
-  if (day === written(today).day) return minute;
-  if (day === written(today - DAY_MS).day) return t("time.yesterday", { time: minute });
-  return today - time_ms < MONTHS_MS ? date : day;
+  const [{ day, date, minute }, today] = [formatParts(time_ms), now()];
+  if (day === formatParts(today).day) return minute;
+  if (day === formatParts(today - DAY_MS).day) return t("time.yesterday", { time: minute });
+  return today - time_ms < OMIT_YEAR_MS ? date : day;
 }
 
 /** "13:58:07" today, else as `moment`. @param {number} time_ms */
-export const clock = (time_ms) => (written(time_ms).day === written(now()).day ? exactly(time_ms, false) : moment(time_ms));
+export const clock = (time_ms) => (formatParts(time_ms).day === formatParts(now()).day ? exactly(time_ms, false) : moment(time_ms));
 
 /** "3 min" as an element: how long something has lasted. @param {number} time_ms */
 export function since(time_ms) {

@@ -7,7 +7,7 @@ import { number, t } from "./words.js";
 
 /** @typedef {{requests: number, errors: number, median_ms: number | null, p95_ms: number | null}} Step */
 
-const EVERY_S = 5;
+const POLL_INTERVAL_S = 5;
 const WIDTH = 300;
 const HEIGHT = 48;
 /** Room for the stroke at the top and the bottom. */
@@ -16,13 +16,13 @@ const MARGIN = 2;
 /** @param {import("./app.js").Page} page */
 export function traffic(page) {
   if (page.route.dc !== agent.datacenter || agent.replica) return null; // behind a load balancer, each poll may reach another replica
-  const { answer, failure } = page.load("/v1/console/traffic", { every_s: EVERY_S });
-  const lack = failure ? "traffic.unknown" : answer && !answer.steps ? "traffic.hidden" : !answer?.steps.length && "traffic.soon";
+  const { answer, failure } = page.load("/v1/console/traffic", { every_s: POLL_INTERVAL_S });
+  const noticeKey = failure ? "traffic.unknown" : answer && !answer.steps ? "traffic.hidden" : !answer?.steps.length && "traffic.soon";
   return h(
     "section",
     { key: "traffic" },
     h("h2", null, t("traffic.title", { node: agent.node })),
-    lack ? h("p", { class: "quiet" }, t(lack)) : charts(answer),
+    noticeKey ? h("p", { class: "quiet" }, t(noticeKey)) : charts(answer),
   );
 }
 
@@ -44,24 +44,24 @@ function charts({ steps, step_ms }) {
 /** @param {number} value */
 const rounded = (value) => Number(value.toPrecision(3));
 
-/** The values fill the whole width. Null is not known, and leaves a gap. @param {string} name @param {(number | null)[]} values @param {(value: number) => string} said @param {string} span */
-function chart(name, values, said, span) {
+/** The values fill the whole width. Null is not known, and leaves a gap. @param {string} name @param {(number | null)[]} values @param {(value: number) => string} format @param {string} span */
+function chart(name, values, format, span) {
   const known = values.filter((value) => value !== null);
-  const [most, last] = [Math.max(0, ...known), values.at(-1) ?? null];
+  const [max, last] = [Math.max(0, ...known), values.at(-1) ?? null];
   const width = WIDTH / values.length;
-  const y = (/** @type {number} */ value) => (HEIGHT - MARGIN - (most && value / most) * (HEIGHT - 2 * MARGIN)).toFixed(1);
+  const y = (/** @type {number} */ value) => (HEIGHT - MARGIN - (max && value / max) * (HEIGHT - 2 * MARGIN)).toFixed(1);
   const x = (/** @type {number} */ at) => (at * width).toFixed(1);
   const line = values.map((value, at) =>
     value === null ? "" : `${(values[at - 1] ?? null) === null ? `M${x(at)} ` : "V"}${y(value)}H${x(at + 1)}`
   );
   const area = values.map((value, at) => (value ? `M${x(at)} ${HEIGHT}V${y(value)}H${x(at + 1)}V${HEIGHT}Z` : ""));
-  const range = known.length ? t("traffic.range", { span, most: said(most) }) : t("traffic.no_range", { span });
+  const range = known.length ? t("traffic.range", { span, most: format(max) }) : t("traffic.no_range", { span });
   const title = t(`traffic.${name}`);
   return h(
     "div",
-    { class: `tile chart ${most ? name : "flat"}` },
+    { class: `tile chart ${max ? name : "flat"}` },
     h("span", { class: "quiet" }, title),
-    h("b", { class: "figure" }, last === null ? t("traffic.unmeasured") : said(last)),
+    h("b", { class: "figure" }, last === null ? t("traffic.unmeasured") : format(last)),
     h(
       "svg",
       { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${range}` },

@@ -73,14 +73,14 @@ export async function readNames(path, signal) {
 
 /** Writes the value if the key is still as in `before`. @param {string} key @param {string} datacenter @param {Entry | null} before @param {Uint8Array} bytes @param {string} flags */
 export async function writeEntry(key, datacenter, before, bytes, flags) {
-  const answer = await write("PUT", writePath(key, datacenter, before, flags), bytes);
-  if (answer.trim() !== "true") throw new Conflict();
+  const response = await write("PUT", writePath(key, datacenter, before, flags), bytes);
+  if (response.trim() !== "true") throw new Conflict();
 }
 
 /** Deletes the key if it is still as in `before`. @param {string} path With `cas`. */
 export async function deleteEntry(path) {
-  const answer = await write("DELETE", path);
-  if (answer.trim() !== "true") throw new Conflict();
+  const response = await write("DELETE", path);
+  if (response.trim() !== "true") throw new Conflict();
 }
 
 /** @param {string} key @param {string} datacenter @param {Entry | null} before @param {string} flags */

@@ -992,11 +992,11 @@ export function chooseLanguage(code) {
   location.reload();
 }
 
-/** The words for a name, with its places filled. @param {string} name @param {Record<string, any>} [places] */
-export function t(name, places = {}) {
+/** The words for a name, with its places filled. @param {string} name @param {Record<string, any>} [values] */
+export function t(name, values = {}) {
   const text = WORDS[name]?.[language === "zh" ? 1 : 0] ?? name;
-  return text.replace(/\{(\w+)(?:\|([^|}]*)\|([^}]*))?\}/g, (_, place, one, many) => {
-    const value = places[place];
+  return text.replace(/\{(\w+)(?:\|([^|}]*)\|([^}]*))?\}/g, (_, placeholder, one, many) => {
+    const value = values[placeholder];
     if (one !== undefined) return value === 1 ? one : many;
     return typeof value === "number" ? number(value) : String(value ?? "");
   });
