@@ -1,4 +1,4 @@
-// One record of access control: shown, edited, reviewed, written.
+// Shows, edits and deletes one ACL record: a token, policy, role, auth method or binding rule.
 
 import { KINDS, listPath, readPath, recordOf, recordPath, textsOf } from "./access_kinds.js";
 import { draw, explain, go } from "./app.js";
@@ -16,25 +16,29 @@ import { t } from "./words.js";
 /** @typedef {import("./access_kinds.js").AccessRecord} AccessRecord */
 /** @typedef {import("./access_kinds.js").Field} Field */
 
-/** `problem` is what the server said of the rules. @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string}} Draft */
+/**
+ * An unsaved edit. `base` is the record before the edit, `texts` has the text of each field, and `problem` is the error of the last attempt
+ * to save.
+ * @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string}} Draft
+ */
 
 const MAX_ROWS = 25;
-/** How the IDs of built-in records begin. */
+/** The ID prefix of built-in records. */
 const BUILT_IN_ID_PREFIX = "00000000-0000-0000-0000-0000000000";
 
-/** Records that are being edited, by kind and ID: they survive a look at another page. @type {Map<string, Draft>} */
+/** The unsaved edits, by kind and ID. They are kept while the user visits another page. @type {Map<string, Draft>} */
 const drafts = new Map();
 
 /** @param {Page} page @param {string} kind @param {string} id */
 const load = (page, kind, id) => page.load(withQuery(readPath(kind, id), { dc: page.route.dc }));
 
-/** The record's name, once it is known. @param {Page} page @param {string} kind @param {string} id */
+/** Returns the record's name, or undefined until it is loaded. @param {Page} page @param {string} kind @param {string} id */
 export function recordTitle(page, kind, id) {
   const { answer } = load(page, kind, id);
   return answer && KINDS[kind].label(answer);
 }
 
-/** @param {Page} page @param {string} kind @param {string} id */
+/** Shows the record, or the editor if the record has an unsaved edit. @param {Page} page @param {string} kind @param {string} id */
 export function recordView(page, kind, id) {
   const { answer, failure } = load(page, kind, id);
   if (!answer) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
@@ -59,7 +63,7 @@ export function recordView(page, kind, id) {
   ];
 }
 
-/** No token may delete a built-in record, or itself. @param {Page} page @param {AccessRecord} record */
+/** Whether to offer deletion. No token may delete a built-in record, or itself. @param {Page} page @param {AccessRecord} record */
 function mayDelete(page, { ID, AccessorID }) {
   if (!mayWrite(page, "acl") || (AccessorID ?? ID)?.startsWith(BUILT_IN_ID_PREFIX)) return false;
   return !AccessorID || ![undefined, AccessorID].includes(page.load(SELF).answer?.AccessorID);
@@ -76,13 +80,13 @@ function fieldValue(page, field, text) {
   );
 }
 
-/** Something that is not on the screen until somebody asks for it. @param {Page} page @param {string} name @param {string} text */
+/** Shows a button that reveals the secret text. @param {Page} page @param {string} name @param {string} text */
 function secret(page, name, text) {
   if (page.state[name]) return [h("pre", null, text), copy(page, t("access.copy"), text)];
   return h("button", { type: "button", onclick: () => ((page.state[name] = true), page.update()) }, t("access.show"));
 }
 
-/** What cannot be edited. @param {Page} page @param {string} kind @param {AccessRecord} record */
+/** Shows the fields that cannot be edited. @param {Page} page @param {string} kind @param {AccessRecord} record */
 function readOnlyFields(page, kind, record) {
   const row = (/** @type {string} */ name, /** @type {any} */ value) =>
     value && [h("h2", null, t(`access.field_${name}`)), h("div", null, value)];
@@ -101,7 +105,10 @@ function startDraft(kind, base) {
   return draft;
 }
 
-/** The fields of a record, or of a new one. @param {Page} page @param {string} kind @param {AccessRecord | null} record */
+/**
+ * Shows the form that edits `record`, or that creates a record if `record` is null.
+ * @param {Page} page @param {string} kind @param {AccessRecord | null} record
+ */
 export function editor(page, kind, record) {
   const isWritable = mayWrite(page, "acl");
   if (!isWritable) {
@@ -161,7 +168,7 @@ function optionSelect({ name, options = [] }, value, onchange) {
   return h("select", { id: name, value, onchange }, all.map((option) => h("option", { value: option }, words(option))));
 }
 
-/** A choice of names that adds one. @param {Page} page @param {Field} field @param {Draft} draft */
+/** Shows a dropdown of existing names. Choosing one adds it to the field. @param {Page} page @param {Field} field @param {Draft} draft */
 function namePicker(page, { name, names = "", lines }, draft) {
   const known = page.load(withQuery(listPath(names), { dc: page.route.dc })).answer ?? [];
   const chosen = (draft.texts[name] ?? "").split("\n").filter(Boolean);
@@ -181,7 +188,10 @@ function namePicker(page, { name, names = "", lines }, draft) {
     );
 }
 
-/** What is wrong, with the way to its place: "… (at 2:3)", "At 3:1: …". @param {string} field @param {string} text */
+/**
+ * Shows an error. If it has a line and column, as in "… (at 2:3)" or "At 3:1: …", a button moves the cursor there.
+ * @param {string} field @param {string} text
+ */
 function errorNotice(field, text) {
   const [, line, column] = (/\b(\d+):(\d+)\b/.exec(text) ?? []).map(Number);
   const show = () => {
@@ -195,7 +205,10 @@ function errorNotice(field, text) {
   return h("p", { class: "notice", role: "alert" }, text, " ", link);
 }
 
-/** The record as lines. A secret is only there if it changes. @param {string} kind @param {Record<string, string>} texts @param {Record<string, string>} [other] */
+/**
+ * Returns the record as text for a diff. A secret is included only if it differs from the one in `other`.
+ * @param {string} kind @param {Record<string, string>} texts @param {Record<string, string>} [other]
+ */
 const asText = (kind, texts, other = texts) =>
   KINDS[kind].fields
     .filter(({ name, isSecret }) => texts[name] && !(isSecret && texts[name] === other[name]))
@@ -205,7 +218,10 @@ const asText = (kind, texts, other = texts) =>
     })
     .join("");
 
-/** @param {Page} page @param {string} kind @param {string} name @param {Draft} draft */
+/**
+ * Opens the review dialog for the draft, and writes the record if the user confirms.
+ * @param {Page} page @param {string} kind @param {string} name @param {Draft} draft
+ */
 async function save(page, kind, name, draft) {
   const { base, texts } = draft;
   const id = base[KINDS[kind].id];
@@ -234,7 +250,11 @@ async function save(page, kind, name, draft) {
   if (!id || written.Name !== base.Name) await go(to(`acls/${kind}/${encodeURIComponent(written[KINDS[kind].id])}`), { replace: true });
 }
 
-/** Writes a record that nobody else has changed. The API has no condition for that. @param {string} path @param {AccessRecord} record @param {Draft} draft */
+/**
+ * Writes the record, or throws `Conflict` if it has changed since it was loaded. The API has no check-and-set for ACL records, so this
+ * reads the record first.
+ * @param {string} path @param {AccessRecord} record @param {Draft} draft
+ */
 async function send(path, record, draft) {
   const { ModifyIndex } = draft.base;
   if (ModifyIndex && (await get(path)).ModifyIndex !== ModifyIndex) throw new Conflict();
@@ -246,7 +266,10 @@ async function send(path, record, draft) {
   }
 }
 
-/** Applies the own removals and additions to their list. @param {string} base @param {string} mine @param {string} theirs */
+/**
+ * Merges lists with one entry on each line: applies the removals and additions between `base` and `mine` to `theirs`.
+ * @param {string} base @param {string} mine @param {string} theirs
+ */
 function mergeEntries(base, mine, theirs) {
   const [old, own, other] = [base, mine, theirs].map((text) => text.split("\n").map((line) => line.trim()).filter(Boolean));
   const kept = other.filter((line) => own.includes(line) || !old.includes(line));
@@ -254,7 +277,10 @@ function mergeEntries(base, mine, theirs) {
   return [...kept, ...added].join("\n");
 }
 
-/** Puts the own changes on what somebody else wrote. @param {Page} page @param {string} kind @param {Draft} draft */
+/**
+ * Reloads the record after a conflict, and applies the draft's changes to the new version.
+ * @param {Page} page @param {string} kind @param {Draft} draft
+ */
 async function rebase(page, kind, draft) {
   const current = await get(withQuery(recordPath(kind, draft.base[KINDS[kind].id]), { dc: page.route.dc }));
   const [old, theirs] = [textsOf(kind, draft.base), textsOf(kind, current)];

@@ -1,11 +1,17 @@
-// The records of access control: their fields as texts that can be edited and compared. Pure.
+// Defines the kinds of ACL records, and converts their fields to and from text that can be edited and compared. Does no I/O.
 
 /** @typedef {Record<string, any>} AccessRecord */
 
 /**
- * A field as text. `read` takes it from a record, `write` gives it back; `base` is the record before. `lines`: one entry in each line.
- * `code`: as it is, with line numbers. `names`: the kind whose names can be entered. `options`: the possible values. `once`: only chosen when
- * the record is created; `only`: it is not shown later. `isSecret`: shown on request.
+ * A field of an ACL record, edited as text.
+ * - `read` returns the field's text. `write` converts text back to a value; `base` is the record before the edit.
+ * - `lines`: the text has one entry on each line.
+ * - `code`: the text is shown verbatim, with line numbers.
+ * - `names`: the kind of record whose names can be entered.
+ * - `options`: the possible values.
+ * - `once`: the field can be set only when the record is created.
+ * - `only`: the field is not shown after the record is created.
+ * - `isSecret`: the text is hidden until the user reveals it.
  * @typedef {{
  *   name: string,
  *   read: (record: AccessRecord) => string,
@@ -14,7 +20,10 @@
  * }} Field
  */
 
-/** `path` is the record's in the API, `id` the field that names it there. @typedef {{path: string, id: string, fields: Field[], label: (record: AccessRecord) => string}} Kind */
+/**
+ * A kind of ACL record. `path` is its path below /v1/acl/, and `id` is the field that identifies a record.
+ * @typedef {{path: string, id: string, fields: Field[], label: (record: AccessRecord) => string}} Kind
+ */
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
@@ -22,7 +31,8 @@ const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const textField = (name, overrides) => ({ name, read: (record) => String(record[name] ?? ""), write: (value) => value, ...overrides });
 
 /**
- * A list with one entry in each line. Entries whose line stays are kept as they were, with what the line does not say.
+ * Returns a list field with one entry on each line. If a line is unchanged, its original entry is kept, including the properties that the
+ * line does not show.
  * @param {string} name @param {(entry: any) => string} lineOf @param {(line: string) => any} entryOf @param {Partial<Field>} [overrides] @returns {Field}
  */
 function listField(name, lineOf, entryOf, overrides) {
@@ -45,7 +55,7 @@ const linkField = (name, kind) => listField(name, (link) => link.Name, (Name) =>
 /** @param {string} line @param {string} separator */
 const partsOf = (line, separator) => line.split(separator).map((part) => part.trim());
 
-/** "web", or "web:dc1,dc2" for some datacenters. */
+/** A line is "web", or "web:dc1,dc2" to limit the identity to some datacenters. */
 const services = listField(
   "ServiceIdentities",
   ({ ServiceName, Datacenters }) => (Datacenters?.length ? `${ServiceName}:${Datacenters.join(",")}` : ServiceName),
@@ -55,14 +65,14 @@ const services = listField(
   },
 );
 
-/** "web-1:dc1". */
+/** A line is a node and its datacenter: "web-1:dc1". */
 const nodes = listField(
   "NodeIdentities",
   ({ NodeName, Datacenter }) => `${NodeName}:${Datacenter}`,
   (line) => ({ NodeName: partsOf(line, ":")[0], Datacenter: partsOf(line, ":")[1] ?? "" }),
 );
 
-/** "builtin/dns", or "builtin/service:web" with the name that it needs; then "@dc1,dc2" for some datacenters. */
+/** A line is "builtin/dns", or "builtin/service:web" if the template needs a name. A suffix "@dc1,dc2" limits the datacenters. */
 const templates = listField(
   "TemplatedPolicies",
   ({ TemplateName, TemplateVariables, Datacenters }) => {
@@ -83,7 +93,7 @@ const templates = listField(
 const permissionFields = [linkField("Policies", "policies"), linkField("Roles", "roles"), services, nodes, templates];
 const datacenters = listField("Datacenters", (name) => name, (line) => line);
 
-/** By their name in the address. @type {Record<string, Kind>} */
+/** The kinds of records, by their name in the URL. @type {Record<string, Kind>} */
 export const KINDS = {
   tokens: {
     path: "token",
@@ -136,7 +146,7 @@ export const KINDS = {
   },
 };
 
-/** A choice when the record is made. @param {string} name @returns {Field} */
+/** Returns a boolean field that can be set only when the record is created. @param {string} name @returns {Field} */
 function booleanField(name) {
   return { name, once: true, options: ["", "true"], read: (record) => (record[name] ? "true" : ""), write: (value) => value === "true" };
 }
@@ -152,20 +162,23 @@ function jsonField(name, overrides) {
   };
 }
 
-/** The path of one record in the API, or of a new one. @param {string} kind @param {string} [id] */
+/** Returns the API path of a record. Without `id`, returns the path that creates one. @param {string} kind @param {string} [id] */
 export const recordPath = (kind, id) => `/v1/acl/${KINDS[kind].path}${id ? `/${encodeURIComponent(id)}` : ""}`;
 
-/** The path to read a record. Policies and roles are found by their name too. @param {string} kind @param {string} id */
+/** Returns the API path that reads a record. For policies and roles, `id` may also be the name. @param {string} kind @param {string} id */
 export const readPath = (kind, id) =>
   ["policies", "roles"].includes(kind) && !UUID.test(id) ? recordPath(kind, "name") + `/${encodeURIComponent(id)}` : recordPath(kind, id);
 
-/** The path of the list. @param {string} kind */
+/** Returns the API path that lists the records. @param {string} kind */
 export const listPath = (kind) => `/v1/acl/${kind}`;
 
-/** Each field's text. @param {string} kind @param {AccessRecord} record @returns {Record<string, string>} */
+/** Returns the text of each field, by field name. @param {string} kind @param {AccessRecord} record @returns {Record<string, string>} */
 export const textsOf = (kind, record) => Object.fromEntries(KINDS[kind].fields.map((field) => [field.name, field.read(record)]));
 
-/** What is sent: the record with the texts in it. A secret ID stays away, as it need not be sent. @param {string} kind @param {AccessRecord} base @param {Record<string, string>} texts */
+/**
+ * Returns the record to send: `base` with the edited fields applied. The secret ID is omitted, because the API does not need it.
+ * @param {string} kind @param {AccessRecord} base @param {Record<string, string>} texts
+ */
 export function recordOf(kind, base, texts) {
   const { SecretID: _, Hash: _hash, CreateIndex: _created, ModifyIndex: _modified, ...record } = base;
   for (const field of KINDS[kind].fields) {

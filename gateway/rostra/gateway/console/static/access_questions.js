@@ -1,4 +1,4 @@
-// What a token may do, and the rule that decides.
+// Shows a token's permissions, and explains which ACL rule allows or denies an API request.
 
 import { explain as inWords } from "./app.js";
 import { h } from "./dom.js";
@@ -81,7 +81,7 @@ function examples(page) {
   );
 }
 
-/** @param {Page} page */
+/** Shows whether the request in the page's URL would be allowed, and why. @param {Page} page */
 function explanation(page) {
   const { query } = page.route;
   const [method, path, otherToken] = ["method", "path", "token"].map((name) => query.get(name) ?? "");
@@ -102,7 +102,7 @@ function explanation(page) {
   );
 }
 
-/** One right that the request needs, and why the token has it or not. @param {Page} page @param {any} needed */
+/** Shows one permission that the request needs, and why the token has or lacks it. @param {Page} page @param {any} needed */
 function decision(page, { Resource, Name, Access, Allowed, Granted, Policy, Rule, Line, Prefix, Hides }) {
   const names = Prefix ? t(Name ? "access.all_with" : "access.all_names", { name: Name }) : Name && t("access.on", { name: Name });
   const missing = Hides ? badge("warning", t("access.hides")) : badge("critical", t("access.missing"));
@@ -119,10 +119,13 @@ function decision(page, { Resource, Name, Access, Allowed, Granted, Policy, Rule
   );
 }
 
-/** A link, unless the rules come from an identity or a template: "builtin/service web". @param {Page} page @param {string} name */
+/**
+ * Shows a policy name as a link. Rules from an identity or a template, such as "builtin/service web", have no page to link to.
+ * @param {Page} page @param {string} name
+ */
 const policy = (page, name) => (/^[\w-]+$/.test(name) ? recordLink(page, { href: to(`acls/policies/${name}`) }, name) : h("b", null, name));
 
-/** What the token in use may do with names that have no rule of their own. @param {Page} page */
+/** Shows the current token's permissions for names that no specific rule matches. @param {Page} page */
 function overview(page) {
   const checks = RESOURCES.flatMap((Resource) => LEVELS.map((Access) => ({ Resource, Access })));
   const { answer: found } = page.load("overview", { by: () => authorize(page, checks) });

@@ -1,5 +1,7 @@
-// What an operator does to an instance or a node. Maintenance reaches every agent. Only the agent that keeps a service can deregister it:
-// for the others, the dialog shows the command to run there.
+// The buttons for operator actions on an instance or a node: maintenance mode, deregistration and removal.
+//
+// Maintenance mode can be set through any agent. A service can be deregistered only through the agent that owns it, so on other agents the
+// dialog shows the command to run there.
 
 import { change, review } from "./dialogs.js";
 import { h } from "./dom.js";
@@ -19,24 +21,37 @@ const IN_MAINTENANCE = /^_(node|service)_maintenance/;
 /** The leader sets the maintenance mode of instances on these nodes. */
 const VIRTUAL_NODE = /^agentless(-[0-9a-f-]+)?$/;
 
-/** Without an agent, nothing but what registered them keeps the services of a node. @param {any[]} checks */
+/**
+ * Whether the node with these checks runs an agent. If not, its services are maintained only by the client that registered them.
+ * @param {any[]} checks
+ */
 export const hasAgent = (checks) => checks.some(({ id }) => id === "serfHealth");
 
-/** Whether the agent of this page keeps the node's services. @param {Page} page @param {string} node */
+/** Whether the node is that of the agent that serves the console. @param {Page} page @param {string} node */
 const isLocalNode = (page, node) => node === agent.node && page.route.dc === agent.datacenter;
 
-/** Takes an instance out of use, or back. `loss` is what its service loses: undefined before it is known. @param {Page} page @param {any} instance @param {Losses | undefined} loss */
+/**
+ * Returns the button that enables or disables maintenance mode for an instance. `loss` is the impact on its service, or undefined while
+ * that is loading.
+ * @param {Page} page @param {any} instance @param {Losses | undefined} loss
+ */
 export function instanceMaintenance(page, { service, node, id, checks }, loss) {
   if (!(hasAgent(checks) || VIRTUAL_NODE.test(node)) || !mayWrite(page, "service", service)) return null;
   const isOn = checks.some((/** @type {any} */ check) => !check.of_node && IN_MAINTENANCE.test(check.id));
   return maintenance(page, { isOn, node, id, loss });
 }
 
-/** Takes all instances of a node out of use, or back. @param {Page} page @param {string} node @param {any[]} checks @param {Losses | undefined} loss */
+/**
+ * Returns the button that enables or disables maintenance mode for all instances of a node.
+ * @param {Page} page @param {string} node @param {any[]} checks @param {Losses | undefined} loss
+ */
 export const nodeMaintenance = (page, node, checks, loss) =>
   mayWrite(page, "node", node) && maintenance(page, { isOn: checks.some(({ id }) => IN_MAINTENANCE.test(id)), node, id: "", loss });
 
-/** The agent of this page is asked directly, which needs no leader. @param {Page} page @param {string} node @param {string} id @param {Record<string, string>} parameters */
+/**
+ * Returns the API path that sets maintenance mode. For the console's own node it uses the agent API, which needs no leader.
+ * @param {Page} page @param {string} node @param {string} id @param {Record<string, string>} parameters
+ */
 function maintenancePath(page, node, id, parameters) {
   if (!isLocalNode(page, node)) {
     return withQuery(`/v1/catalog/maintenance/${encodeURIComponent(node)}`, { dc: page.route.dc, service: id, ...parameters });
@@ -44,7 +59,10 @@ function maintenancePath(page, node, id, parameters) {
   return withQuery(id ? `/v1/agent/service/maintenance/${encodeURIComponent(id)}` : "/v1/agent/maintenance", parameters);
 }
 
-/** `id` is that of an instance; empty: the whole node. @param {Page} page @param {{isOn: boolean, node: string, id: string, loss: Losses | undefined}} what */
+/**
+ * Returns the maintenance button for the instance `id`, or for the whole node if `id` is empty.
+ * @param {Page} page @param {{isOn: boolean, node: string, id: string, loss: Losses | undefined}} what
+ */
 function maintenance(page, { isOn, node, id, loss }) {
   const name = id || node;
   const command = (/** @type {string} */ reason) => {
@@ -67,7 +85,10 @@ function maintenance(page, { isOn, node, id, loss }) {
   return change(t(isOn ? "act.end_maintenance" : "act.maintenance"), openReview, { key: "maintenance", disabled: loss === undefined });
 }
 
-/** Removes an instance: from its agent, or from the catalog if its node has none. @param {Page} page @param {any} instance */
+/**
+ * Returns the button that removes an instance from its agent, or from the catalog if its node has no agent.
+ * @param {Page} page @param {any} instance
+ */
 export function deregister(page, { service, node, id, checks }) {
   const { dc } = page.route;
   const isOnAgent = hasAgent(checks);
@@ -89,7 +110,10 @@ export function deregister(page, { service, node, id, checks }) {
   return mayRemove && change(t("act.deregister"), openReview);
 }
 
-/** Removes a failed node, or one without an agent. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
+/**
+ * Returns the button that removes a failed node, or a node without an agent.
+ * @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks
+ */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
   const method = !kind ? fromCatalog(page, name) : agent.secure_cluster ? memberRemoval(page, name) : fromGossip(page, name);
   async function openReview() {
@@ -115,7 +139,7 @@ export function removeNode(page, { name, kind, instances: count }, instances, lo
 }
 
 /**
- * One way to remove a node. Without `write`, this agent cannot do it. `report` shows the result, if there was a write.
+ * A method of removing a node. `write` is absent if this agent cannot perform it. `report` shows the result after a write.
  * @typedef {{
  *   isAllowed?: boolean,
  *   effect: import("./dom.js").Child,

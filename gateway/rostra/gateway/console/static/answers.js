@@ -1,4 +1,4 @@
-// What DNS answers at this moment, so that nobody has to trust the console.
+// Shows the live DNS answers for a service, so that the user can verify what the console reports.
 
 import { dnsPath, queryDns } from "./dns.js";
 import { h } from "./dom.js";
@@ -11,11 +11,11 @@ import { number, t } from "./words.js";
 const TYPES = ["SRV", "A", "AAAA"];
 const POLL_INTERVAL_S = 10;
 
-/** The name that the page's service has in DNS. @param {Page} page */
+/** Returns the DNS name of the page's service. @param {Page} page */
 export const dnsName = ({ data, route: { names, dc } }) =>
   data.dns_name || `${names.service}.service.${dc && dc !== agent.datacenter ? `${dc}.` : ""}${agent.domain}`;
 
-/** The answers for the page's service: their number, and on a click the records. @param {Page} page */
+/** Shows the number of DNS answers of each type for the page's service. A click expands the records. @param {Page} page */
 export function answers(page) {
   const { dns_service } = page.data;
   if (dns_service === "down") {
@@ -42,7 +42,10 @@ export function answers(page) {
   );
 }
 
-/** The number of records. A code such as SERVFAIL does not say that there are none. @param {import("./dns.js").DnsAnswer} answer */
+/**
+ * Returns the number of records, or an error code such as SERVFAIL, which does not mean that there are none.
+ * @param {import("./dns.js").DnsAnswer} answer
+ */
 const count = ({ code, answers }) => (["NOERROR", "NXDOMAIN"].includes(code) ? number(answers.length) : code);
 
 /** @param {import("./dns.js").DnsAnswer} answer @param {any} failure @param {string} label */

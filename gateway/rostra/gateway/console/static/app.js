@@ -1,4 +1,4 @@
-// The frame around all pages: head, find, the way from an address to a page, and its updates.
+// The console's application shell. It opens the page for the current URL, loads the page's data, and redraws when the data changes.
 
 import { h, render } from "./dom.js";
 import { announcement, hiddenNotice, hides } from "./parts.js";
@@ -13,9 +13,10 @@ import { hasWords, language, t } from "./words.js";
 /** @typedef {import("./dom.js").Child} Child */
 
 /**
- * A module in pages/ exports this as its default. `source` names the list that the page follows, and its parameters. `heading` is what the
- * main heading says once there is an answer, if it follows a list; without it, the title. `sums` names the resources whose states
- * the page adds up: if the token hides some, no tick is certain.
+ * The default export of a module in pages/.
+ * - `source` returns the list below /v1/console that the page subscribes to, and the list's parameters.
+ * - `heading` returns the main heading once that list has loaded. The default is `title`.
+ * - `sums` names the resources whose health the page aggregates. If ACLs hide some of them, the page cannot show anything as passing.
  * @typedef {{
  *   title: (route: Route) => string,
  *   source?: (route: Route) => {list: string, parameters: Record<string, any>},
@@ -30,25 +31,25 @@ const TICK_MS = 10_000;
 const MAX_ATTEMPTS = 8;
 const RETRY_S = 5;
 
-/** One visit to a page: its answer, and what the view remembers between updates. */
+/** One visit to a page: the data that it has loaded, and the state that its view keeps between redraws. */
 export class Page {
   /** @param {PageModule} module @param {Route} route */
   constructor(module, route) {
     this.module = module;
     this.route = route;
-    /** The latest answer of `source`, or null. @type {any} */
+    /** The latest response for the module's `source`, or null. @type {any} */
     this.data = null;
-    /** Why there is no connection, or null. @type {Failure | null} */
+    /** The error that interrupted the subscription, or null. @type {Failure | null} */
     this.failure = null;
-    /** The name of the list that the page follows. */
+    /** The name of the list that the page subscribes to. */
     this.list = "";
-    /** What it asks for: the list and its parameters. */
+    /** The subscribed list with its parameters, as a URL relative to /v1/console/. */
     this.question = "";
     this.lost_ms = 0;
     this.paused = false;
     /** For the view's own use. @type {Record<string, any>} */
     this.state = {};
-    /** @type {any} */
+    /** The latest response that arrived while updates were paused, or null. @type {any} */
     this.deferred = null;
     /** @type {Map<string, {answer: any, failure: Failure | null, timer: number}>} */
     this.loaded = new Map();
@@ -85,19 +86,19 @@ export class Page {
     this.update();
   }
 
-  /** Draws the page again soon. */
+  /** Schedules a redraw. */
   update() {
     if (this === currentPage) redraw();
   }
 
-  /** Draws the rest in the next frame. */
+  /** Schedules a redraw in the next animation frame, without the rate limit of `update`. */
   updateNextFrame() {
     if (this === currentPage) next_frame ||= requestAnimationFrame(draw);
   }
 
   /**
-   * Another answer of the API, loaded at the first call. `answer` is undefined until it is there. With `every_s` it is loaded again and again.
-   * `by` is the function that loads it, if it is not JSON.
+   * Returns the cached result of an additional API request. The first call starts the request, and `answer` is undefined until the response
+   * arrives. `every_s` is the polling interval, if any. `by` replaces the default loader, which GETs JSON.
    * @param {string} path
    * @param {{every_s?: number, by?: typeof get}} [options]
    * @returns {{answer: any, failure: Failure | null}}
@@ -127,18 +128,21 @@ export class Page {
     this.update();
   }
 
-  /** Why a further list that the view has asked for is missing or old, or null. */
+  /** The error of an additional list that the view needs and that is now missing or stale, or null. */
   get partialFailure() {
     return [...this.loaded].find(([path, { failure }]) => failure && isContentPath(path))?.[1].failure ?? null;
   }
 
-  /** Whether the page cannot vouch for a tick: what it shows is old, or a sum of only some entries. */
+  /** Whether passing states must be shown as unknown, because the data is stale or ACLs hide part of it. */
   get isUnsure() {
     const { sums } = this.module;
     return !!(this.failure || this.partialFailure) || this.data?.known_leader === false || (!!sums && hides(this.data, ...sums));
   }
 
-  /** Loads the answers whose path begins so again, after a write. @param {string} [prefix] */
+  /**
+   * Drops the cached responses whose path starts with `prefix`, so that they are reloaded. Call it after a write.
+   * @param {string} [prefix]
+   */
   forget(prefix = "") {
     for (const [path, entry] of this.loaded) {
       if (!path.startsWith(prefix)) continue;
@@ -148,7 +152,10 @@ export class Page {
     this.update();
   }
 
-  /** Changes parameters in the address, and asks for the new answer. Empty values are removed. @param {Record<string, any>} changes */
+  /**
+   * Changes query parameters in the URL, and resubscribes if that changes the list request. Empty values remove a parameter.
+   * @param {Record<string, any>} changes
+   */
   ask(changes) {
     const url = new URL(location.href);
     for (const [name, value] of Object.entries(changes)) value ? url.searchParams.set(name, value) : url.searchParams.delete(name);
@@ -159,7 +166,7 @@ export class Page {
     this.update();
   }
 
-  /** Stops and resumes updates. */
+  /** Pauses or resumes updates. */
   pause() {
     this.paused = !this.paused;
     if (!this.paused && this.deferred) this.data = this.deferred;
@@ -174,20 +181,23 @@ export class Page {
   }
 }
 
-/** Whether the path is a list for the content of a page. The head handles its own failures. @param {string} path */
+/** Whether the path loads data for a page's content. The header handles the failures of its own requests. @param {string} path */
 const isContentPath = (path) => path.startsWith("/v1/console/") && !/^\/v1\/console\/(cluster|rights)/.test(path);
 
 /** @type {Page | null} */
 let currentPage = null;
-/** Draws the head of the page. @type {(page: Page | null) => Child} */
+/** Draws the page header. @type {(page: Page | null) => Child} */
 let head;
-/** Draws what takes the place of a page until the visitor has logged in; false if nothing does. @type {(page: Page) => Child} */
+/**
+ * Draws the login page that replaces a page until the user has logged in. Returns false if no login is needed.
+ * @type {(page: Page) => Child}
+ */
 let gate;
 let drawn_ms = 0;
 let next_frame = 0;
 let redraw_timer = 0;
 
-/** At most four times a second. */
+/** Schedules a redraw, at most four times a second. */
 function redraw() {
   if (next_frame || redraw_timer) return;
   const wait = Math.max(0, drawn_ms + REDRAW_MS - performance.now());
@@ -195,7 +205,7 @@ function redraw() {
   else next_frame = requestAnimationFrame(draw);
 }
 
-/** Draws at once: for what the user does, as typing in the find field. */
+/** Redraws immediately. Use it to react to user input, such as typing in the search field. */
 export function draw() {
   cancelAnimationFrame(next_frame);
   clearTimeout(redraw_timer);
@@ -219,7 +229,7 @@ function content(page) {
   return [title, h("div", { key: "limits", role: "status" }, staleNotice(page), limits), view, announcement(page)];
 }
 
-/** Says why the page may not show the present state, or lacks its actions; false otherwise. @param {Page} page */
+/** Returns a notice that explains why the page may be stale or lacks its action buttons, or false if neither applies. @param {Page} page */
 function staleNotice({ failure, lost_ms, partialFailure, data, state }) {
   const notice = (/** @type {string[]} */ ...words) => h("p", { class: "notice" }, words.join(" "));
   if (failure) return notice(t("live.lost", { time: exactly(lost_ms, false) }), explain(failure));
@@ -228,7 +238,7 @@ function staleNotice({ failure, lost_ms, partialFailure, data, state }) {
   return !!state.permissions_failure && notice(t("live.no_rights"), explain(state.permissions_failure));
 }
 
-/** A failed request in words. @param {Failure} failure */
+/** Returns the message to display for a failed request. @param {Failure} failure */
 export function explain(failure) {
   const needsToken = failure.status === 403 && agent.acl && !token.get();
   const name = `error.${needsToken ? 401 : failure.status}`;
@@ -241,7 +251,7 @@ export function go(address, { replace = false } = {}) {
   return open();
 }
 
-/** The page before stays until the module of the new one is there. */
+/** Opens the page for the current URL. The previous page stays visible until the new page's module has loaded. */
 async function open() {
   const route = routeOf(new URL(location.href));
   const module = route && await load(route.page);
@@ -256,12 +266,13 @@ async function open() {
   draw();
 }
 
-/** The modules of pages, by name. Their scripts add them. @type {Record<string, PageModule>} */
+/** The loaded page modules, by name. Each page's script registers itself here. @type {Record<string, PageModule>} */
 const modules = /** @type {any} */ (globalThis).$pages;
 
 /**
- * The module of a page. That of the first page is there already. Browsers give up what waits for a connection when the machine's network
- * changes, and may remember the failure: so each try has an address of its own.
+ * Returns a page's module, and loads it if necessary. The first page's module is already part of the HTML.
+ *
+ * Browsers abort pending requests when the machine's network changes, and may cache a failed import. So each retry uses a different URL.
  * @param {string} page
  */
 async function load(page) {
@@ -283,11 +294,14 @@ async function onclick(event) {
   document.querySelector("h1")?.focus();
 }
 
-/** Shows the page of the address, below this head. @param {typeof head} headView @param {typeof gate} gateView */
+/**
+ * Starts the console with the given header and login views, and opens the page for the current URL.
+ * @param {typeof head} headView @param {typeof gate} gateView
+ */
 export function start(headView, gateView) {
   head = headView;
   gate = gateView;
-  // The address of the icon is relative to the first page, and browsers load it again when the address changes.
+  // The icon's URL is relative to the first page, and browsers reload the icon when the page's URL changes. So make it absolute.
   const icon = /** @type {HTMLLinkElement} */ (document.querySelector("link[rel=icon]"));
   icon.href = String(icon.href);
   document.documentElement.lang = language;

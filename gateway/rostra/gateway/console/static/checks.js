@@ -1,4 +1,4 @@
-// Checks with what they said, and the other facts of something that is registered. All of it is text from users.
+// Shows health checks with their output, and the metadata of a node or an instance. All of this text comes from users.
 
 import { h } from "./dom.js";
 import { badge } from "./parts.js";
@@ -12,7 +12,7 @@ const SHOWN_CHARACTERS = 1200;
 const INLINE_CHARACTERS = 200;
 const TAIL_LINES = 3;
 
-/** The worst first. @param {Page} page @param {any[]} checks */
+/** Shows the checks, the worst state first. @param {Page} page @param {any[]} checks */
 export function checkList(page, checks) {
   const order = ["maintenance", "critical", "warning", "passing"];
   const sorted = [...checks].sort((one, other) => order.indexOf(one.state) - order.indexOf(other.state));
@@ -39,7 +39,7 @@ export function checkList(page, checks) {
   return h("ul", { class: "checks" }, sorted.map(item));
 }
 
-/** What a check said; a long text is folded. @param {Page} page @param {any} check */
+/** Shows a check's output. Long output is collapsed. @param {Page} page @param {any} check */
 function output(page, { id, output, output_truncated }) {
   const text = output.trimEnd();
   const lines = text.split("\n");
@@ -63,7 +63,7 @@ function output(page, { id, output, output_truncated }) {
 /** @param {string} text */
 const truncate = (text) => (text.length > SHOWN_CHARACTERS ? `${text.slice(0, SHOWN_CHARACTERS)} …` : text);
 
-/** Metadata. An address of a page becomes a link, because it may lead to what to do now. @param {Record<string, string>} meta */
+/** Shows metadata. An HTTP URL becomes a link, because it may point to a runbook. @param {Record<string, string>} meta */
 export const metaList = (meta) =>
   Object.entries(meta).filter(([, value]) => value).sort().map(([key, value]) =>
     h(

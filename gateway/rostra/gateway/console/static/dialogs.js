@@ -1,4 +1,5 @@
-// The dialog before each write: what will change, the command that does the same, and one button that does it.
+// The console's dialogs. Every write starts with a review dialog, which shows what will change, the equivalent command, and a button that
+// confirms the write.
 
 import { explain } from "./app.js";
 import { changes, lines } from "./difference.js";
@@ -11,10 +12,14 @@ import { t } from "./words.js";
 /** @typedef {import("./dom.js").Child} Child */
 
 /**
- * `title` is a question or names the object, `changes` shows what will happen. `action` is on the button: a verb and its object. Without
- * `write` only the command is shown, for what this agent cannot do itself. `confirm` is a text that must be typed first. `field` is the label of
- * a text that `command` and `write` get. `reload` opens the new state after a `Conflict`; without it the page's answers are loaded again.
- * If `changes` has fields, it is a function, and they call `update`.
+ * The contents of a review dialog.
+ * - `title` is a confirmation prompt, or names the object.
+ * - `changes` shows what will happen. If it has input fields, it is a function, and the fields call `update`.
+ * - `action` is the label of the confirm button: a verb and its object.
+ * - `confirm` is a text that the user must type first.
+ * - `field` is the label of a text input whose value is passed to `command` and `write`.
+ * - `write` performs the write. It is absent if this agent cannot do that, and the dialog then only shows the command.
+ * - `reload` loads the new state after a `Conflict`. By default, the page's cached responses are reloaded.
  * @typedef {{
  *   title: string,
  *   changes: Child | ((update: () => void) => Child),
@@ -29,20 +34,25 @@ import { t } from "./words.js";
  */
 
 const CONTEXT_LINES = 3;
-/** The usual words for these statuses promise a retry, which no dialog makes. */
+/** The usual messages for these HTTP statuses promise a retry, but dialogs never retry. */
 const RETRY_STATUSES = [429, 503];
 
-/** `write` throws this if the object changed since the user saw it, and nothing was written. */
+/** Thrown by `write` if nothing was written because the object has changed since the user saw it. */
 export class Conflict extends Error {}
 
 /**
- * A button that begins a write. It is not there if the console is read-only. What goes wrong before the review is told in a dialog.
- * It appears when the rights are known. Without a key, it would then take over the element of a button that somebody is about to press.
+ * Returns a button that starts a write, or false if the console is read-only. Errors before the review are shown in a dialog.
+ *
+ * The button appears only once the permissions are loaded. Without its `key`, it would then reuse the DOM element of another button, which
+ * the user may be about to press.
  * @param {string} label @param {() => unknown} action @param {Record<string, any>} [props]
  */
 export const change = (label, action, props) => !agent.read_only && button(label, action, { key: label, ...props });
 
-/** A button that tells what goes wrong. @param {string} label @param {() => unknown} action @param {Record<string, any>} [props] */
+/**
+ * Returns a button that runs `action`, and shows any error in a dialog.
+ * @param {string} label @param {() => unknown} action @param {Record<string, any>} [props]
+ */
 export function button(label, action, props) {
   const onclick = async () => {
     try {
@@ -55,7 +65,7 @@ export function button(label, action, props) {
 }
 
 /**
- * A field in the `changes` of a plan. It edits `wish[name]`, and is a checkbox if that is a boolean.
+ * Returns an input for the `changes` of a `Plan`. It edits `values[name]`, and is a checkbox if that is a boolean.
  * @param {string} label @param {Record<string, any>} values @param {string} name @param {() => void} update
  */
 export function field(label, values, name, update) {
@@ -66,10 +76,10 @@ export function field(label, values, name, update) {
     : h("label", { key: name, class: "confirm" }, label, h("input", { value: values[name], oninput, autocomplete: "off" }));
 }
 
-/** Says in a dialog what went wrong. @param {string} message */
+/** Shows an error message in a dialog. @param {string} message */
 export const showError = (message) => show(h("p", { role: "alert" }, message));
 
-/** A dialog that can only be closed. @param {...Child} children */
+/** Shows a dialog whose only button closes it. Does nothing if a dialog is already open. @param {...Child} children */
 export function show(...children) {
   if (document.querySelector("dialog")) return;
   const dialog = document.createElement("dialog");
@@ -80,15 +90,15 @@ export function show(...children) {
 }
 
 /**
- * Shows what will change, and writes it if the user wants. Resolves to whether it was written. The dialog ends with the page.
+ * Opens the review dialog, and writes if the user confirms. Resolves to whether the write succeeded. Leaving the page closes the dialog.
  * @param {Page} page @param {Plan} plan @returns {Promise<boolean>}
  */
 export function review(page, plan) {
-  // A second click, while the first one still loaded something.
+  // Ignore a second click that came while the first one was still loading data.
   if (document.querySelector("dialog")) return Promise.resolve(false);
   const dialog = document.createElement("dialog");
   const state = { typed: "", busy: false, done: false, /** @type {Error | null} */ error: null };
-  /** What `copy` needs of a page. @type {any} */
+  /** The subset of `Page` that `copy` needs. @type {any} */
   const pageStub = { state: {}, update: draw };
 
   function draw() {
@@ -130,13 +140,13 @@ export function review(page, plan) {
   document.body.append(dialog);
   draw();
   dialog.showModal();
-  // Not on a button: Enter, still pressed from the button before, must not write.
+  // Never focus a button: Enter may still be held down from opening the dialog, and must not confirm the write.
   /** @type {HTMLElement} */ (dialog.querySelector("input") ?? dialog.querySelector("h2")).focus();
   page.stopped.signal.addEventListener("abort", () => dialog.close());
   return new Promise((resolve) => {
     dialog.addEventListener("close", () => {
       dialog.remove();
-      // The button that opened it is often gone after the write.
+      // The button that opened the dialog is often gone after the write.
       if (state.done) document.querySelector("h1")?.focus();
       resolve(state.done);
     });
@@ -191,7 +201,7 @@ function errorMessage(error) {
   return explain(error instanceof Failure ? error : new Failure(0, String(error)));
 }
 
-/** The difference of two texts, with three equal lines around each change. @param {string} before @param {string} after */
+/** Shows a diff of two texts, with three lines of context around each change. @param {string} before @param {string} after */
 export function difference(before, after) {
   const [old, updated] = [before, after].map(lines);
   const found = changes(old, updated);
@@ -204,7 +214,10 @@ export function difference(before, after) {
   return h("pre", { class: "difference" }, parts, contextLines(old.slice(found[found.length - 1].to), true, false));
 }
 
-/** Equal lines: the first ones if a change is before them, the last ones if one comes after them. @param {string[]} texts @param {boolean} isAfter @param {boolean} isBefore */
+/**
+ * Shows the context in a run of unchanged lines: its first lines if it follows a change, and its last lines if it precedes one.
+ * @param {string[]} texts @param {boolean} isAfter @param {boolean} isBefore
+ */
 function contextLines(texts, isAfter, isBefore) {
   const first = isAfter ? Math.min(CONTEXT_LINES, texts.length) : 0;
   const last = isBefore ? Math.max(texts.length - CONTEXT_LINES, first) : texts.length;
@@ -215,11 +228,11 @@ function contextLines(texts, isAfter, isBefore) {
   ];
 }
 
-/** How many lines a write changes. @param {string} before @param {string} after */
+/** Returns the number of lines that a write changes. @param {string} before @param {string} after */
 export const changedLines = (before, after) =>
   changes(lines(before), lines(after)).reduce((sum, { from, to, new_from, new_to }) => sum + Math.max(to - from, new_to - new_from), 0);
 
-/** Letters that turn or hide what stands beside them: in a review they are shown by their number. */
+/** Characters that are invisible or change the text direction. A diff shows their code points instead. */
 const INVISIBLE_CHARACTERS = /[\u200b\u202a-\u202e\u2060\u2066-\u2069\ufeff]/g;
 
 /** @param {string} tag @param {string} sign @param {string} text */

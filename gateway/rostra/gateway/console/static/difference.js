@@ -1,18 +1,23 @@
-// The difference of two texts, line by line, and a third text put on it.
+// Line-based diff and three-way merge of texts.
 //
-// E. Myers, "An O(ND) Difference Algorithm and Its Variations", 1986. Lines are compared with their ends, so a line end at the end of the
-// text counts.
+// E. Myers, "An O(ND) Difference Algorithm and Its Variations", 1986. Lines are compared including their line endings, so a final newline
+// counts as a difference.
 
-/** A part that both texts have, or that one has in place of the other's: old lines [from, to) became the new ones [new_from, new_to).
- * @typedef {{from: number, to: number, new_from: number, new_to: number}} Change */
+/**
+ * One changed range: the old lines [from, to) were replaced by the new lines [new_from, new_to).
+ * @typedef {{from: number, to: number, new_from: number, new_to: number}} Change
+ */
 
-/** Above this number of changed lines the rest counts as replaced: the time grows with its square. */
+/** The maximum edit distance in lines, because the running time is quadratic in it. Above it, the whole range counts as replaced. */
 const MAX_EDIT_DISTANCE = 400;
 
-/** The lines of a text, each with its end. @param {string} text @returns {string[]} */
+/** Splits a text into lines, keeping the line endings. @param {string} text @returns {string[]} */
 export const lines = (text) => text.match(/[^\n]*\n|[^\n]+$/g) ?? [];
 
-/** What changed from the old lines to the new ones, in their order. @param {string[]} old @param {string[]} updated @returns {Change[]} */
+/**
+ * Returns the changes from the old lines to the new lines, in order.
+ * @param {string[]} old @param {string[]} updated @returns {Change[]}
+ */
 export function changes(old, updated) {
   let start = 0;
   while (start < old.length && start < updated.length && old[start] === updated[start]) start += 1;
@@ -31,9 +36,12 @@ export function changes(old, updated) {
   return found;
 }
 
-/** Pairs of places of equal lines, as many as possible. @param {string[]} old @param {string[]} updated @returns {[number, number][]} */
+/**
+ * Returns the longest common subsequence, as pairs of an old and a new line index.
+ * @param {string[]} old @param {string[]} updated @returns {[number, number][]}
+ */
 function equalLines(old, updated) {
-  /** The furthest old line on each diagonal, before each step. @type {Map<number, number>[]} */
+  /** The furthest old line index reached on each diagonal, before each step. @type {Map<number, number>[]} */
   const steps = [];
   let furthest = new Map([[1, 0]]);
   for (let step = 0; step <= Math.min(old.length + updated.length, MAX_EDIT_DISTANCE); step += 1) {
@@ -69,11 +77,12 @@ function walkBack(steps, x, y) {
 }
 
 /**
- * Puts the changes from `base` to `mine` on `theirs`. Where both replaced the same lines, mine stay; `clashes` says how often.
+ * Applies the changes between `base` and `mine` to `theirs`. If both replaced the same lines, `mine` wins. `clashes` counts these
+ * conflicts.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{text: string, clashes: number}}
  */
 export function merge(base, mine, theirs) {
-  // The last line gets an end too, so that appending a line neither changes it nor joins it.
+  // Terminate the last line too, so that an appended line neither changes it nor is joined to it.
   const [old, own, other] = [base, mine, theirs].map((text) => lines(text && `${text}\n`));
   const ours = changes(old, own).map((change) => ({ ...change, lines: own.slice(change.new_from, change.new_to) }));
   const others = changes(old, other).map((change) => ({ ...change, lines: other.slice(change.new_from, change.new_to) }));
@@ -92,12 +101,16 @@ export function merge(base, mine, theirs) {
 /** @param {Change & {lines: string[]}} a @param {Change & {lines: string[]}} b */
 const isSame = (a, b) => a.from === b.from && a.to === b.to && a.lines.join("") === b.lines.join("");
 
-/** Whether both replace the same lines, or one adds lines amid those of the other. Two additions at one place can both stay.
- * @param {Change} a @param {Change} b */
+/**
+ * Whether both changes replace the same lines, or one inserts lines inside the other's range. Two insertions at the same position do not
+ * overlap.
+ * @param {Change} a @param {Change} b
+ */
 const overlap = (a, b) => a.from < b.to && b.from < a.to;
 
 /**
- * A text from a `<textarea>`, which knows only "\n", with the line ends that the original has. New lines get those of the first line.
+ * Restores the original's line endings in a text from a `<textarea>`, which converts them all to "\n". New lines get the ending of the
+ * original's first line.
  * @param {string} original @param {string} edited
  */
 export function withLineEnds(original, edited) {

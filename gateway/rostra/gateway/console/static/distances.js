@@ -1,8 +1,11 @@
-// Round-trip times from network coordinates (Vivaldi). Pure.
+// Estimates round-trip times from Vivaldi network coordinates. Does no I/O.
 
-/** @typedef {{name: string, state: string, zone: string, vec: number[], height: number, adjustment: number}} Place */
+/**
+ * A node with its network coordinate.
+ * @typedef {{name: string, state: string, zone: string, vec: number[], height: number, adjustment: number}} Place
+ */
 
-/** The estimated round trip between two nodes in milliseconds. @param {Place} a @param {Place} b */
+/** Returns the estimated round-trip time between two nodes, in milliseconds. @param {Place} a @param {Place} b */
 export function roundTrip(a, b) {
   const raw = euclideanDistance(a.vec, b.vec) + a.height + b.height;
   const adjusted = raw + a.adjustment + b.adjustment;

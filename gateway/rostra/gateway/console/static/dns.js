@@ -1,4 +1,4 @@
-// DNS messages in wire format (RFC 1035 section 4), sent by GET (RFC 8484), so that a page shows what DNS really answers.
+// Sends DNS queries over HTTP GET (RFC 8484) and parses the wire format (RFC 1035 section 4), so that a page can show real DNS answers.
 
 import { request } from "./server.js";
 
@@ -15,7 +15,10 @@ const RECURSION_DESIRED = 1;
 const CLASS_IN = 1;
 const POINTER = 0xc0;
 
-/** The API path that asks for the records of a name; null if DNS cannot have such a name. @param {string} name @param {string} type */
+/**
+ * Returns the API path that queries the records of a name, or null if it is not a valid DNS name.
+ * @param {string} name @param {string} type
+ */
 export function dnsPath(name, type) {
   const labels = name.replace(/\.$/, "").split(".").map((label) => new TextEncoder().encode(label));
   const length = labels.reduce((sum, label) => sum + label.length + 1, 1);
@@ -26,7 +29,10 @@ export function dnsPath(name, type) {
   return `/dns-query?dns=${text}`;
 }
 
-/** Asks. @param {string} path @param {AbortSignal} [signal] @returns {Promise<DnsAnswer>} */
+/**
+ * Sends the query at a path from `dnsPath`, and parses the response.
+ * @param {string} path @param {AbortSignal} [signal] @returns {Promise<DnsAnswer>}
+ */
 export async function queryDns(path, signal) {
   const response = await request(path, { signal, headers: { Accept: "application/dns-message" } });
   return readMessage(new DataView(await response.arrayBuffer()));
@@ -60,7 +66,7 @@ export function readMessage(message) {
   return { code: CODES[code] ?? `RCODE ${code}`, answers, more: section(message.getUint16(10)) };
 }
 
-/** The data as `dig` prints it. @param {DataView} message @param {number} type @param {number} at @param {number} length */
+/** Returns a record's data as `dig` prints it. @param {DataView} message @param {number} type @param {number} at @param {number} length */
 function readData(message, type, at, length) {
   const bytes = Array.from({ length }, (_, index) => message.getUint8(at + index));
   if (type === TYPES.A) return bytes.join(".");
@@ -73,7 +79,7 @@ function readData(message, type, at, length) {
   return bytes.map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** A name, which may continue at an earlier place, and where it ends. @param {DataView} message @param {number} start */
+/** Returns the possibly compressed name at `start`, and the offset after it. @param {DataView} message @param {number} start */
 function readName(message, start) {
   let name = "";
   let end = 0;
@@ -83,7 +89,7 @@ function readName(message, start) {
     if (length >= POINTER) {
       end ||= at + 2;
       at = message.getUint16(at) & 0x3fff;
-      // Only backwards, so that no message can keep the page busy for ever.
+      // Pointers must lead backwards, so that no message can cause an endless loop.
       if (at >= earliest) throw new RangeError("DNS message with a name that contains itself");
       earliest = at;
     } else if (length) {
@@ -96,7 +102,7 @@ function readName(message, start) {
   }
 }
 
-/** A byte of a name in a zone file (RFC 1035 section 5.1). @param {number} byte */
+/** Escapes a byte of a name as in a zone file (RFC 1035 section 5.1). @param {number} byte */
 function character(byte) {
   const text = String.fromCharCode(byte);
   if (byte <= 32 || byte >= 127) return `\\${String(byte).padStart(3, "0")}`;

@@ -1,18 +1,21 @@
-// Elements from descriptions, changed in place: an update keeps focus, selection and scroll position.
+// A minimal virtual DOM. `h` describes elements, and `render` patches the DOM in place, which keeps focus, selection and scroll position.
 //
-// Text from users only becomes text nodes and attribute values. There is no way from a string to markup.
+// Text from users only becomes text nodes and attribute values. No string is ever parsed as markup.
 
-/** What an element may contain; nothing for null and false. @typedef {string | number | boolean | null | undefined | Description | any[]} Child */
+/**
+ * The content of an element. Null, undefined and booleans render nothing.
+ * @typedef {string | number | boolean | null | undefined | Description | any[]} Child
+ */
 /** @typedef {{tag: string, props: Record<string, any>, children: (string | Description)[]}} Description */
 
 const SVG = "http://www.w3.org/2000/svg";
 const SVG_TAGS = new Set(["svg", "g", "path", "rect", "circle", "line", "polyline", "text", "title", "use", "defs", "pattern"]);
-/** Properties that the user changes too. They are set only when the description changes, so typing is never undone. */
+/** Properties that the user also changes. They are set only when the description changes, so that typing is never undone. */
 const USER_EDITED_PROPERTIES = new Set(["value", "checked", "selected"]);
 
 /**
- * Describes an element. `key` names it among its siblings. `on...` are listeners, `style` is an object, true and false add and remove an
- * attribute. `focus: true` moves the focus there when the element is made.
+ * Describes an element. In `props`, `key` identifies it among its siblings, `on...` are event listeners, and `style` is an object. True
+ * adds an attribute and false removes it. `focus: true` focuses the element when it is created.
  * @param {string} tag
  * @param {Record<string, any> | null} [props]
  * @param {...Child} children
@@ -23,7 +26,7 @@ export function h(tag, props, ...children) {
 }
 
 /**
- * Makes the children of `parent` equal to the descriptions.
+ * Updates the children of `parent` to match the descriptions.
  * @param {Element} parent
  * @param {...Child} children
  */
@@ -42,7 +45,7 @@ function flat(children) {
   return found;
 }
 
-/** @type {WeakMap<Node, Description>} */
+/** The description that each DOM node was last rendered from. @type {WeakMap<Node, Description>} */
 const drawn = new WeakMap();
 
 /** @param {Element} parent @param {(string | Description)[]} children */
@@ -106,7 +109,7 @@ function patch(node, child) {
   const old = drawn.get(node)?.props ?? {};
   drawn.set(node, child);
   for (const name of Object.keys(old)) if (!(name in child.props)) set(element, name, undefined, old[name]);
-  // The options of a list come before its value.
+  // Children first: a `<select>` needs its options before its value can be set.
   patchChildren(element, child.children);
   for (const [name, value] of Object.entries(child.props)) if (old[name] !== value) set(element, name, value, old[name]);
 }
@@ -129,7 +132,7 @@ function set(element, name, value, old) {
   }
 }
 
-/** Only links to pages: a text from a user must not become a script. @param {string} address */
+/** Returns the URL, or "#" if its scheme is not allowed. A URL from a user must not be able to run a script. @param {string} address */
 function safeLink(address) {
   if (address.startsWith("/")) return address;
   try {

@@ -1,4 +1,4 @@
-// The login page. It takes the place of the page that was asked for and keeps its address, so a pasted link opens after the login.
+// The login page. It replaces the requested page and keeps its URL, so that a pasted link opens after the login.
 
 import { go } from "./app.js";
 import { h } from "./dom.js";
@@ -13,17 +13,20 @@ import { t } from "./words.js";
 /** Pages that need no token. */
 const PUBLIC_PAGES = ["settings", "login"];
 
-/** Whether the visitor has no valid token, and may read nothing. @param {Page} page */
+/** Whether the user has no valid token and no permission to read anything. @param {Page} page */
 export const needsLogin = (page) => readable(page)?.length === 0 && (!token.get() || isRejected(page));
 
-/** What the visitor sees instead of the page; false if the page is shown. @param {Page} page @returns {Child} */
+/** Returns the login or loading view that replaces the page, or false if the page can be shown. @param {Page} page @returns {Child} */
 export function gate(page) {
   if (PUBLIC_PAGES.includes(page.route.page)) return false;
   if (!token.get() && readable(page) === undefined) return h("p", { class: "quiet" }, t("live.loading"));
   return needsLogin(page) && [h("h1", { tabindex: -1 }, t("login.title")), loginChoices(page, token.get() && t("login.rejected"))];
 }
 
-/** The ways to log in. @param {Page} page @param {string} problem Why the last try failed, if it did. */
+/**
+ * Shows the login options: OpenID Connect providers and the token form.
+ * @param {Page} page @param {string} problem The error of the last attempt, if any.
+ */
 export function loginChoices(page, problem) {
   const buttons = loginButtons(page);
   return h(
@@ -39,7 +42,7 @@ export function loginChoices(page, problem) {
   );
 }
 
-/** The field for a token. @param {() => void} onEntered @param {Child} [extraButtons] Further buttons. */
+/** Shows the form for entering a token. @param {() => void} onEntered @param {Child} [extraButtons] */
 export function tokenForm(onEntered, extraButtons) {
   const onsubmit = (/** @type {any} */ event) => {
     event.preventDefault();
@@ -48,7 +51,7 @@ export function tokenForm(onEntered, extraButtons) {
     onEntered();
   };
   const name = t("settings.secret");
-  // A browser sends no request at all if a header has other characters.
+  // Browsers refuse to send a request if a header has other characters.
   const ascii = { pattern: "\\s*[ -~]+\\s*", title: t("settings.ascii") };
   return [
     h(

@@ -1,4 +1,4 @@
-// Groups of near nodes, and their places on the map. Pure.
+// Groups nodes by zone or network distance, and positions the groups on the map. Does no I/O.
 
 import { euclideanDistance } from "./distances.js";
 
@@ -9,7 +9,7 @@ const SAME_LAN_MS = 8;
 const MAX_GROUPS = 40;
 const ITERATIONS = 60;
 
-/** Nodes by zone; those without one by nearness. @param {Place[]} located @returns {Group[]} */
+/** Groups the nodes by zone. Nodes without a zone are grouped by network distance. @param {Place[]} located @returns {Group[]} */
 export function groups(located) {
   /** @type {Map<string, Place[]>} */
   const zones = new Map();
@@ -32,9 +32,9 @@ export function groups(located) {
 /** @typedef {{x: number, y: number}} Point */
 
 /**
- * Scales the groups to fill a drawing around the origin. A group that would overlap a larger one joins it, and adds "…" to its name.
- * Returns no group if all are in one LAN: there, the differences are mostly errors of measurement.
- * @param {Group[]} found @param {Point} size Of the drawing. @param {Point} footprint What a group needs with its label. @returns {Group[]}
+ * Scales the groups to fill a drawing centred on the origin. A group that would overlap a larger one is merged into it, and adds "…" to its
+ * name. Returns no groups if all nodes are in one LAN, where the differences are mostly measurement errors.
+ * @param {Group[]} found @param {Point} size The size of the drawing. @param {Point} footprint The space for one group and its label. @returns {Group[]}
  */
 export function fitted(found, size, footprint) {
   const [across, down] = [extent(found.map(({ x }) => x)), extent(found.map(({ y }) => y))];
@@ -66,7 +66,10 @@ function extent(values) {
 /** @param {Place[]} nodes */
 const centroid = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
 
-/** Places the groups along the two directions in which they differ most. @param {Omit<Group, "x" | "y">[]} found @returns {Group[]} */
+/**
+ * Projects the groups onto the two directions in which they differ most (principal component analysis).
+ * @param {Omit<Group, "x" | "y">[]} found @returns {Group[]}
+ */
 function projectOntoPlane(found) {
   const centre = found[0]?.vec.map((_, at) => found.reduce((sum, group) => sum + group.vec[at], 0) / found.length) ?? [];
   let points = found.map((group) => group.vec.map((value, at) => value - centre[at]));
@@ -80,7 +83,7 @@ function projectOntoPlane(found) {
   return found.map((group, at) => ({ ...group, x: axes[0][at], y: axes[1][at] }));
 }
 
-/** By power iteration. @param {number[][]} points */
+/** Returns the direction in which the points vary most, using power iteration. @param {number[][]} points */
 function mainDirection(points) {
   let direction = (points[0] ?? []).map((_, at) => 1 / (at + 1));
   for (let iteration = 0; iteration < ITERATIONS; iteration++) {

@@ -1,4 +1,4 @@
-// The head of every page: menu, find, the state of the cluster and of the connection.
+// The header of every page: menu, search field, cluster state and connection state. Also handles the keyboard shortcuts.
 
 import { explain, go } from "./app.js";
 import { h } from "./dom.js";
@@ -15,7 +15,7 @@ import { t } from "./words.js";
 /** @typedef {import("./app.js").Page} Page */
 
 const MAX_CLOCK_SKEW_S = 5;
-/** A token may expire or be deleted while a page is open. */
+/** The polling interval for the token, which may expire or be deleted while a page is open. */
 const TOKEN_POLL_INTERVAL_S = 60;
 
 /** @param {Page | null} page */
@@ -47,7 +47,7 @@ function datacenters(page) {
   );
 }
 
-/** The state of the cluster and of this page's connection. @param {Page} page */
+/** Shows the state of the cluster and of this page's connection. @param {Page} page */
 function status(page) {
   const { answer, failure } = loadCluster(page);
   const connection = page.failure ? badge("critical", t("live.off")) : h("span", null, t(page.paused ? "live.paused" : "live.live"));
@@ -69,19 +69,19 @@ function status(page) {
   );
 }
 
-/** Names the token. @param {Page} page */
+/** Shows the name of the current token. @param {Page} page */
 function tokenInUse(page) {
   const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }) : { answer: null, failure: null };
   const words = answer ? t("nav.token", { name: tokenName(answer) }) : failure?.status === 403 && t("nav.bad_token");
   return words && h("a", { class: "whose", href: toSettings() }, words);
 }
 
-// --- find: typing does not wait for the page, so its state is here ---
+// --- Search. It works before a page has loaded, so its state is kept here. ---
 
 /** @type {{text: string, answer: any, failure: Failure | null, chosen: number, open: boolean}} */
 const searchState = { text: "", answer: null, failure: null, chosen: 0, open: false };
 let searchAbort = new AbortController();
-/** The answer for what is in the field now. */
+/** Resolves when the search for the field's current text has finished. */
 let searchFinished = Promise.resolve();
 
 /** @param {Page | null} page */
@@ -162,7 +162,7 @@ function keydown(event, page) {
   const count = searchState.answer?.hits.length ?? 0;
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (event.key === "Escape") close();
-  // The hits on the screen may still be those of the first letters.
+  // Wait for the latest search: the visible hits may still be those for the first letters.
   else if (event.key === "Enter") searchFinished.then(openChosen);
   else if (step && count) searchState.chosen = (searchState.chosen + step + count) % count;
   else return;
@@ -184,11 +184,11 @@ function close() {
   searchState.open = false;
 }
 
-// --- keys of the keyboard ---
+// --- Keyboard shortcuts ---
 
 const SHORTCUTS = "rostra.shortcuts";
 
-/** Whether single keys do something (WCAG 2.1.4). */
+/** The setting that enables single-key shortcuts (WCAG 2.1.4). */
 export const shortcuts = {
   get: () => localStorage.getItem(SHORTCUTS) !== "off",
   /** @param {boolean} on */

@@ -1,14 +1,14 @@
-// Numbers of instances by state, and what they say of the whole.
+// Derives a service's overall health from the number of its instances in each state.
 
 /** @typedef {{passing: number, warning: number, critical: number, maintenance: number}} Counts */
 
-/** All of them. @param {Counts} counts */
+/** Returns the number of all instances. @param {Counts} counts */
 export const total = ({ passing, warning, critical, maintenance }) => passing + warning + critical + maintenance;
 
-/** Those that clients can use. @param {Counts} counts */
+/** Returns the number of instances that clients can use. @param {Counts} counts */
 export const usable = ({ passing, warning }) => passing + warning;
 
-/** The state of a service with these instances, as its clients see it. @param {Counts} counts */
+/** Returns the state of a service with these instances, as its clients see it. @param {Counts} counts */
 export function together(counts) {
   if (!total(counts)) return "none";
   if (!usable(counts)) return "critical";

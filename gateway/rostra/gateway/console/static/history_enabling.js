@@ -1,4 +1,4 @@
-// Enables the history of a prefix, as `rostra kv history enable` does.
+// The button and dialog that enable KV history for a prefix, as `rostra kv history enable` does.
 
 import { change, field, review } from "./dialogs.js";
 import { h } from "./dom.js";
@@ -22,7 +22,7 @@ addWords({
   "enable.do": ["Enable history", "启用历史记录"],
 });
 
-/** @param {Page} page @param {string} prefix The one to propose. */
+/** @param {Page} page @param {string} prefix The default for the prefix field. */
 export const enableButton = (page, prefix) => mayWrite(page, "operator") && change(t("enable.begin"), () => enable(page, prefix));
 
 /** @param {Page} page @param {string} prefix */

@@ -1,19 +1,25 @@
-// What clients lose without a node or an instance.
+// Shows the impact of losing a node or an instance: which services lose instances, and which locks are released.
 
 import { h } from "./dom.js";
 import { hides, mark } from "./parts.js";
 import { toKey, toService } from "./routes.js";
 import { t } from "./words.js";
 
-/** @typedef {{service: string, usable: number, left: number}} Loss */
-/** `caveat` names the words for why `services` may not be all; empty: they are. @typedef {{services: Loss[], caveat: string}} Losses */
+/**
+ * The impact on one service: its number of `usable` instances now, and the number `left` afterwards.
+ * @typedef {{service: string, usable: number, left: number}} Loss
+ */
+/**
+ * `caveat` is the key of a text that explains why `services` may be incomplete, or empty if it is complete.
+ * @typedef {{services: Loss[], caveat: string}} Losses
+ */
 
-/** The service of the servers themselves. */
+/** The name of the service that the servers register for themselves. */
 export const SERVERS = "consul";
 const MAX_SERVICES = 12;
 
 /**
- * The losses that follow from a loaded answer; undefined while it is on its way.
+ * Computes the losses from a result of `Page.load`. Returns undefined while it is loading.
  * @param {{answer: any, failure: any}} loaded
  * @param {(answer: any) => Loss[]} servicesOf
  * @returns {Losses | undefined}
@@ -23,7 +29,7 @@ export function lossesIn({ answer, failure }, servicesOf) {
   return answer && { services: servicesOf(answer), caveat: hides(answer) ? "impact.hidden" : answer.known_leader ? "" : "impact.unknown" };
 }
 
-/** The services that would have nothing left, and those that would have fewer instances. @param {Losses} losses */
+/** Lists the services that would lose all usable instances, and those that would lose some. @param {Losses} losses */
 export function losses({ services, caveat }) {
   const lost = services.filter(({ usable, left }) => usable && !left);
   const fewer = services.filter(({ usable, left }) => left && left < usable);
@@ -34,7 +40,10 @@ export function losses({ services, caveat }) {
   ];
 }
 
-/** The locks that end with a node. @param {{answer: any, failure: any}} loaded The locks that match its name @param {string} node */
+/**
+ * Lists the locks that would be released with the node.
+ * @param {{answer: any, failure: any}} loaded The result of a lock search for the node name. @param {string} node
+ */
 export function lockLines({ answer, failure }, node) {
   /** @type {any[]} */
   const held = (answer?.rows ?? []).filter((/** @type {any} */ lock) => lock.node === node);
@@ -45,7 +54,7 @@ export function lockLines({ answer, failure }, node) {
   ];
 }
 
-/** A consequence as an item of a list. @param {string} state @param {...import("./dom.js").Child} words */
+/** Shows one consequence as a list item. @param {string} state @param {...import("./dom.js").Child} words */
 export const line = (state, ...words) => h("li", null, mark(state), " ", words);
 
 /** @param {Loss[]} services */

@@ -1,14 +1,14 @@
-// What lists and pages say of an instance: where it is, and whether clients get it.
+// Describes a service instance for lists and pages: its address, and whether DNS returns it.
 
 import { h } from "./dom.js";
 import { t } from "./words.js";
 
 const MAX_LINE_CHARACTERS = 300;
 
-/** Address and port. @param {any} instance */
+/** Returns the instance's address, with the port if it has one. @param {any} instance */
 export const place = ({ address, port }) => (port ? `${address.includes(":") ? `[${address}]` : address}:${port}` : address);
 
-/** Whether DNS gives it, and what its worst check says. @param {any} row */
+/** Shows whether DNS returns the instance, and the output of its worst check. @param {any} row */
 export function inDns(row) {
   const worst = worstCheck(row.checks);
   const notRun = row.checks.find((/** @type {any} */ check) => check.not_run);
@@ -19,7 +19,7 @@ export function inDns(row) {
   ];
 }
 
-/** Whether DNS gives an instance, and if not always, why. @param {any} row */
+/** Returns a text that says whether DNS returns the instance and, if not always, why. @param {any} row */
 export function reason({ dns, state, checks }) {
   if (!dns) return t("dns.unknown");
   const { answered, reason, detail } = dns;
@@ -28,7 +28,7 @@ export function reason({ dns, state, checks }) {
   return t(!answered && state === "maintenance" ? "dns.maintenance" : `dns.${reason}`, { detail: check?.name || detail });
 }
 
-/** The check that decides the state of the instance. @param {any[]} checks */
+/** Returns the check that determines the instance's state, or undefined if all pass. @param {any[]} checks */
 const worstCheck = (checks) =>
   ["maintenance", "critical", "warning"].map((state) => checks.find((check) => check.state === state)).find(Boolean);
 

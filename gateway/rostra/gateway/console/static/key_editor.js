@@ -1,4 +1,4 @@
-// One key: its value, and the way from an edit to a write that overwrites nothing unseen.
+// Shows, edits and deletes one KV key. Writes use check-and-set, so they never overwrite a change that the user has not seen.
 
 import { draw, explain, go } from "./app.js";
 import { change, changedLines, review } from "./dialogs.js";
@@ -16,23 +16,27 @@ import { t } from "./words.js";
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {import("./values.js").Entry} Entry */
 
-/** A text that is being edited, and the entry that it was made from. @typedef {{text: string, base: Entry | null, clashes: number, compares: boolean}} Draft */
+/**
+ * An unsaved edit. `base` is the entry that it started from, and `clashes` counts the conflicts of the last merge. `compares` is true while
+ * the diff of a concurrent change is shown.
+ * @typedef {{text: string, base: Entry | null, clashes: number, compares: boolean}} Draft
+ */
 
 const POLL_INTERVAL_S = 2;
 const MAX_ROWS = 30;
 const SHOWN_BYTES = 4096;
-/** A longer text is cut, and cannot be edited: a browser needs many seconds to lay out megabytes. */
+/** Longer text is truncated and cannot be edited, because a browser needs many seconds to lay out megabytes. */
 const SHOWN_CHARACTERS = 1_048_576;
 const LARGE_BYTES = 32_768;
 
-/** Texts that are not written yet, by datacenter and key: they survive a look at another page. @type {Map<string, Draft>} */
+/** The unsaved edits, by datacenter and key. They are kept while the user visits another page. @type {Map<string, Draft>} */
 const drafts = new Map();
 
 addEventListener("beforeunload", (event) => {
   if ([...drafts.values()].some(({ text, base }) => text !== shownText(base))) event.preventDefault();
 });
 
-/** What a `<textarea>` makes of the value. @param {Entry | null} entry */
+/** Returns the value as a `<textarea>` holds it, with normalized line endings. @param {Entry | null} entry */
 const shownText = (entry) => (entry?.text ?? "").replace(/\r\n?/g, "\n");
 
 /** @param {Page} page @param {string} key */
@@ -60,7 +64,7 @@ export function valueView(page, key) {
   ];
 }
 
-/** Reads a key again and again; a large one only every tenth time. */
+/** Returns a loader that polls a key. A large value is reread only on every tenth call. */
 function entryPoller() {
   /** @type {Entry | null} */
   let last = null;
@@ -145,7 +149,10 @@ function value(page, key, entry) {
   ];
 }
 
-/** Consul's console has the addresses KEY/edit and FOLDER/create. @param {string} key */
+/**
+ * Converts the paths KEY/edit and PREFIX/create of Consul's UI to a URL of this console. Returns "" for other paths.
+ * @param {string} key
+ */
 function consulRedirect(key) {
   const [, name = "", action] = /^(?:(.*)\/)?(edit|create)$/.exec(key) ?? [];
   if (action === "create") return toKey(name && `${name}/`, { create: "1" });
@@ -166,7 +173,7 @@ function missing(page, key) {
 
 /** @param {Page} page @param {string} key @param {Entry | null} entry @param {Draft} draft */
 function editor(page, key, entry, draft) {
-  // A lock changes the index too, but not the value.
+  // A lock changes the index but not the value, so it is not a conflict.
   if (entry && draft.base && areEqual(entry.bytes, draft.base.bytes)) draft.base = entry;
   const hasConflict = entry?.index !== draft.base?.index;
   const problem = jsonProblem(key, draft.text);
@@ -196,7 +203,10 @@ function editor(page, key, entry, draft) {
   ];
 }
 
-/** Somebody else was faster. @param {Page} page @param {Entry | null} entry @param {Draft} draft */
+/**
+ * Shows that the key was changed or deleted during the edit, and offers to compare and merge.
+ * @param {Page} page @param {Entry | null} entry @param {Draft} draft
+ */
 function conflictNotice(page, entry, draft) {
   const keepMine = () => {
     const merged = merge(shownText(draft.base), draft.text, shownText(entry));
@@ -241,7 +251,7 @@ async function reviewWrite(page, key, before, bytes, flags) {
       await writeEntry(key, dc, before, bytes, flags);
       drafts.delete(draftName(page, key));
       if (before) return;
-      // A new key that still seemed to be missing would get a second draft.
+      // Drop the cached "missing" result. Otherwise the new key would get a second draft.
       page.state.entry = undefined;
       page.forget("/v1/kv/");
     },
@@ -264,7 +274,10 @@ async function deleteKey(page, key, entry) {
   if (done) await afterWrite(page, key, entry);
 }
 
-/** Reads the key again, and remembers what it was. @param {Page} page @param {string} key @param {Entry | null} old */
+/**
+ * Reloads the key after a write, and keeps the old entry so that it can be restored.
+ * @param {Page} page @param {string} key @param {Entry | null} old
+ */
 async function afterWrite(page, key, old) {
   page.state.entry = await readEntry(keyPath(key, page.route.dc)).catch(() => page.state.entry);
   page.state.old = old;
@@ -272,7 +285,7 @@ async function afterWrite(page, key, old) {
   page.ask({ new: "" });
 }
 
-/** After a write. @param {Page} page @param {string} key @param {Entry | null} entry */
+/** Confirms a write, and offers to restore the old value. @param {Page} page @param {string} key @param {Entry | null} entry */
 function writtenNotice(page, key, entry) {
   const { old } = page.state;
   return h(

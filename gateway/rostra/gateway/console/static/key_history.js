@@ -1,4 +1,4 @@
-// The versions of a key, and the deleted keys of a folder. Each list says from when it is complete.
+// Shows KV history: the versions of a key, and the deleted keys under a prefix. Each list states the time since which it is complete.
 
 import { explain } from "./app.js";
 import { button, change, difference, show } from "./dialogs.js";
@@ -26,7 +26,8 @@ const timeAndAuthorColumns = (page) => [
 ];
 
 /**
- * `index` is that of the key as the page shows it. `restore` reviews a write; without it, none is offered.
+ * Shows the versions of a key. `index` is the key's modify index on the page; the list is reloaded when it changes. `restore` opens the
+ * review for writing an old version. If it is null, restoring is not offered.
  * @param {Page} page @param {string} key @param {number | undefined} index @param {((bytes: Uint8Array, flags: string) => unknown) | null} restore
  */
 export function versions(page, key, index, restore) {
@@ -68,7 +69,7 @@ export function versions(page, key, index, restore) {
   ];
 }
 
-/** Also those in folders below. @param {Page} page @param {string} prefix */
+/** Shows the deleted keys under the prefix, at any depth. @param {Page} page @param {string} prefix */
 export function deletedKeys(page, prefix) {
   const parameters = { recurse: "true", deleted: "true", limit: PAGE_SIZE, page: page.route.query.get("after") };
   const { answer, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
@@ -111,13 +112,16 @@ async function compare(page, version, before, completeFrom) {
   );
 }
 
-/** The difference of two values, in hex unless both are text. @param {Uint8Array} before @param {Uint8Array} after */
+/** Shows a diff of two values, in hex unless both are text. @param {Uint8Array} before @param {Uint8Array} after */
 export function differenceOf(before, after) {
   const [old, updated] = [textOf(before), textOf(after)];
   return old === null || updated === null ? difference(hex(before), hex(after)) : difference(old, updated);
 }
 
-/** A version from a backup may have the index of another one. @param {Page} page @param {Version | undefined} version */
+/**
+ * Loads a version's value. It also matches the time, because a version from a backup may have the same index as another.
+ * @param {Page} page @param {Version | undefined} version
+ */
 async function bytesAt(page, version) {
   if (!version || version.Deleted) return bytesOf("");
   const { Versions } = await readAll(historyPath(page, version.Key, { version: version.Index }));
@@ -130,11 +134,14 @@ async function bytesAt(page, version) {
 const historyPath = (page, key, parameters) =>
   keyPath(key, page.route.dc, { ...parameters, stale: isLeaderless(page) ? "true" : "" }).replace("/v1/kv/", ROUTE);
 
-/** One page. Flags have 64 bits, so they stay text. @param {string} path @param {AbortSignal} [signal] */
+/**
+ * Reads one page of versions. Flags are 64-bit integers, too large for a JavaScript number, so they are kept as strings.
+ * @param {string} path @param {AbortSignal} [signal]
+ */
 const read = async (path, signal) =>
   JSON.parse((await (await request(path, { signal })).text()).replace(/"Flags": ?(\d+)/g, '"Flags":"$1"'));
 
-/** All pages. @param {string} path @param {AbortSignal} [signal] */
+/** Reads all pages of versions. @param {string} path @param {AbortSignal} [signal] */
 async function readAll(path, signal) {
   let all = await read(path, signal);
   while (all.Next) {

@@ -1,4 +1,4 @@
-// The links to other clusters, for the cluster page.
+// The section of the cluster page that lists links: connections through which one cluster reads another's catalog.
 
 import { explain } from "./app.js";
 import { h } from "./dom.js";
@@ -10,10 +10,13 @@ import { hasWords, t } from "./words.js";
 
 const POLL_INTERVAL_S = 5;
 const FINGERPRINT_CHARACTERS = 16;
-/** A provider never warns about its readers. @type {Record<string, string>} */
+/**
+ * The health icon for each link state. The providing cluster never warns about the clusters that read from it.
+ * @type {Record<string, string>}
+ */
 const MARKS = { up: "passing", reporting: "passing", down: "warning", refused: "warning" };
 
-/** The section; false if the cluster has no links, or the token may not list them. @param {import("./app.js").Page} page */
+/** Returns the section, or false if the cluster has no links or the token may not list them. @param {import("./app.js").Page} page */
 export function links(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return false;
   const { answer, failure } = page.load("/v1/links", { every_s: POLL_INTERVAL_S });

@@ -1,4 +1,5 @@
-// Login with an OpenID Connect provider, and logout. The servers exchange the code: the console only gets its own token.
+// Login through an OpenID Connect provider, and logout. The servers exchange the authorization code, so the console only receives its ACL
+// token.
 
 import { explain, go } from "./app.js";
 import { showError } from "./dialogs.js";
@@ -8,20 +9,23 @@ import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 
-/** The login that this tab has begun, while the browser is at the provider. */
+/** The storage key for this tab's pending login, while the browser is at the provider. */
 const PENDING_LOGIN_KEY = "rostra.login";
-/** The token that a login gave to this tab. A token that was entered may be in use elsewhere, so the console never ends it. */
+/**
+ * The storage key for the token that a login issued to this tab. A manually entered token may be in use elsewhere, so the console never
+ * revokes it.
+ */
 const ISSUED_TOKEN_KEY = "rostra.given";
 const NONCE_BYTES = 32;
 const METHODS_POLL_INTERVAL_S = 30;
 
-/** The page where the last login began. A second try after a failure leads there too. */
+/** The URL of the page where the last login started. A retry after a failure also returns there. */
 let loginStartUrl = root.href;
 
-/** The address to open after a login on this page. @param {Page} page */
+/** Returns the URL to open after a login from this page. @param {Page} page */
 export const returnUrl = (page) => page.route.page === "login" ? loginStartUrl : location.href;
 
-/** One button for each method. @param {Page} page */
+/** Returns one login button for each OpenID Connect auth method. @param {Page} page */
 export function loginButtons(page) {
   const methods = page.load("/v1/acl/oidc/methods", { every_s: METHODS_POLL_INTERVAL_S }).answer ?? [];
   return methods.map((/** @type {any} */ { Name, DisplayName }) => {
@@ -31,7 +35,7 @@ export function loginButtons(page) {
   });
 }
 
-/** Goes to the provider. @param {string} AuthMethod @param {string} back The page to open after the login. */
+/** Redirects the browser to the provider. @param {string} AuthMethod @param {string} back The page to open after the login. */
 async function startLogin(AuthMethod, back) {
   const ClientNonce = btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(NONCE_BYTES))));
   const RedirectURI = new URL("oidc/callback", root).href;
@@ -42,8 +46,10 @@ async function startLogin(AuthMethod, back) {
 }
 
 /**
- * Ends a login with the provider's answer, and opens the page where it began. Resolves to the reason if it fails. Anybody can make a link
- * with such an answer, so without the right state not even its error is shown (RFC 6749, 10.12).
+ * Completes a login with the provider's callback parameters, and opens the page where the login started. Resolves to an error message, or
+ * to "" on success.
+ *
+ * Anyone can craft a link with such parameters, so without the correct `state` not even their error is shown (RFC 6749, 10.12).
  * @param {URLSearchParams} parameters @returns {Promise<string>}
  */
 export async function finishLogin(parameters) {
@@ -55,7 +61,7 @@ export async function finishLogin(parameters) {
   try {
     token.set(JSON.parse(await write("POST", "/v1/acl/oidc/callback", { ...pending, Code, Iss, Error: error })).SecretID);
   } catch (failure) {
-    // An error with a wrong issuer is not that of the provider (RFC 9207).
+    // An error with the wrong issuer did not come from the provider (RFC 9207).
     if (!error || errorMessage(failure).startsWith("Iss ")) return t("login.failed", { text: errorMessage(failure) });
     return t("login.provider", { text: [error, parameters.get("error_description")].filter(Boolean).join(": ") });
   }
@@ -64,10 +70,10 @@ export async function finishLogin(parameters) {
   return "";
 }
 
-/** Whether the token in use comes from a login in this tab. */
+/** Whether the current token comes from a login in this tab. */
 export const isLoggedIn = () => token.get() === sessionStorage.getItem(ISSUED_TOKEN_KEY);
 
-/** Forgets the token, and ends it if a login gave it. */
+/** Removes the token from this tab, and revokes it if a login issued it. */
 export async function forgetToken() {
   const failure = isLoggedIn() ? await write("POST", "/v1/acl/logout").then(() => null, (error) => error) : null;
   token.set("");
@@ -76,5 +82,5 @@ export async function forgetToken() {
   if (failure && !failure.message.includes("ACL not found")) showError(t("login.not_ended", { text: errorMessage(failure) }));
 }
 
-/** The server's own words: those of `explain` are about a token. @param {any} failure */
+/** Returns the server's error message if it responded. The messages of `explain` assume a problem with a token. @param {any} failure */
 const errorMessage = (failure) => (failure instanceof Failure && !failure.status ? explain(failure) : failure.message);

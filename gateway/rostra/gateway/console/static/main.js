@@ -1,4 +1,4 @@
-// Where the browser begins. The head needs the way to other pages, and the frame needs the head: so nothing imports this module.
+// The console's entry point. It passes the header and the login page to app.js, which cannot import them because they import it.
 
 import { start } from "./app.js";
 import { gate } from "./gate.js";

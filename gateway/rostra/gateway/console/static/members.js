@@ -1,4 +1,4 @@
-// Removes a member of a secure cluster, with the requests and the warnings of `rostra node remove`.
+// Removes a member of a secure cluster, with the same requests and warnings as `rostra node remove`.
 
 import { explain } from "./app.js";
 import { field } from "./dialogs.js";
@@ -9,8 +9,9 @@ import { agent, get, sleep, write } from "./server.js";
 import { t } from "./words.js";
 
 /**
- * `found` is the answer to the removal. `secrets` is the progress of the change of the gossip key: undefined if it has not begun.
- * `failure` says why the progress is unknown.
+ * The state of a removal. `found` is the response to the removal request. `unrenewed` names the nodes that have never renewed their
+ * certificate. `secrets` is the progress of the gossip key rotation, or undefined if none has started. `failure` says why the progress is
+ * unknown.
  * @typedef {{name: string, revokes: boolean, found: any, unrenewed: string[], secrets?: any, failure?: any}} Removal
  */
 
@@ -18,11 +19,14 @@ export const SECRETS = "/v1/operator/secrets";
 const POLL_INTERVAL_S = 1;
 const MAX_NAMES = 5;
 
-/** Without the second right, the machine would keep a valid gossip key. @param {import("./app.js").Page} page */
+/**
+ * Whether the token may remove members. Without keyring:write, the removed machine would keep a valid gossip key.
+ * @param {import("./app.js").Page} page
+ */
 export const mayRemoveMember = (page) => mayWrite(page, "acl") && mayWrite(page, "keyring");
 
 /**
- * The agent of this page could not finish its own removal.
+ * Returns the removal method for a member. It has no `write` for the agent that serves the console, which could not finish its own removal.
  * @param {import("./app.js").Page} page @param {string} name @returns {import("./actions.js").RemovalMethod}
  */
 export function memberRemoval(page, name, { isReplica = false, isLink = false } = {}) {
@@ -50,7 +54,7 @@ export function memberRemoval(page, name, { isReplica = false, isLink = false } 
 }
 
 /**
- * Removes the node, and begins the change of the gossip key. Throws only if the removal fails.
+ * Removes the node, and starts the gossip key rotation. Throws only if the removal itself fails.
  * @param {string} name @param {{revokes: boolean, keepsKey: boolean}} wish @returns {Promise<Removal>}
  */
 async function removeMember(name, { revokes, keepsKey }) {
@@ -66,7 +70,7 @@ async function removeMember(name, { revokes, keepsKey }) {
   return removal;
 }
 
-/** Shows what is left to do, and follows the change of the key, also after the dialog is closed. @param {Removal} removal */
+/** Shows the remaining steps, and polls the key rotation until it finishes, even if the dialog is closed. @param {Removal} removal */
 async function showRemoval(removal) {
   const dialog = document.createElement("dialog");
   const draw = () =>
@@ -89,7 +93,7 @@ async function showRemoval(removal) {
     Object.assign(removal, await get(SECRETS).then((secrets) => ({ secrets, failure: undefined }), (failure) => ({ failure })));
     draw();
   }
-  // A running node has refuted the server's force-leave, and cannot refute this one. Without it, gossip calls the node failed.
+  // A running node has refuted the server's force-leave, but cannot refute this one. Without it, gossip reports the node as failed.
   await write("PUT", `/v1/agent/force-leave/${encodeURIComponent(removal.name)}`).catch(() => {});
 }
 
@@ -118,7 +122,7 @@ const warnings = ({ found, revokes, unrenewed, secrets }) =>
     secrets?.OlderClients.length > 0 && t("member.older", { names: listed(secrets.OlderClients) }),
   ].filter(Boolean);
 
-/** @param {any} change */
+/** Whether a rotation has finished on all nodes. @param {any} change */
 export const isOver = (change) => change.Step === change.Steps && !change.Waiting.length;
 
 /** @param {any[]} nodes @returns {string[]} */

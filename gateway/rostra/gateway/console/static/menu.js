@@ -1,4 +1,4 @@
-// The six tabs, and the pages of each.
+// The navigation menu: six tabs, and a submenu with the pages of the open tab.
 
 import { h } from "./dom.js";
 import { isLink, readable } from "./rights.js";
@@ -8,7 +8,7 @@ import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 
-/** A tab leads to the first of its pages that has anything for the token. @type {Record<string, string[]>} */
+/** The pages of each tab. A tab links to the first of its pages on which the token can read anything. @type {Record<string, string[]>} */
 const TABS = {
   now: ["now", "changes"],
   services: ["services"],
@@ -17,7 +17,10 @@ const TABS = {
   cluster: ["cluster", "status"],
   access: ["access"],
 };
-/** What a page shows. The token must read something of every resource in one of the lists. @type {Record<string, string[][]>} */
+/**
+ * The resources that each page shows. A page is offered if the token has some read access to every resource in one of its lists.
+ * @type {Record<string, string[][]>}
+ */
 const REQUIRED_RESOURCES = {
   now: [["node"], ["key"], ["operator"], ["agent"]],
   services: [["service", "node"]],
@@ -31,15 +34,15 @@ const REQUIRED_RESOURCES = {
   locks: [["key"], ["session"]],
 };
 const LINKED_CLUSTER_PAGES = ["now", "changes", "services", "nodes", "cluster"];
-/** The list that a page of details belongs to. @type {Record<string, string>} */
+/** The list page that each detail page belongs to. @type {Record<string, string>} */
 const PARENT_PAGES = { service: "services", instance: "services", query: "services", node: "nodes" };
-/** Paths that differ from the name of their page. @type {Record<string, string>} */
+/** The URL paths that differ from the name of their page. @type {Record<string, string>} */
 const PATHS = { keys: "kv/", access: "acls/" };
 
 /** @param {Page | null} page */
 const menuPageOf = (page) => (page ? PARENT_PAGES[page.route.page] ?? page.route.page : "");
 
-/** Those of the pages that have anything for this token. @param {Page | null} page @param {string[]} names */
+/** Returns those of the named pages on which the token can read anything. @param {Page | null} page @param {string[]} names */
 function offered(page, names) {
   const resources = page && readable(page);
   if (!resources) return resources === null ? names : [];
@@ -59,7 +62,7 @@ export function menu(page) {
   return h("nav", { "aria-label": t("nav.menu") }, links);
 }
 
-/** The pages of the open tab; false if it has only one. @param {Page | null} page */
+/** Shows the pages of the open tab. Returns false if it has only one. @param {Page | null} page */
 export function submenu(page) {
   const current = menuPageOf(page);
   const [tab, names] = Object.entries(TABS).find(([, names]) => names.includes(current)) ?? ["", []];

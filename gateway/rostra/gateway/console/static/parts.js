@@ -1,4 +1,4 @@
-// Parts that many pages use: marks of states, lists in windows, filters, copying.
+// UI components that many pages share: health icons, paginated tables, filters, ACL notices and copy buttons.
 
 import { h } from "./dom.js";
 import { toSettings } from "./routes.js";
@@ -10,20 +10,23 @@ import { hasWords, language, number, t } from "./words.js";
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {import("./dom.js").Child} Child */
 
-/** The mark of a state. The stylesheet has its shape, because hundreds of small pictures take a browser several megabytes. @param {string} state */
+/**
+ * Shows the icon of a health state. The stylesheet draws it, because hundreds of small images cost a browser several megabytes.
+ * @param {string} state
+ */
 export const mark = (state) => h("i", { class: `mark ${state || "none"}`, "aria-hidden": "true" });
 
-/** Mark and word. @param {string} state @param {string} [word] */
+/** Shows the icon of a health state with a label. @param {string} state @param {string} [word] */
 export const badge = (state, word) => h("span", { class: `state ${state}` }, mark(state), " ", word ?? t(`state.${state || "none"}`));
 
 /**
- * A column. On narrow screens, `narrow: false` hides it, and `narrow: "under"` puts it below the row's other cells. The table then
- * has no head, so `named` puts the title before a value that means nothing alone.
+ * A table column. On narrow screens, `narrow: false` hides it, and `narrow: "under"` puts it below the row's other cells. The table then
+ * has no header, so `named` puts the title before a value that would be unclear without it.
  * @typedef {{title: string, cell: (row: any) => Child, class?: string, narrow?: boolean | "under", named?: boolean}} Column
  */
 
 /**
- * The rows of the page's answer as a table. While the pointer or the focus is in it, the order stays.
+ * Shows the rows of the page's list as a table. Rows keep their order while the pointer or the focus is in the table.
  * @param {Page} page
  * @param {Column[]} columns
  * @param {{label: string, empty?: Child, keyOf?: (row: any) => string}} options
@@ -39,15 +42,21 @@ export function list(page, columns, { label, empty, keyOf }) {
   ];
 }
 
-/** Lines of rows that have not changed, so that an update costs as much as what it changes. @type {WeakMap<any, {columns: Column[], tick: number, line: any}>} */
+/**
+ * The rendered `<tr>` of each row object, so that an update renders only the rows that changed.
+ * @type {WeakMap<any, {columns: Column[], tick: number, line: any}>}
+ */
 const rowCache = new WeakMap();
 const FIRST_ROWS = 20;
-/** Few frames, because the browser lays out all rows again in each. */
+/** The rows to add in each frame. Larger steps need fewer frames, and the browser lays out all rows again in each. */
 const ROWS_PER_FRAME = 40;
-/** Lines say for how long something lasts. */
+/** How long a rendered row is cached. Rows show elapsed times, so they must be refreshed. */
 const ROW_CACHE_MS = 5000;
 
-/** Cells of columns that are the same object each time may depend on the row alone. @param {Column[]} columns @param {any[]} rows @param {(row: any) => string} keyOf @param {Record<string, any>} [options] */
+/**
+ * Shows a table. Rows are cached while `columns` is the same array, so the cells of a reused array must depend only on the row.
+ * @param {Column[]} columns @param {any[]} rows @param {(row: any) => string} keyOf @param {Record<string, any>} [options]
+ */
 export function table(columns, rows, keyOf, { label, ...props } = {}) {
   const classOf = (/** @type {Column} */ column) =>
     [column.class, column.narrow === false && "wide-only", column.narrow === "under" && "under"].filter(Boolean).join(" ") || null;
@@ -71,7 +80,11 @@ export function table(columns, rows, keyOf, { label, ...props } = {}) {
   );
 }
 
-/** The first rows are drawn at once and the others in the next frames, so that no task of the browser takes long. @param {Page} page @param {any[]} rows */
+/**
+ * Returns the rows to draw in this frame. The first rows are drawn immediately and the rest in later frames, so that no browser task takes
+ * long.
+ * @param {Page} page @param {any[]} rows
+ */
 export function begun(page, rows) {
   const state = page.state;
   if (state.drawn_for !== page.question) Object.assign(state, { drawn_for: page.question, drawn_rows: 0 });
@@ -80,7 +93,11 @@ export function begun(page, rows) {
   return rows.slice(0, state.drawn_rows);
 }
 
-/** The rows in the order that is on the screen, while somebody reads them. @param {Page} page @param {any[]} rows @param {(row: any) => string} keyOf */
+/**
+ * Returns the rows, in their current order on screen if the user is reading them. `moved` counts the rows that are out of order as a
+ * result.
+ * @param {Page} page @param {any[]} rows @param {(row: any) => string} keyOf
+ */
 function stableOrder(page, rows, keyOf) {
   const state = page.state;
   const keepsOrder = state.hold || document.activeElement?.closest("tbody");
@@ -109,7 +126,7 @@ function sortAgain(page) {
   page.update();
 }
 
-/** Which rows these are, and the way to the next ones. @param {Page} page */
+/** Shows the range of visible rows, and the pagination buttons. @param {Page} page */
 function pagination(page) {
   const { total, matching = total, next, rows } = page.data;
   const before = Number(page.route.query.get("before") ?? 0);
@@ -125,7 +142,7 @@ function pagination(page) {
 }
 
 /**
- * The fields above a list. Each is a parameter in the address.
+ * Shows the filter fields above a list. Each field is a query parameter in the URL.
  * @param {Page} page
  * @param {{search: string, states?: string[], sorts?: string[], more?: Child}} options
  */
@@ -145,7 +162,7 @@ export function filters(page, { search, states = [], sorts = [], more }) {
   );
 }
 
-/** One button for each state, with the number of rows in it. @param {Page} page @param {string[]} states */
+/** Shows a filter button for each state, with the number of rows in that state. @param {Page} page @param {string[]} states */
 function stateButtons(page, states) {
   const { counts, total } = page.data;
   const chosen = page.route.query.get("state") ?? "";
@@ -165,7 +182,10 @@ function stateButtons(page, states) {
   );
 }
 
-/** A choice. @param {string | null} emptyLabel @param {string} chosen @param {[value: string, words: string][]} options @param {(event: Event) => void} onchange @param {string} [label] */
+/**
+ * Shows a dropdown. `emptyLabel` is the label of an additional first option with an empty value, or null for none.
+ * @param {string | null} emptyLabel @param {string} chosen @param {[value: string, words: string][]} options @param {(event: Event) => void} onchange @param {string} [label]
+ */
 export function select(emptyLabel, chosen, options, onchange, label) {
   const all = emptyLabel === null ? options : [["", emptyLabel], ...options];
   return h(
@@ -175,32 +195,38 @@ export function select(emptyLabel, chosen, options, onchange, label) {
   );
 }
 
-/** Whether the token may hide entries of one of these resources in an answer; without any, of whatever. @param {any} answer @param {...string} resources */
+/**
+ * Whether ACLs may have hidden entries of one of these resources from a response. Without `resources`, any resource counts.
+ * @param {any} answer @param {...string} resources
+ */
 export const hides = (answer, ...resources) =>
   (answer?.hidden ?? []).some((/** @type {string} */ resource) => !resources.length || resources.includes(resource));
 
-/** Says that the token may hide entries of an answer; false if it hides none. @param {any} answer */
+/** Returns a notice that ACLs may have hidden entries from a response, or false if nothing is hidden. @param {any} answer */
 export function hiddenNotice(answer) {
   if (!hides(answer)) return false;
   const kinds = new Intl.ListFormat(language).format(answer.hidden.map((/** @type {string} */ resource) => t(`hidden.${resource}`)));
   return withoutToken() || h("p", { class: "notice" }, t("hidden.notice", { kinds }));
 }
 
-/** The words that there is nothing, unless the token may hide something. @param {any} answer @param {string} words */
+/**
+ * Returns the text for an empty result: the given text, or a different one if ACLs may have hidden entries.
+ * @param {any} answer @param {string} words
+ */
 export const nothingIn = (answer, words) => (hides(answer) ? t("hidden.nothing") : words);
 
-/** Says that no token was entered; false if one was, or if none is needed. */
+/** Returns a notice that no token was entered, or false if one was entered or none is needed. */
 export const withoutToken = () =>
   agent.acl && !token.get() &&
   h("p", { class: "notice" }, t("access.no_token"), " ", h("a", { href: toSettings() }, t("access.enter_token")));
 
 const CLUSTER_POLL_INTERVAL_S = 15;
 
-/** The state of the cluster, for the head and for pages. @param {Page} page */
+/** Polls the state of the cluster, for the header and for pages. @param {Page} page */
 export const loadCluster = (page) =>
   page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_POLL_INTERVAL_S });
 
-/** The state of the cluster in a few words. @param {any} cluster */
+/** Returns a short description of the cluster's state. @param {any} cluster */
 export function clusterWords(cluster) {
   if (cluster.state === "critical") return t(cluster.from_leader ? "cluster.too_few_well" : "cluster.no_leader");
   if (cluster.state === "unknown") return t(cluster.link ? "links.linked" : "cluster.unknown");
@@ -210,30 +236,33 @@ export function clusterWords(cluster) {
 
 export const SELF = "/v1/acl/token/self";
 
-/** What people call a token. @param {any} record */
+/** Returns the display name of a token. @param {any} record */
 export const tokenName = (record) => record.Name || record.Description || record.AccessorID;
 
 export const STATUS = "/v1/console/status";
 const STATUS_POLL_INTERVAL_S = 10;
 
-/** The verdicts about the node that serves the page. @param {Page} page */
+/** Polls the status of the node that serves the console. @param {Page} page */
 export const loadStatus = (page) => page.load(STATUS, { every_s: STATUS_POLL_INTERVAL_S });
 
-/** The mark for each state of a process. @type {Record<string, string>} */
+/** The health icon for each process state. @type {Record<string, string>} */
 export const PROCESS_MARKS = { running: "passing", waiting: "warning", stopped: "critical", down: "critical" };
 
-/** The title of a verdict. @param {{subject: string}} verdict */
+/** Returns the title of a status result (an item of the server's `verdicts`). @param {{subject: string}} verdict */
 export const subjectOf = ({ subject }) => (hasWords(`status.${subject}`) ? t(`status.${subject}`) : subject);
 
 const REGISTER = "rostra services register -name=web -port=8080";
 
-/** What to do with an empty catalog. @param {any} answer */
+/** Shows how to register a first service, for an empty catalog. @param {any} answer */
 export const firstService = (answer) =>
   hides(answer, "service", "node")
     ? h("p", { class: "empty" }, t("hidden.nothing"))
     : h("div", { class: "empty" }, h("p", null, t("services.none")), h("pre", null, REGISTER));
 
-/** A button that copies the text. Where the browser has no clipboard, the text is shown selected. @param {Page} page @param {string} words @param {string} text */
+/**
+ * Returns a button that copies the text. If the clipboard is unavailable, the text is shown selected for manual copying.
+ * @param {Page} page @param {string} words @param {string} text
+ */
 export function copy(page, words, text) {
   const done = page.state.copied === text;
   async function run() {
@@ -257,7 +286,10 @@ export function copy(page, words, text) {
   return h("button", { class: "copy", onclick: run }, done ? t("copy.done") : words);
 }
 
-/** A request as a command. The token is only named. @param {string} path @param {{method?: string, body?: string}} [options] */
+/**
+ * Returns the curl command for a request. It refers to the token by an environment variable, and never contains the secret.
+ * @param {string} path @param {{method?: string, body?: string}} [options]
+ */
 export function curl(path, { method = "GET", body } = {}) {
   return [
     "curl",
@@ -270,15 +302,15 @@ export function curl(path, { method = "GET", body } = {}) {
     .join(" ");
 }
 
-/** A text as one word of a shell. @param {string} text */
+/** Quotes a text as one shell word. @param {string} text */
 export const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 
-/** The flag that sends a command to the page's datacenter; empty for the agent's own. @param {Page} page */
+/** Returns the flag that sends a command to the page's datacenter, or "" for the agent's own. @param {Page} page */
 export const datacenterFlag = ({ route: { dc } }) => (dc === agent.datacenter ? "" : ` -datacenter=${quoted(dc)}`);
 
 const ANNOUNCE_INTERVAL_MS = 10_000;
 
-/** Tells people who cannot see the page how many more are critical, at most once in ten seconds. @param {Page} page */
+/** Announces changes in the number of critical entries to screen readers, at most once in ten seconds. @param {Page} page */
 export function announcement(page) {
   const critical = (page.data?.counts ?? page.data?.services)?.critical ?? 0;
   const announced = page.state.announced ??= { critical, text: "", time_ms: 0 };

@@ -1,4 +1,5 @@
-// The cluster as a picture: the leader, its followers with their lag, and the roles of each. It is made of lists, so it reads as text too.
+// The cluster diagram: the leader, its followers with their lag, and the roles (gossip, DNS and so on) that each runs. It is built from
+// HTML lists, so it can also be read as text.
 
 import { h } from "./dom.js";
 import { badge, loadStatus, mark, PROCESS_MARKS } from "./parts.js";
@@ -79,7 +80,11 @@ export function picture(page) {
 /** @param {any} server */
 const stateOf = ({ reason, healthy }) => (reason ? "critical" : healthy ? "passing" : "unknown");
 
-/** The line from the leader. The position of a server that gossip has lost is an old one. @param {any} server */
+/**
+ * Shows the line from the leader to a follower, with the lag. If gossip has lost the server, its log position is stale and the lag is
+ * unknown.
+ * @param {any} server
+ */
 function lag(server) {
   const isKnown = server.last_index > 0 && server.serf_status === "alive";
   const words = isKnown ? t("picture.lag", { count: server.behind }) : t("picture.lag_unknown");
@@ -121,7 +126,7 @@ function serverCard(server, own) {
   ]);
 }
 
-/** The client agent or replica that serves the page. @param {any} own */
+/** Shows the card of the client agent or replica that serves the console. @param {any} own */
 function ownCard(own) {
   const processes = /** @type {any[]} */ (own?.services ?? []);
   const states = processes.map(({ state }) => PROCESS_MARKS[state] ?? "unknown");
@@ -130,7 +135,7 @@ function ownCard(own) {
   return card(agent.node, state, [t("picture.here")], roles.length ? roleList(agent.node, roles) : h("p", null, badge("unknown")));
 }
 
-/** A role is listed once for each process that has it. @param {any[]} processes @returns {Role[]} */
+/** Returns the roles of this node. A role is listed once for each process that runs it. @param {any[]} processes @returns {Role[]} */
 function ownRoles(processes) {
   const isSpread = new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1;
   const processLabel = (/** @type {any} */ { host, pid, version }) =>
@@ -143,7 +148,11 @@ function ownRoles(processes) {
   });
 }
 
-/** An open cluster lists only connected replicas. A silent one may have been scaled away. @param {any} own @returns {Child[]} */
+/**
+ * Shows a card for each replica of DNS and the gateway. An open cluster lists only connected replicas. A silent replica is not a warning,
+ * because it may have been removed by scaling down.
+ * @param {any} own @returns {Child[]}
+ */
 function replicaCards(own) {
   if (own === undefined || !(agent.secure_cluster || own?.replicas)) return [];
   if (!own?.replicas) return [h("div", { key: "replicas", class: "card unknown" }, badge("unknown", t("replicas.unknown")))];

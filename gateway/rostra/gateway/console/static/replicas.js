@@ -1,4 +1,4 @@
-// The replicas of DNS and the gateway, below the nodes. Only a secure cluster has records of them.
+// Lists the replicas (standalone DNS and gateway processes) below the nodes. Only a secure cluster keeps records of them.
 
 import { explain } from "./app.js";
 import { h } from "./dom.js";
@@ -12,11 +12,11 @@ import { t } from "./words.js";
 const POLL_INTERVAL_S = 10;
 const MAX_ROWS = 20;
 
-/** A silent replica is no warning: it may have been scaled away. @param {any} replica */
+/** Shows a replica's state. A silent replica is not a warning, because it may have been removed by scaling down. @param {any} replica */
 export const replicaBadge = ({ State }) =>
   State === "reporting" ? badge("passing", t("replicas.reporting")) : badge("none", t("replicas.silent"));
 
-/** The latest reports come first. @param {import("./app.js").Page} page */
+/** Shows the table of replicas, the most recent report first. @param {import("./app.js").Page} page */
 export function replicas(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return null;
   const { answer, failure } = page.load("/v1/acl/nodes?edge", { every_s: POLL_INTERVAL_S });

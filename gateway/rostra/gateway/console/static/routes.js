@@ -1,13 +1,16 @@
-// The addresses of the console, with those of Consul's console. Below the root: /DC/services/web …
+// Parses and builds the console's URLs, and accepts those of Consul's UI too. A path below the root has the form /DC/services/web.
 
 import { agent, root } from "./server.js";
 
 /**
- * `page` is the name of the module in pages/. `names` are what the address names: service, node, id, key, part.
+ * A parsed URL. `page` is the name of a module in pages/. `names` has the path parameters: service, node, id, key and part.
  * @typedef {{page: string, dc: string, names: Record<string, string>, query: URLSearchParams, url: URL}} Route
  */
 
-/** Path below the datacenter, the page, and the names in it. "*" takes the rest. @type {[pattern: string, page: string][]} */
+/**
+ * The path patterns below the datacenter, each with its page. ":name" matches one segment, and "*name" the rest of the path.
+ * @type {[pattern: string, page: string][]}
+ */
 const PATTERNS = [
   ["", "now"],
   ["now", "now"],
@@ -47,7 +50,7 @@ export function routeOf(url) {
   for (const [pattern, page] of PATTERNS) {
     const names = match(pattern ? pattern.split("/") : [], segments);
     if (!names) continue;
-    // Names with slashes or dots are in the query, because proxies change such paths.
+    // Names with slashes or dots are passed in the query, because proxies rewrite such paths.
     for (const name of ["service", "node", "id", "key"]) if (url.searchParams.has(name)) names[name] = url.searchParams.get(name) ?? "";
     return { page, dc: decode(dc) || agent.datacenter, names, query: url.searchParams, url };
   }
@@ -82,10 +85,10 @@ function decode(text) {
 
 let datacenter = agent.datacenter ?? "";
 
-/** The datacenter of the links below. @param {string} name */
+/** Sets the datacenter for the URLs that `to` and the functions below build. @param {string} name */
 export const chooseDatacenter = (name) => (datacenter = name);
 
-/** The address of a page of this datacenter. @param {string} path @param {Record<string, any>} [query] */
+/** Returns the URL of a page in the current datacenter. @param {string} path @param {Record<string, any>} [query] */
 export function to(path, query = {}) {
   const parameters = Object.entries(query).filter(([, value]) => value);
   const text = parameters.length ? `?${new URLSearchParams(parameters)}` : "";
@@ -108,13 +111,13 @@ export function toInstance({ service, node, id }) {
   return to(`services/${[service, "instances", node, id].map(encodeURIComponent).join("/")}`);
 }
 
-/** @param {string} key A key, or a folder if it ends in a slash. @param {Record<string, any>} [query] */
+/** @param {string} key A key, or a prefix if it ends in a slash. @param {Record<string, any>} [query] */
 export const toKey = (key, query) =>
   /^\/|\/\/|(^|\/)\.\.?(\/|$)|\\/.test(key)
     ? to("kv/", { key, ...query })
     : to(`kv/${key.split("/").map(encodeURIComponent).join("/")}`, query);
 
-/** The page of a hit of `/v1/console/find`. @param {any} hit */
+/** Returns the URL for a search result from `/v1/console/find`. @param {any} hit */
 export function toHit({ kind, name, id, node }) {
   if (kind === "node") return toNode(name);
   if (kind === "key") return toKey(name);

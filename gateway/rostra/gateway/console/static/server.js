@@ -1,21 +1,28 @@
-// Requests to the agent that served this page.
+// Sends HTTP requests to the agent that serves the console, and holds the agent's settings and the user's token.
 
 const settings = JSON.parse(document.getElementById("settings")?.textContent ?? "{}");
 const TOKEN = "rostra.token";
 const MAX_ATTEMPTS = 3;
-/** A load balancer sends these, with a page of its own, if the agent behind it did not answer. The manual's send a 500 with a header. */
+/**
+ * A load balancer sends these statuses, with its own error page, if the agent behind it did not respond. The load balancers in the manual
+ * send a 500 instead, with the real status in the X-Balancer header.
+ */
 const NO_RESPONSE_STATUSES = [502, 504];
 
-/** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, replica, domain, dashboards. @type {Record<string, any>} */
+/**
+ * The settings that the agent embeds in the HTML: base, datacenter, node, version, read_only, acl, secure_cluster, replica, domain,
+ * dashboards.
+ * @type {Record<string, any>}
+ */
 export const agent = settings;
 
-/** The URL of the console's first page. Addresses in the page are relative, because only the browser knows the prefix of a proxy. */
+/** The console's root URL. URLs in the HTML are relative, because only the browser knows the path prefix of a proxy. */
 export const root = new URL(settings.base ?? ".", location.href);
-/** The folder of the scripts and images. */
+/** The base URL of the scripts and images. */
 export const assets = new URL(settings.assets ?? ".", location.href);
 const api = new URL(settings.api ?? ".", location.href);
 
-/** Why a request failed. `status` is 0 if the agent did not answer. */
+/** A failed request. `status` is the HTTP status, or 0 if the agent did not respond. */
 export class Failure extends Error {
   /** @param {number} status @param {string} text */
   constructor(status, text) {
@@ -31,12 +38,16 @@ export const token = {
   set: (secret) => (secret ? sessionStorage.setItem(TOKEN, secret) : sessionStorage.removeItem(TOKEN)),
 };
 
-/** The address of an API path such as "/v1/kv/a". @param {string} path */
+/** Returns the URL of an API path such as "/v1/kv/a". @param {string} path */
 export function apiAddress(path) {
   return new URL(path.replace(/^\//, ""), api);
 }
 
-/** Questions that need a body are no writes: they say so with `isRead`. @param {string} path @param {RequestInit} [options] @param {boolean} [isRead] */
+/**
+ * Sends a request with the token, and throws `Failure` unless it succeeds. Only reads are retried. Set `isRead` for a read-only POST or
+ * PUT.
+ * @param {string} path @param {RequestInit} [options] @param {boolean} [isRead]
+ */
 export async function request(path, options = {}, isRead = !options.method) {
   const headers = new Headers(options.headers);
   if (token.get()) headers.set("X-Consul-Token", token.get());
@@ -45,7 +56,10 @@ export async function request(path, options = {}, isRead = !options.method) {
   return response;
 }
 
-/** Browsers give up what waits for a connection when the machine's network changes. @param {URL} address @param {RequestInit} options @param {number} maxAttempts */
+/**
+ * Fetches with retries, because browsers abort pending requests when the machine's network changes.
+ * @param {URL} address @param {RequestInit} options @param {number} maxAttempts
+ */
 async function fetchWithRetries(address, options, maxAttempts) {
   for (let tries = 1;; tries++) {
     try {
@@ -61,7 +75,7 @@ async function fetchWithRetries(address, options, maxAttempts) {
   }
 }
 
-/** @param {number} seconds @param {AbortSignal | null} [signal] Ends it early. @returns {Promise<void>} */
+/** @param {number} seconds @param {AbortSignal | null} [signal] Resolves the promise early. @returns {Promise<void>} */
 export function sleep(seconds, signal) {
   return new Promise((resolve) => {
     const timer = setTimeout(resolve, seconds * 1000);
@@ -69,19 +83,22 @@ export function sleep(seconds, signal) {
   });
 }
 
-/** A JSON answer. @param {string} path @param {AbortSignal} [signal] @returns {Promise<any>} */
+/** Sends a GET request, and returns the parsed JSON response. @param {string} path @param {AbortSignal} [signal] @returns {Promise<any>} */
 export async function get(path, signal) {
   return (await request(path, { signal })).json();
 }
 
-/** Writes, and returns the answer as text. @param {string} method @param {string} path @param {string | Uint8Array | object} [body] */
+/**
+ * Sends a write request, and returns the response body as text.
+ * @param {string} method @param {string} path @param {string | Uint8Array | object} [body]
+ */
 export async function write(method, path, body) {
   const isRaw = body === undefined || typeof body === "string" || body instanceof Uint8Array;
   const response = await request(path, { method, body: /** @type {BodyInit} */ (isRaw ? body : JSON.stringify(body)) });
   return response.text();
 }
 
-/** Builds the query of an API path; empty values are left out. @param {string} path @param {Record<string, any>} parameters */
+/** Appends query parameters to an API path. Empty values are omitted. @param {string} path @param {Record<string, any>} parameters */
 export function withQuery(path, parameters) {
   const query = new URLSearchParams();
   for (const [name, value] of Object.entries(parameters)) {
@@ -91,10 +108,13 @@ export function withQuery(path, parameters) {
   return text ? `${path}?${text}` : path;
 }
 
-/** @type {{path: string, answer: any} | null} */
+/** The initial data that the agent embeds in the HTML, to save the first request. @type {{path: string, answer: any} | null} */
 let initialData = JSON.parse(document.getElementById("first")?.textContent ?? "null");
 
-/** The answer that is in the page already, for the first question if it is this one; else null. @param {string} path @returns {any} */
+/**
+ * Returns the embedded response if it is for this path and no token is set, otherwise null. Only the first call can return it.
+ * @param {string} path @returns {any}
+ */
 export function takeInitialData(path) {
   const found = initialData?.path === path && !token.get() ? initialData.answer : null;
   initialData = null;

@@ -1,4 +1,4 @@
-// Lists of /v1/console that stay up to date.
+// Subscribes to the lists of /v1/console with server-sent events, and polls instead if no stream is available.
 
 import { Failure, get, request, sleep, takeInitialData, withQuery } from "./server.js";
 
@@ -8,12 +8,14 @@ const POLL_INTERVAL_S = 10;
 /** The agent sends a comment every 15 s, so a stream that is silent for this long is dead. */
 const IDLE_TIMEOUT_S = 45;
 const MAX_STREAMS = 4;
-/** Of a list at one time. With 200 rows, a tab grew above 100 MB after a few lists: browsers free what was shown before only later. */
+/**
+ * The number of rows shown at one time. With 200, a tab grew above 100 MB after a few lists, because browsers are slow to free old rows.
+ */
 export const ROWS = 100;
 
 /**
- * Follows one list: calls `show` with each new state of its answer, until the returned function is called. While the tab is hidden, nothing
- * runs. `fail` gets the reason while there is no connection, and null when it is back.
+ * Subscribes to a list, and calls `show` with each new version of it, until the returned function is called. The subscription is suspended
+ * while the tab is hidden. `fail` is called with the error when the connection is lost, and with null when it works.
  * @param {string} list
  * @param {Record<string, any>} parameters
  * @param {(answer: any) => void} show
@@ -92,13 +94,13 @@ export function follow(list, parameters, show, fail) {
   };
 }
 
-// --- one browser ---
+// --- Sharing connections between windows ---
 //
-// A browser opens six connections to a host, for all its windows together, and a stream keeps one. With six streams no page could load any
-// more. So only the last few windows have a stream, and the one that is used; the others ask every ten seconds.
+// A browser opens at most six connections to a host for all its windows together, and each stream occupies one. With six streams, no page
+// could load anything else. So only the newest few windows and the focused one have a stream. The others poll every ten seconds.
 
 const windows = new BroadcastChannel("rostra streams");
-/** The streams of other windows that began after the one here. @type {Set<string>} */
+/** The IDs of the streams that other windows started after this window's stream. @type {Set<string>} */
 const newer = new Set();
 let ownStreamId = "";
 let onTooManyStreams = () => {};
@@ -112,7 +114,10 @@ windows.onmessage = ({ data: { began, ended = "" } }) => {
 const leave = () => windows.postMessage({ ended: ownStreamId });
 addEventListener("pagehide", leave);
 
-/** The right to a stream, until the signal says that others need it more; null if there are too many. @param {AbortSignal} signal */
+/**
+ * Claims a slot for a stream, or returns null if there are too many streams. The returned signal aborts when newer streams need the slot.
+ * @param {AbortSignal} signal
+ */
 function claimSlot(signal) {
   if (newer.size >= MAX_STREAMS && !document.hasFocus()) return null;
   ownStreamId = `${Date.now()} ${Math.random()}`;
@@ -124,9 +129,12 @@ function claimSlot(signal) {
   return { signal: revoked.signal, leave };
 }
 
-// --- the stream ---
+// --- Reading a stream ---
 
-/** The name of a row in a change, as the server makes it. @param {string} list @returns {(row: any) => string} */
+/**
+ * Returns the function that computes a row's key. It must match the keys in the server's change events.
+ * @param {string} list @returns {(row: any) => string}
+ */
 export function rowKey(list) {
   if (list === "instances") return (row) => JSON.stringify([row.node, row.id]);
   return list === "locks" ? (row) => row.key : (row) => row.name;
@@ -141,7 +149,7 @@ function applyChange(answer, change, keyOf) {
   return { ...answer, ...change.top, rows: order.map((/** @type {string} */ key) => rows.get(key)).filter(Boolean) };
 }
 
-/** Server-sent events. @param {Response} response @returns {AsyncGenerator<{event: string, data: any}>} */
+/** Yields the server-sent events of a response. @param {Response} response @returns {AsyncGenerator<{event: string, data: any}>} */
 async function* events(response) {
   const reader = /** @type {ReadableStream<Uint8Array>} */ (response.body).getReader();
   const decoder = new TextDecoder();

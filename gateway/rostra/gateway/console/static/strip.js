@@ -1,4 +1,4 @@
-// The health of a service or an instance over time, as a drawing and as text.
+// Shows the health of a service or an instance over time, as a horizontal chart (a strip) with a text alternative.
 
 import { h } from "./dom.js";
 import { together, total } from "./health.js";
@@ -15,16 +15,16 @@ const POLL_INTERVAL_S = 15;
 const MIN_SPAN_MS = 1000;
 const WIDTH = 1000;
 const HEIGHT = 24;
-/** What is wrong stays visible, however many are well. */
+/** The minimum height of an unhealthy state, so that it stays visible however many instances are healthy. */
 const MIN_UNHEALTHY_HEIGHT = 6;
 const MIN_UNHEALTHY_WIDTH = 3;
 const DESCRIBED_STEPS = 8;
 
 /**
- * The strip with the choice of its span, which is in the address.
+ * Shows a strip with buttons that select its time span. The selection is kept in the URL.
  * @param {Page} page
- * @param {Record<string, string>} subject Service, or service, node and id
- * @param {string} defaultSpan The span without a choice
+ * @param {Record<string, string>} subject `{service}` for a service, or `{service, node, id}` for an instance.
+ * @param {string} defaultSpan The span to show if the URL selects none.
  */
 export function history(page, subject, defaultSpan) {
   const chosen = page.route.query.get("last") ?? "";
@@ -46,10 +46,13 @@ export function history(page, subject, defaultSpan) {
   );
 }
 
-/** The strips of several services on one axis of time, with a heading. @param {Page} page @param {string[]} services @param {string} last */
+/**
+ * Shows the strips of several services on one time axis, with a heading.
+ * @param {Page} page @param {string[]} services @param {string} last
+ */
 export function histories(page, services, last) {
   const paths = services.map((service) => pathOf(page, { service }, last));
-  // A page may stay open for weeks, so it stops asking about a service that has left the list.
+  // A page may stay open for weeks, so stop polling a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
   const responses = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }).answer);
@@ -69,7 +72,10 @@ export function histories(page, services, last) {
   ];
 }
 
-/** The span, without the time before the first known instance. @param {any[]} responses @param {number} span_ms */
+/**
+ * Returns the time span, shortened to exclude the time before the first known instance.
+ * @param {any[]} responses @param {number} span_ms
+ */
 function trimmedSpan(responses, span_ms) {
   const starts = responses.filter(Boolean).map(({ steps, reaches_ms }) =>
     Math.max(reaches_ms, /** @type {Step[]} */ (steps).find((step) => total(step.instances))?.time_ms ?? 0)
@@ -99,7 +105,7 @@ function strip(answer, span_ms) {
       shape: h("g", null, h("title", null, title), column(step.instances, Math.min(from, WIDTH - width), width, maxInstances)),
     };
   });
-  // A short trouble is not hidden by what came after it.
+  // Draw unhealthy steps last, so that a short one is not covered by the next step.
   drawn.sort((one, other) => Number(other.isHealthy) - Number(one.isHealthy));
   return h(
     "svg",
@@ -114,7 +120,10 @@ function strip(answer, span_ms) {
   );
 }
 
-/** What is wrong stands on top of what is well. @param {import("./health.js").Counts} counts @param {number} x @param {number} width @param {number} maxInstances */
+/**
+ * Draws the stacked bar of one step, with the unhealthy states above the passing one.
+ * @param {import("./health.js").Counts} counts @param {number} x @param {number} width @param {number} maxInstances
+ */
 function column(counts, x, width, maxInstances) {
   let y = HEIGHT - (total(counts) / maxInstances) * HEIGHT;
   return /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).map((state) => {

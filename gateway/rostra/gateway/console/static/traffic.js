@@ -1,4 +1,4 @@
-// Small charts of the HTTP requests of the agent that serves the page: their rate, errors and latency.
+// Shows small charts of the HTTP request rate, errors and latency of the agent that serves the console.
 
 import { h } from "./dom.js";
 import { agent } from "./server.js";
@@ -44,7 +44,10 @@ function charts({ steps, step_ms }) {
 /** @param {number} value */
 const rounded = (value) => Number(value.toPrecision(3));
 
-/** The values fill the whole width. Null is not known, and leaves a gap. @param {string} name @param {(number | null)[]} values @param {(value: number) => string} format @param {string} span */
+/**
+ * Draws one chart, with the values spread over its whole width. A null value is unknown, and leaves a gap.
+ * @param {string} name @param {(number | null)[]} values @param {(value: number) => string} format @param {string} span
+ */
 function chart(name, values, format, span) {
   const known = values.filter((value) => value !== null);
   const [max, last] = [Math.max(0, ...known), values.at(-1) ?? null];

@@ -1,18 +1,19 @@
-// Keys and their values as bytes: how they are read, shown and written without a change.
+// Reads, writes and displays KV values. They are handled as bytes, so that no conversion alters them.
 
 import { Conflict } from "./dialogs.js";
 import { loadCluster } from "./parts.js";
 import { agent, Failure, get, request, withQuery, write } from "./server.js";
 
 /**
- * `text` is null if the value is no text. `flags` is a number of 64 bits, so it stays text.
+ * A KV entry. `text` is null if the value is binary. `flags` is a 64-bit integer, too large for a JavaScript number, so it is kept as a
+ * string.
  * @typedef {{key: string, bytes: Uint8Array, text: string | null, flags: string, session: string, index: number}} Entry
  */
 
 const LINE_BYTES = 16;
 
 /**
- * The path of a key in the API. Browsers and proxies change paths with "//" and "..", so the slashes of such keys are escaped.
+ * Returns the API path of a key. Browsers and proxies rewrite paths with "//" and "..", so the slashes of such keys are escaped.
  * @param {string} key @param {string} datacenter @param {Record<string, any>} [parameters]
  */
 export function keyPath(key, datacenter, parameters = {}) {
@@ -21,15 +22,15 @@ export function keyPath(key, datacenter, parameters = {}) {
   return withQuery(`/v1/kv/${path}`, { dc: datacenter === agent.datacenter ? "" : datacenter, ...parameters });
 }
 
-/** Whether no leader is known. @param {import("./app.js").Page} page */
+/** Whether the cluster has no known leader. @param {import("./app.js").Page} page */
 export function isLeaderless(page) {
   const { answer } = loadCluster(page);
   return answer?.state === "critical" && !(answer.from_leader && answer.healthy_voters < answer.needed);
 }
 
 /**
- * Loads a key or names of keys for a page. The leader confirms the answer, so that it has the user's last write. Without a leader, any
- * server answers.
+ * Loads a key or a list of key names for a page. The leader confirms the read, so that it includes the user's last write. Without a leader,
+ * it is a stale read from any server.
  * @param {import("./app.js").Page} page @param {string} key @param {Record<string, any>} parameters @param {{every_s: number, by: typeof get}} options
  */
 export function loadKeys(page, key, parameters, options) {
@@ -39,7 +40,10 @@ export function loadKeys(page, key, parameters, options) {
   return page.load(path, options);
 }
 
-/** The key with its value; null if there is none. @param {string} path @param {AbortSignal} [signal] @returns {Promise<Entry | null>} */
+/**
+ * Reads a key with its value. Returns null if it does not exist.
+ * @param {string} path @param {AbortSignal} [signal] @returns {Promise<Entry | null>}
+ */
 export async function readEntry(path, signal) {
   try {
     const text = await (await request(path, { signal })).text();
@@ -55,13 +59,16 @@ export async function readEntry(path, signal) {
   }
 }
 
-/** The bytes of a text in Base64. @param {string} text */
+/** Decodes Base64 to bytes. @param {string} text */
 export function decoded(text) {
   const letters = atob(text);
   return new Uint8Array(letters.length).map((_, at) => letters.charCodeAt(at));
 }
 
-/** Names of keys; none if nothing begins so. @param {string} path @param {AbortSignal} [signal] @returns {Promise<string[]>} */
+/**
+ * Reads a list of key names. Returns an empty list if no key has the prefix.
+ * @param {string} path @param {AbortSignal} [signal] @returns {Promise<string[]>}
+ */
 export async function readNames(path, signal) {
   try {
     return await get(path, signal);
@@ -71,13 +78,16 @@ export async function readNames(path, signal) {
   }
 }
 
-/** Writes the value if the key is still as in `before`. @param {string} key @param {string} datacenter @param {Entry | null} before @param {Uint8Array} bytes @param {string} flags */
+/**
+ * Writes the value with check-and-set. Throws `Conflict` if the key has changed since `before`.
+ * @param {string} key @param {string} datacenter @param {Entry | null} before @param {Uint8Array} bytes @param {string} flags
+ */
 export async function writeEntry(key, datacenter, before, bytes, flags) {
   const response = await write("PUT", writePath(key, datacenter, before, flags), bytes);
   if (response.trim() !== "true") throw new Conflict();
 }
 
-/** Deletes the key if it is still as in `before`. @param {string} path With `cas`. */
+/** Deletes a key with check-and-set. Throws `Conflict` if the key has changed. @param {string} path Must include the `cas` parameter. */
 export async function deleteEntry(path) {
   const response = await write("DELETE", path);
   if (response.trim() !== "true") throw new Conflict();
@@ -87,7 +97,7 @@ export async function deleteEntry(path) {
 export const writePath = (key, datacenter, before, flags) =>
   keyPath(key, datacenter, { cas: String(before?.index ?? 0), flags: flags === "0" ? "" : flags });
 
-/** The text that the bytes are in UTF-8, or null. A byte order mark stays. @param {Uint8Array} bytes */
+/** Decodes the bytes as UTF-8, keeping a byte order mark. Returns null for binary data. @param {Uint8Array} bytes */
 export function textOf(bytes) {
   if (bytes.includes(0)) return null;
   try {
@@ -103,7 +113,7 @@ export const bytesOf = (text) => new TextEncoder().encode(text);
 /** @param {Uint8Array} a @param {Uint8Array} b */
 export const areEqual = (a, b) => a.length === b.length && a.every((byte, at) => byte === b[at]);
 
-/** Bytes in hex, 16 in a line, with the letters among them. @param {Uint8Array} bytes */
+/** Returns a hex dump with 16 bytes on each line, followed by their printable characters. @param {Uint8Array} bytes */
 export function hex(bytes) {
   const shown = [];
   for (let at = 0; at < bytes.length; at += LINE_BYTES) {
@@ -115,7 +125,7 @@ export function hex(bytes) {
   return shown.join("");
 }
 
-/** What is wrong with the JSON of a key whose name says that it is some; empty: nothing. @param {string} key @param {string} text */
+/** Returns the syntax error in the value of a key that ends in ".json", or "" if there is none. @param {string} key @param {string} text */
 export function jsonProblem(key, text) {
   if (!key.toLowerCase().endsWith(".json")) return "";
   try {

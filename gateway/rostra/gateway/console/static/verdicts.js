@@ -1,4 +1,4 @@
-// Verdicts as a table: how something is, and what to do.
+// Shows status results (the server's `verdicts`) as a table: the state of each subject, with details and advice.
 
 import { h } from "./dom.js";
 import { badge, subjectOf, table } from "./parts.js";

@@ -1,4 +1,4 @@
-// The words of the console, in English and Chinese. A text may have places like {name}. {count|one|many} selects by a number.
+// The console's texts in English and Chinese. A text may have placeholders such as {name}. {count|one|many} selects the singular or plural.
 
 /** @type {Record<string, [english: string, chinese: string]>} */
 const WORDS = {
@@ -864,7 +864,7 @@ const WORDS = {
   "node.none": ["There is no node “{node}”.", "没有节点“{node}”。"],
   "node.all": ["All nodes", "全部节点"],
 
-  // What is lost without something
+  // Impact of losing a node or an instance
   "impact.lost": ["Nothing is left of", "以下服务将无可用实例："],
   "impact.fewer": ["Fewer are left of", "以下服务实例减少："],
   "impact.more": ["and {count} more", "以及另外 {count} 个"],
@@ -877,7 +877,7 @@ const WORDS = {
   "impact.unknown_locks": ["It is unknown whether this releases locks that are not listed.", "是否会释放未列出的锁未知。"],
   "impact.locks": ["These locks are released:", "以下锁将被释放："],
 
-  // What operators do to instances and nodes
+  // Operator actions on instances and nodes
   "act.maintenance": ["Maintenance …", "维护……"],
   "act.end_maintenance": ["End maintenance …", "结束维护……"],
   "act.out_title": ["Take {name} out of use?", "让 {name} 停止接收请求？"],
@@ -980,10 +980,10 @@ const LANGUAGE = "rostra.language";
 /** The languages of the console, by their code. */
 export const languages = { en: "English", zh: "中文" };
 
-/** "en" or "zh": as chosen in Settings, else as the browser prefers. */
+/** The current language, "en" or "zh": the one chosen in Settings, or else the browser's. */
 export const language = localStorage.getItem(LANGUAGE) ?? (navigator.language.startsWith("zh") ? "zh" : "en");
 
-/** "2,000", with at most three decimals. @param {number} value */
+/** Formats a number such as "2,000", with at most three decimals. @param {number} value */
 export const number = (value) => String(Math.round(value * 1000) / 1000).replace(/\B(?=(\d{3})+(?!\d))/g, ",");
 
 /** @param {string} code */
@@ -992,7 +992,10 @@ export function chooseLanguage(code) {
   location.reload();
 }
 
-/** The words for a name, with its places filled. @param {string} name @param {Record<string, any>} [values] */
+/**
+ * Returns the text for a key in the current language, with its placeholders filled in.
+ * @param {string} name @param {Record<string, any>} [values]
+ */
 export function t(name, values = {}) {
   const text = WORDS[name]?.[language === "zh" ? 1 : 0] ?? name;
   return text.replace(/\{(\w+)(?:\|([^|}]*)\|([^}]*))?\}/g, (_, placeholder, one, many) => {
@@ -1002,8 +1005,8 @@ export function t(name, values = {}) {
   });
 }
 
-/** Adds words that only one page needs, so that the first page does not load them. @param {typeof WORDS} words */
+/** Adds texts that only one page needs, so that the first page does not have to load them. @param {typeof WORDS} words */
 export const addWords = (words) => Object.assign(WORDS, words);
 
-/** Whether there are words for the name. @param {string} name */
+/** Whether there is a text for the key. @param {string} name */
 export const hasWords = (name) => name in WORDS;
