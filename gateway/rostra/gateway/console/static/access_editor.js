@@ -6,7 +6,7 @@ import { change, Conflict, difference, review } from "./dialogs.js";
 import { merge } from "./difference.js";
 import { h } from "./dom.js";
 import { copy, curl, select, SELF } from "./parts.js";
-import { mayWrite, recordLink } from "./rights.js";
+import { mayWrite, recordLink } from "./permissions.js";
 import { to } from "./routes.js";
 import { agent, get, withQuery, write } from "./server.js";
 import { exactly } from "./times.js";
@@ -34,31 +34,31 @@ const load = (page, kind, id) => page.load(withQuery(readPath(kind, id), { dc: p
 
 /** Returns the record's name, or undefined until it is loaded. @param {Page} page @param {string} kind @param {string} id */
 export function recordTitle(page, kind, id) {
-  const { answer } = load(page, kind, id);
-  return answer && KINDS[kind].label(answer);
+  const { response } = load(page, kind, id);
+  return response && KINDS[kind].label(response);
 }
 
 /** Shows the record, or the editor if the record has an unsaved edit. @param {Page} page @param {string} kind @param {string} id */
 export function recordView(page, kind, id) {
-  const { answer, failure } = load(page, kind, id);
-  if (!answer) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
-  if (drafts.has(`${kind} ${answer[KINDS[kind].id]}`) && mayWrite(page, "acl")) return editor(page, kind, answer);
-  const texts = textsOf(kind, answer);
+  const { response, failure } = load(page, kind, id);
+  if (!response) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
+  if (drafts.has(`${kind} ${response[KINDS[kind].id]}`) && mayWrite(page, "acl")) return editor(page, kind, response);
+  const texts = textsOf(kind, response);
   const shown = KINDS[kind].fields.filter((field) => !field.only && texts[field.name]);
   return [
     h(
       "div",
       { class: "actions" },
-      mayWrite(page, "acl") && change(t("keys.edit"), () => (startDraft(kind, answer), draw()), { class: "primary" }),
-      mayDelete(page, answer) && change(t("keys.delete"), () => remove(page, kind, answer), { class: "danger" }),
-      copy(page, t("copy.curl"), curl(withQuery(recordPath(kind, answer[KINDS[kind].id]), { dc: page.route.dc }))),
-      kind === "tokens" && h("a", { href: to("acls", { token: answer.AccessorID }) }, t("access.questions")),
+      mayWrite(page, "acl") && change(t("keys.edit"), () => (startDraft(kind, response), draw()), { class: "primary" }),
+      mayDelete(page, response) && change(t("keys.delete"), () => remove(page, kind, response), { class: "danger" }),
+      copy(page, t("copy.curl"), curl(withQuery(recordPath(kind, response[KINDS[kind].id]), { dc: page.route.dc }))),
+      kind === "tokens" && h("a", { href: to("acls", { token: response.AccessorID }) }, t("access.questions")),
     ),
     h(
       "div",
       { class: "fields" },
       shown.map((field) => [h("h2", null, t(`access.field_${field.name}`)), h("div", null, fieldValue(page, field, texts[field.name]))]),
-      readOnlyFields(page, kind, answer),
+      readOnlyFields(page, kind, response),
     ),
   ];
 }
@@ -66,7 +66,7 @@ export function recordView(page, kind, id) {
 /** Whether to offer deletion. No token may delete a built-in record, or itself. @param {Page} page @param {AccessRecord} record */
 function mayDelete(page, { ID, AccessorID }) {
   if (!mayWrite(page, "acl") || (AccessorID ?? ID)?.startsWith(BUILT_IN_ID_PREFIX)) return false;
-  return !AccessorID || ![undefined, AccessorID].includes(page.load(SELF).answer?.AccessorID);
+  return !AccessorID || ![undefined, AccessorID].includes(page.load(SELF).response?.AccessorID);
 }
 
 /** @param {Page} page @param {Field} field @param {string} text */
@@ -170,7 +170,7 @@ function optionSelect({ name, options = [] }, value, onchange) {
 
 /** Shows a dropdown of existing names. Choosing one adds it to the field. @param {Page} page @param {Field} field @param {Draft} draft */
 function namePicker(page, { name, names = "", lines }, draft) {
-  const known = page.load(withQuery(listPath(names), { dc: page.route.dc })).answer ?? [];
+  const known = page.load(withQuery(listPath(names), { dc: page.route.dc })).response ?? [];
   const chosen = (draft.texts[name] ?? "").split("\n").filter(Boolean);
   const available = known.map((/** @type {any} */ each) => each.Name).filter((/** @type {string} */ each) => !chosen.includes(each));
   const pick = (/** @type {any} */ event) => {

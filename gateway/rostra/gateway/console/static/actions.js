@@ -9,7 +9,7 @@ import { go } from "./app.js";
 import { lockLines, losses } from "./impact.js";
 import { curl, hiddenNotice, quoted } from "./parts.js";
 import { memberRemoval } from "./members.js";
-import { mayWrite } from "./rights.js";
+import { mayWrite } from "./permissions.js";
 import { to, toService } from "./routes.js";
 import { agent, withQuery, write } from "./server.js";
 import { t } from "./words.js";
@@ -112,7 +112,7 @@ export function deregister(page, { service, node, id, checks }) {
 
 /**
  * Returns the button that removes a failed node, or a node without an agent.
- * @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks
+ * @param {Page} page @param {any} node @param {any[]} instances @param {{response: any, failure: any}} locks
  */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
   const method = !kind ? fromCatalog(page, name) : agent.secure_cluster ? memberRemoval(page, name) : fromGossip(page, name);

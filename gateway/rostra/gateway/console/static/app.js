@@ -2,7 +2,7 @@
 
 import { h, render } from "./dom.js";
 import { announcement, hiddenNotice, hides } from "./parts.js";
-import { isLink } from "./rights.js";
+import { isLink } from "./permissions.js";
 import { chooseDatacenter, routeOf } from "./routes.js";
 import { agent, assets, Failure, get, sleep, token, withQuery } from "./server.js";
 import { follow } from "./streams.js";
@@ -44,14 +44,14 @@ export class Page {
     /** The name of the list that the page subscribes to. */
     this.list = "";
     /** The subscribed list with its parameters, as a URL relative to /v1/console/. */
-    this.question = "";
+    this.listRequest = "";
     this.lost_ms = 0;
     this.paused = false;
     /** For the view's own use. @type {Record<string, any>} */
     this.state = {};
     /** The latest response that arrived while updates were paused, or null. @type {any} */
     this.deferred = null;
-    /** @type {Map<string, {answer: any, failure: Failure | null, timer: number}>} */
+    /** @type {Map<string, {response: any, failure: Failure | null, timer: number}>} */
     this.loaded = new Map();
     this.stopped = new AbortController();
     this.stop_following = () => {};
@@ -61,21 +61,21 @@ export class Page {
   subscribe() {
     const source = this.module.source?.(this.route);
     this.list = source?.list ?? "";
-    this.question = source ? withQuery(source.list, { dc: this.route.dc, ...source.parameters }) : "";
+    this.listRequest = source ? withQuery(source.list, { dc: this.route.dc, ...source.parameters }) : "";
     this.paused = false; // the paused rows belong to the previous request
     this.deferred = null;
     this.stop_following();
     if (!source) return;
     const parameters = { dc: this.route.dc, ...source.parameters };
-    this.stop_following = follow(source.list, parameters, (answer) => this.receive(answer), (failure) => this.fail(failure));
+    this.stop_following = follow(source.list, parameters, (response) => this.receive(response), (failure) => this.fail(failure));
   }
 
-  /** @param {any} answer */
-  receive(answer) {
-    if (answer.now_ms) setClock(answer.now_ms);
+  /** @param {any} response */
+  receive(response) {
+    if (response.now_ms) setClock(response.now_ms);
     const isFirst = !this.data;
-    if (this.paused && this.data) this.deferred = answer;
-    else this.data = answer;
+    if (this.paused && this.data) this.deferred = response;
+    else this.data = response;
     isFirst ? this.updateNextFrame() : this.update();
   }
 
@@ -97,28 +97,28 @@ export class Page {
   }
 
   /**
-   * Returns the cached result of an additional API request. The first call starts the request, and `answer` is undefined until the response
+   * Returns the cached result of an additional API request. The first call starts the request, and `response` is undefined until the response
    * arrives. `every_s` is the polling interval, if any. `by` replaces the default loader, which GETs JSON.
    * @param {string} path
    * @param {{every_s?: number, by?: typeof get}} [options]
-   * @returns {{answer: any, failure: Failure | null}}
+   * @returns {{response: any, failure: Failure | null}}
    */
   load(path, { every_s = 0, by = get } = {}) {
     let entry = this.loaded.get(path);
     if (entry) return entry;
-    entry = { answer: undefined, failure: null, timer: 0 };
+    entry = { response: undefined, failure: null, timer: 0 };
     this.loaded.set(path, entry);
     this.fetch(path, entry, every_s, by);
     return entry;
   }
 
-  /** @param {string} path @param {{answer: any, failure: Failure | null, timer: number}} entry @param {number} every_s @param {typeof get} by */
+  /** @param {string} path @param {{response: any, failure: Failure | null, timer: number}} entry @param {number} every_s @param {typeof get} by */
   async fetch(path, entry, every_s, by) {
     const { signal } = this.stopped;
     try {
-      if (!document.hidden || entry.answer === undefined) entry.answer = await by(path, signal);
+      if (!document.hidden || entry.response === undefined) entry.response = await by(path, signal);
       entry.failure = null;
-      if (entry.answer?.now_ms) setClock(entry.answer.now_ms);
+      if (entry.response?.now_ms) setClock(entry.response.now_ms);
     } catch (error) {
       if (signal.aborted) return;
       entry.failure = error instanceof Failure ? error : new Failure(0, String(error));
@@ -156,13 +156,13 @@ export class Page {
    * Changes query parameters in the URL, and resubscribes if that changes the list request. Empty values remove a parameter.
    * @param {Record<string, any>} changes
    */
-  ask(changes) {
+  setQuery(changes) {
     const url = new URL(location.href);
     for (const [name, value] of Object.entries(changes)) value ? url.searchParams.set(name, value) : url.searchParams.delete(name);
     history.replaceState(null, "", url);
     this.route = /** @type {Route} */ (routeOf(url));
     const source = this.module.source?.(this.route);
-    if (source && withQuery(source.list, { dc: this.route.dc, ...source.parameters }) !== this.question) this.subscribe();
+    if (source && withQuery(source.list, { dc: this.route.dc, ...source.parameters }) !== this.listRequest) this.subscribe();
     this.update();
   }
 

@@ -2,10 +2,10 @@
 
 /**
  * A node with its network coordinate.
- * @typedef {{name: string, state: string, zone: string, vec: number[], height: number, adjustment: number}} Place
+ * @typedef {{name: string, state: string, zone: string, vec: number[], height: number, adjustment: number}} NodeCoordinate
  */
 
-/** Returns the estimated round-trip time between two nodes, in milliseconds. @param {Place} a @param {Place} b */
+/** Returns the estimated round-trip time between two nodes, in milliseconds. @param {NodeCoordinate} a @param {NodeCoordinate} b */
 export function roundTrip(a, b) {
   const raw = euclideanDistance(a.vec, b.vec) + a.height + b.height;
   const adjusted = raw + a.adjustment + b.adjustment;

@@ -3,7 +3,7 @@
 import { go } from "./app.js";
 import { h } from "./dom.js";
 import { forgetToken, loginButtons, returnUrl } from "./login.js";
-import { isRejected, readable } from "./rights.js";
+import { isRejected, readable } from "./permissions.js";
 import { token } from "./server.js";
 import { t } from "./words.js";
 

@@ -2,18 +2,18 @@
 
 import { euclideanDistance } from "./distances.js";
 
-/** @typedef {import("./distances.js").Place} Place */
-/** @typedef {{name: string, nodes: Place[], vec: number[], x: number, y: number}} Group */
+/** @typedef {import("./distances.js").NodeCoordinate} NodeCoordinate */
+/** @typedef {{name: string, nodes: NodeCoordinate[], vec: number[], x: number, y: number}} Group */
 
 const SAME_LAN_MS = 8;
 const MAX_GROUPS = 40;
 const ITERATIONS = 60;
 
-/** Groups the nodes by zone. Nodes without a zone are grouped by network distance. @param {Place[]} located @returns {Group[]} */
+/** Groups the nodes by zone. Nodes without a zone are grouped by network distance. @param {NodeCoordinate[]} located @returns {Group[]} */
 export function groups(located) {
-  /** @type {Map<string, Place[]>} */
+  /** @type {Map<string, NodeCoordinate[]>} */
   const zones = new Map();
-  /** @type {Place[][]} */
+  /** @type {NodeCoordinate[][]} */
   const byDistance = [];
   for (const node of located) {
     if (node.zone) zones.set(node.zone, [...(zones.get(node.zone) ?? []), node]);
@@ -63,7 +63,7 @@ function extent(values) {
   return { centre: (min + max) / 2, length: max - min };
 }
 
-/** @param {Place[]} nodes */
+/** @param {NodeCoordinate[]} nodes */
 const centroid = (nodes) => nodes[0].vec.map((_, at) => nodes.reduce((sum, node) => sum + node.vec[at], 0) / nodes.length);
 
 /**

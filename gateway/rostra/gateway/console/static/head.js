@@ -6,7 +6,7 @@ import { needsLogin } from "./gate.js";
 import { forgetToken, isLoggedIn, loginButtons } from "./login.js";
 import { menu, submenu } from "./menu.js";
 import { badge, clusterWords, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
-import { readable } from "./rights.js";
+import { readable } from "./permissions.js";
 import { to, toHit, toSettings } from "./routes.js";
 import { agent, Failure, get, token, withQuery } from "./server.js";
 import { clockDifference_s, exactly, now, zoneName } from "./times.js";
@@ -37,7 +37,7 @@ export function head(page) {
 
 /** @param {Page | null} page */
 function datacenters(page) {
-  const names = page?.load("/v1/catalog/datacenters").answer ?? [agent.datacenter];
+  const names = page?.load("/v1/catalog/datacenters").response ?? [agent.datacenter];
   if (names.length < 2) return h("span", { class: "dc" }, names[0]);
   const change = (/** @type {any} */ event) => go(to("now").replace(/[^/]+\/now$/, `${encodeURIComponent(event.target.value)}/now`));
   return h(
@@ -49,9 +49,9 @@ function datacenters(page) {
 
 /** Shows the state of the cluster and of this page's connection. @param {Page} page */
 function status(page) {
-  const { answer, failure } = loadCluster(page);
+  const { response, failure } = loadCluster(page);
   const connection = page.failure ? badge("critical", t("live.off")) : h("span", null, t(page.paused ? "live.paused" : "live.live"));
-  const cluster = failure || page.failure ? { state: "unknown" } : (page.list === "cluster" && page.data) || answer;
+  const cluster = failure || page.failure ? { state: "unknown" } : (page.list === "cluster" && page.data) || response;
   const ahead = clockDifference_s();
   return h(
     "p",
@@ -71,23 +71,23 @@ function status(page) {
 
 /** Shows the name of the current token. @param {Page} page */
 function tokenInUse(page) {
-  const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }) : { answer: null, failure: null };
-  const words = answer ? t("nav.token", { name: tokenName(answer) }) : failure?.status === 403 && t("nav.bad_token");
+  const { response, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_POLL_INTERVAL_S }) : { response: null, failure: null };
+  const words = response ? t("nav.token", { name: tokenName(response) }) : failure?.status === 403 && t("nav.bad_token");
   return words && h("a", { class: "whose", href: toSettings() }, words);
 }
 
 // --- Search. It works before a page has loaded, so its state is kept here. ---
 
-/** @type {{text: string, answer: any, failure: Failure | null, chosen: number, open: boolean}} */
-const searchState = { text: "", answer: null, failure: null, chosen: 0, open: false };
+/** @type {{text: string, response: any, failure: Failure | null, chosen: number, open: boolean}} */
+const searchState = { text: "", response: null, failure: null, chosen: 0, open: false };
 let searchAbort = new AbortController();
 /** Resolves when the search for the field's current text has finished. */
 let searchFinished = Promise.resolve();
 
 /** @param {Page | null} page */
 function searchBox(page) {
-  const { answer, failure } = searchState;
-  const options = /** @type {any[] | undefined} */ (answer?.hits)?.map((hit, at) =>
+  const { response, failure } = searchState;
+  const options = /** @type {any[] | undefined} */ (response?.hits)?.map((hit, at) =>
     h(
       "a",
       {
@@ -108,10 +108,10 @@ function searchBox(page) {
       ),
     )
   );
-  const isOpen = searchState.open && searchState.text !== "" && !!(answer || failure);
+  const isOpen = searchState.open && searchState.text !== "" && !!(response || failure);
   const nothing = !options?.length &&
-    h("p", null, failure ? explain(failure) : nothingIn(answer, t("find.nothing", { text: searchState.text })));
-  const isUnsure = answer?.known_leader === false || hides(answer, "node");
+    h("p", null, failure ? explain(failure) : nothingIn(response, t("find.nothing", { text: searchState.text })));
+  const isUnsure = response?.known_leader === false || hides(response, "node");
   return h(
     "div",
     { class: isUnsure ? "find unsure" : "find" },
@@ -133,8 +133,8 @@ function searchBox(page) {
     h(
       "div",
       { id: "hits", role: "listbox", "aria-label": t("find.label"), hidden: !isOpen },
-      isOpen && (nothing || [options, hides(answer) && h("p", { class: "quiet" }, t("find.hidden"))]),
-      isOpen && answer?.too_many_keys && h("p", { class: "quiet" }, t("find.too_many_keys")),
+      isOpen && (nothing || [options, hides(response) && h("p", { class: "quiet" }, t("find.hidden"))]),
+      isOpen && response?.too_many_keys && h("p", { class: "quiet" }, t("find.too_many_keys")),
     ),
   );
 }
@@ -147,11 +147,13 @@ async function search(text, page) {
   searchAbort = new AbortController();
   const { signal } = searchAbort;
   try {
-    const answer = searchState.text ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text }), signal) : null;
-    if (!signal.aborted) Object.assign(searchState, { answer, failure: null, chosen: 0 });
+    const response = searchState.text
+      ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text }), signal)
+      : null;
+    if (!signal.aborted) Object.assign(searchState, { response, failure: null, chosen: 0 });
   } catch (error) {
     if (!signal.aborted) {
-      Object.assign(searchState, { answer: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
+      Object.assign(searchState, { response: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
     }
   }
   page?.update();
@@ -159,7 +161,7 @@ async function search(text, page) {
 
 /** @param {KeyboardEvent} event @param {Page | null} page */
 function keydown(event, page) {
-  const count = searchState.answer?.hits.length ?? 0;
+  const count = searchState.response?.hits.length ?? 0;
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (event.key === "Escape") close();
   // Wait for the latest search: the visible hits may still be those for the first letters.
@@ -171,7 +173,7 @@ function keydown(event, page) {
 }
 
 async function openChosen() {
-  const hit = searchState.answer?.hits[searchState.chosen];
+  const hit = searchState.response?.hits[searchState.chosen];
   if (!hit) return;
   const field = /** @type {HTMLInputElement} */ (document.getElementById("find"));
   field.value = "";

@@ -3,7 +3,7 @@
 import { change, field, review } from "./dialogs.js";
 import { h } from "./dom.js";
 import { quoted } from "./parts.js";
-import { mayWrite } from "./rights.js";
+import { mayWrite } from "./permissions.js";
 import { agent, write } from "./server.js";
 import { keyPath } from "./values.js";
 import { addWords, t } from "./words.js";

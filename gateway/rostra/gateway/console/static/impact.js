@@ -20,13 +20,14 @@ const MAX_SERVICES = 12;
 
 /**
  * Computes the losses from a result of `Page.load`. Returns undefined while it is loading.
- * @param {{answer: any, failure: any}} loaded
- * @param {(answer: any) => Loss[]} servicesOf
+ * @param {{response: any, failure: any}} loaded
+ * @param {(response: any) => Loss[]} servicesOf
  * @returns {Losses | undefined}
  */
-export function lossesIn({ answer, failure }, servicesOf) {
+export function lossesIn({ response, failure }, servicesOf) {
   if (failure) return { services: [], caveat: "impact.unknown" };
-  return answer && { services: servicesOf(answer), caveat: hides(answer) ? "impact.hidden" : answer.known_leader ? "" : "impact.unknown" };
+  return response &&
+    { services: servicesOf(response), caveat: hides(response) ? "impact.hidden" : response.known_leader ? "" : "impact.unknown" };
 }
 
 /** Lists the services that would lose all usable instances, and those that would lose some. @param {Losses} losses */
@@ -42,12 +43,12 @@ export function losses({ services, caveat }) {
 
 /**
  * Lists the locks that would be released with the node.
- * @param {{answer: any, failure: any}} loaded The result of a lock search for the node name. @param {string} node
+ * @param {{response: any, failure: any}} loaded The result of a lock search for the node name. @param {string} node
  */
-export function lockLines({ answer, failure }, node) {
+export function lockLines({ response, failure }, node) {
   /** @type {any[]} */
-  const held = (answer?.rows ?? []).filter((/** @type {any} */ lock) => lock.node === node);
-  const isIncomplete = failure || (answer && (hides(answer) || answer.next || !answer.known_leader));
+  const held = (response?.rows ?? []).filter((/** @type {any} */ lock) => lock.node === node);
+  const isIncomplete = failure || (response && (hides(response) || response.next || !response.known_leader));
   return [
     held.length > 0 && line("warning", t("impact.locks"), held.map(({ key }) => [" ", h("a", { href: toKey(key) }, key)])),
     isIncomplete && line("unknown", t("impact.unknown_locks")),

@@ -6,7 +6,7 @@ import { t } from "./words.js";
 const MAX_LINE_CHARACTERS = 300;
 
 /** Returns the instance's address, with the port if it has one. @param {any} instance */
-export const place = ({ address, port }) => (port ? `${address.includes(":") ? `[${address}]` : address}:${port}` : address);
+export const hostPort = ({ address, port }) => (port ? `${address.includes(":") ? `[${address}]` : address}:${port}` : address);
 
 /** Shows whether DNS returns the instance, and the output of its worst check. @param {any} row */
 export function inDns(row) {

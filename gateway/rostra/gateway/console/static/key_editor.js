@@ -6,7 +6,7 @@ import { merge, withLineEnds } from "./difference.js";
 import { h } from "./dom.js";
 import { differenceOf, versions } from "./key_history.js";
 import { copy, curl, mark } from "./parts.js";
-import { mayWrite } from "./rights.js";
+import { mayWrite } from "./permissions.js";
 import { to, toKey, toNode } from "./routes.js";
 import { agent, withQuery } from "./server.js";
 import { ago } from "./times.js";
@@ -41,8 +41,8 @@ const shownText = (entry) => (entry?.text ?? "").replace(/\r\n?/g, "\n");
 
 /** @param {Page} page @param {string} key */
 export function valueView(page, key) {
-  const { answer, failure } = loadKeys(page, key, {}, { every_s: POLL_INTERVAL_S, by: entryPoller() });
-  if (answer !== undefined) page.state.entry = answer;
+  const { response, failure } = loadKeys(page, key, {}, { every_s: POLL_INTERVAL_S, by: entryPoller() });
+  if (response !== undefined) page.state.entry = response;
   const entry = /** @type {Entry | null | undefined} */ (page.state.entry);
   const isWritable = mayWrite(page, "key", key);
   if (entry === undefined) {
@@ -94,7 +94,7 @@ function edit(page, key, entry) {
 /** @param {Page} page @param {Entry} entry */
 function facts(page, entry) {
   const { dc } = page.route;
-  const seen = page.load(withQuery("/v1/console/changes", { dc, last: "168h", kind: "key", q: entry.key })).answer?.rows;
+  const seen = page.load(withQuery("/v1/console/changes", { dc, last: "168h", kind: "key", q: entry.key })).response?.rows;
   const last = seen?.find((/** @type {any} */ row) => row.id === entry.key);
   const problem = entry.text !== null && jsonProblem(entry.key, entry.text);
   return h(
@@ -113,7 +113,7 @@ function facts(page, entry) {
 
 /** @param {Page} page @param {Entry} entry */
 function lockHolder(page, { key, session }) {
-  const found = page.load(withQuery(`/v1/session/info/${session}`, { dc: page.route.dc })).answer?.[0];
+  const found = page.load(withQuery(`/v1/session/info/${session}`, { dc: page.route.dc })).response?.[0];
   const link = h("a", { href: to("locks", { q: key }) }, found ? found.Name || t("locks.no_name") : session);
   return [t("keys.locked_by"), " ", link, found && [` ${t("locks.on")} `, h("a", { href: toNode(found.Node) }, found.Node)]];
 }
@@ -282,7 +282,7 @@ async function afterWrite(page, key, old) {
   page.state.entry = await readEntry(keyPath(key, page.route.dc)).catch(() => page.state.entry);
   page.state.old = old;
   page.forget();
-  page.ask({ new: "" });
+  page.setQuery({ new: "" });
 }
 
 /** Confirms a write, and offers to restore the old value. @param {Page} page @param {string} key @param {Entry | null} entry */

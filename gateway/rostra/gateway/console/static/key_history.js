@@ -5,7 +5,7 @@ import { button, change, difference, show } from "./dialogs.js";
 import { h } from "./dom.js";
 import { enableButton } from "./history_enabling.js";
 import { quoted, table } from "./parts.js";
-import { recordLink } from "./rights.js";
+import { recordLink } from "./permissions.js";
 import { to, toKey } from "./routes.js";
 import { agent, Failure, request } from "./server.js";
 import { exactly } from "./times.js";
@@ -33,8 +33,8 @@ const timeAndAuthorColumns = (page) => [
 export function versions(page, key, index, restore) {
   if (page.state.versions_of !== index) page.forget(ROUTE);
   page.state.versions_of = index;
-  const { answer, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: POLL_INTERVAL_S, by: readAll });
-  const history = page.state.history = answer ?? page.state.history;
+  const { response, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: POLL_INTERVAL_S, by: readAll });
+  const history = page.state.history = response ?? page.state.history;
   const heading = h("h2", null, t("versions.title"));
   if (failure || !history) return [heading, loadingOrError(failure)];
   if (!history.Enabled) {
@@ -72,15 +72,16 @@ export function versions(page, key, index, restore) {
 /** Shows the deleted keys under the prefix, at any depth. @param {Page} page @param {string} prefix */
 export function deletedKeys(page, prefix) {
   const parameters = { recurse: "true", deleted: "true", limit: PAGE_SIZE, page: page.route.query.get("after") };
-  const { answer, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
-  if (!answer) return loadingOrError(failure);
-  if (!answer.Enabled) return [h("p", { class: "notice" }, t("versions.folder_off")), enableButton(page, prefix)];
+  const { response, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
+  if (!response) return loadingOrError(failure);
+  if (!response.Enabled) return [h("p", { class: "notice" }, t("versions.folder_off")), enableButton(page, prefix)];
   const link = (/** @type {Version} */ { Key }) => h("a", { href: toKey(Key, { value: Key.endsWith("/") && "1" }) }, Key);
   const columns = [{ title: t("keys.name"), class: "name", cell: link }, ...timeAndAuthorColumns(page)];
-  const next = answer.Next && h("button", { onclick: () => page.ask({ after: answer.Next }) }, t("list.next", { count: PAGE_SIZE }));
+  const next = response.Next &&
+    h("button", { onclick: () => page.setQuery({ after: response.Next }) }, t("list.next", { count: PAGE_SIZE }));
   return [
-    answer.Versions.length > 0 && table(columns, answer.Versions, ({ Key }) => Key, { label: t("versions.deleted_keys") }),
-    h("p", { class: "foot" }, !answer.Versions.length && !next && `${t("versions.none_deleted")} `, completeSince(answer), " ", next),
+    response.Versions.length > 0 && table(columns, response.Versions, ({ Key }) => Key, { label: t("versions.deleted_keys") }),
+    h("p", { class: "foot" }, !response.Versions.length && !next && `${t("versions.none_deleted")} `, completeSince(response), " ", next),
   ];
 }
 
@@ -88,7 +89,7 @@ export function deletedKeys(page, prefix) {
 const loadingOrError = (failure) =>
   failure ? h("p", { class: "notice" }, t("versions.unknown"), " ", explain(failure)) : h("p", null, t("live.loading"));
 
-/** @param {{CompleteFromTime: string}} answer */
+/** @param {{CompleteFromTime: string}} response */
 const completeSince = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(Date.parse(CompleteFromTime)) });
 
 /** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string, Account?: string}} by */

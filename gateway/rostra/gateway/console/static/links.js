@@ -3,7 +3,7 @@
 import { explain } from "./app.js";
 import { h } from "./dom.js";
 import { badge, table } from "./parts.js";
-import { may } from "./rights.js";
+import { may } from "./permissions.js";
 import { agent } from "./server.js";
 import { ago } from "./times.js";
 import { hasWords, t } from "./words.js";
@@ -19,11 +19,11 @@ const MARKS = { up: "passing", reporting: "passing", down: "warning", refused: "
 /** Returns the section, or false if the cluster has no links or the token may not list them. @param {import("./app.js").Page} page */
 export function links(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return false;
-  const { answer, failure } = page.load("/v1/links", { every_s: POLL_INTERVAL_S });
-  if (failure ? failure.status === 501 : !answer?.length) return false; // 501: the servers are too old to have links
+  const { response, failure } = page.load("/v1/links", { every_s: POLL_INTERVAL_S });
+  if (failure ? failure.status === 501 : !response?.length) return false; // 501: the servers are too old to have links
   const content = failure
     ? h("p", null, badge("unknown"), " ", explain(failure))
-    : table(columns(), answer, (link) => `${link.Direction} ${link.Name}`, { label: t("links.title") });
+    : table(columns(), response, (link) => `${link.Direction} ${link.Name}`, { label: t("links.title") });
   return h("section", { key: "links" }, h("h2", null, t("links.title")), content);
 }
 

@@ -27,7 +27,7 @@ export const returnUrl = (page) => page.route.page === "login" ? loginStartUrl :
 
 /** Returns one login button for each OpenID Connect auth method. @param {Page} page */
 export function loginButtons(page) {
-  const methods = page.load("/v1/acl/oidc/methods", { every_s: METHODS_POLL_INTERVAL_S }).answer ?? [];
+  const methods = page.load("/v1/acl/oidc/methods", { every_s: METHODS_POLL_INTERVAL_S }).response ?? [];
   return methods.map((/** @type {any} */ { Name, DisplayName }) => {
     const onclick = () =>
       startLogin(Name, returnUrl(page)).catch((failure) => showError(t("login.failed", { text: errorMessage(failure) })));

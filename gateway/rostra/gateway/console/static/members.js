@@ -4,7 +4,7 @@ import { explain } from "./app.js";
 import { field } from "./dialogs.js";
 import { h, render } from "./dom.js";
 import { quoted } from "./parts.js";
-import { mayWrite } from "./rights.js";
+import { mayWrite } from "./permissions.js";
 import { agent, get, sleep, write } from "./server.js";
 import { t } from "./words.js";
 

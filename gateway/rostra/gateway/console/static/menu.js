@@ -1,7 +1,7 @@
 // The navigation menu: six tabs, and a submenu with the pages of the open tab.
 
 import { h } from "./dom.js";
-import { isLink, readable } from "./rights.js";
+import { isLink, readable } from "./permissions.js";
 import { to } from "./routes.js";
 import { agent } from "./server.js";
 import { t } from "./words.js";

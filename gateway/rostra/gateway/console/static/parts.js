@@ -37,7 +37,11 @@ export function list(page, columns, { label, empty, keyOf }) {
   if (!rows.length) return h("div", { class: "empty" }, empty ?? t("list.all"));
   return [
     moved > 0 && h("button", { class: "moved", onclick: () => sortAgain(page) }, t("list.moved", { count: moved })),
-    table(columns, begun(page, rows), key, { label, onpointerenter: () => (page.state.hold = true), onpointerleave: () => release(page) }),
+    table(columns, rowsToDraw(page, rows), key, {
+      label,
+      onpointerenter: () => (page.state.hold = true),
+      onpointerleave: () => release(page),
+    }),
     pagination(page),
   ];
 }
@@ -85,9 +89,9 @@ export function table(columns, rows, keyOf, { label, ...props } = {}) {
  * long.
  * @param {Page} page @param {any[]} rows
  */
-export function begun(page, rows) {
+export function rowsToDraw(page, rows) {
   const state = page.state;
-  if (state.drawn_for !== page.question) Object.assign(state, { drawn_for: page.question, drawn_rows: 0 });
+  if (state.drawn_for !== page.listRequest) Object.assign(state, { drawn_for: page.listRequest, drawn_rows: 0 });
   if (state.drawn_rows < rows.length) state.drawn_rows += state.drawn_rows ? ROWS_PER_FRAME : FIRST_ROWS;
   if (state.drawn_rows < rows.length) page.updateNextFrame();
   return rows.slice(0, state.drawn_rows);
@@ -101,9 +105,9 @@ export function begun(page, rows) {
 function stableOrder(page, rows, keyOf) {
   const state = page.state;
   const keepsOrder = state.hold || document.activeElement?.closest("tbody");
-  if (!keepsOrder || !state.order || state.order_for !== page.question) {
+  if (!keepsOrder || !state.order || state.order_for !== page.listRequest) {
     state.order = rows.map(keyOf);
-    state.order_for = page.question;
+    state.order_for = page.listRequest;
     return { rows, moved: 0 };
   }
   const byKey = new Map(rows.map((row) => [keyOf(row), row]));
@@ -135,9 +139,9 @@ function pagination(page) {
     { class: "foot" },
     t("list.range", { first: before + 1, last: before + rows.length, total: matching }),
     " ",
-    before > 0 && h("button", { onclick: () => page.ask({ after: "", before: "" }) }, t("list.first")),
+    before > 0 && h("button", { onclick: () => page.setQuery({ after: "", before: "" }) }, t("list.first")),
     " ",
-    next && h("button", { onclick: () => page.ask({ after: next, before: before + rows.length }) }, t("list.next", { count: ROWS })),
+    next && h("button", { onclick: () => page.setQuery({ after: next, before: before + rows.length }) }, t("list.next", { count: ROWS })),
   );
 }
 
@@ -149,7 +153,7 @@ function pagination(page) {
 export function filters(page, { search, states = [], sorts = [], more }) {
   const value = (/** @type {string} */ name) => page.route.query.get(name) ?? "";
   const setParameter = (/** @type {string} */ name) => (/** @type {any} */ event) =>
-    page.ask({ [name]: event.target.value, after: "", before: "" });
+    page.setQuery({ [name]: event.target.value, after: "", before: "" });
   const sort = sorts.length > 0 &&
     select(null, value("sort"), sorts.map((name, at) => [at ? name : "", t(`list.sort_${name}`)]), setParameter("sort"));
   return h(
@@ -169,7 +173,7 @@ function stateButtons(page, states) {
   const choice = (/** @type {string} */ state, /** @type {Child[]} */ ...words) =>
     h(
       "button",
-      { type: "button", "aria-pressed": String(state === chosen), onclick: () => page.ask({ state, after: "", before: "" }) },
+      { type: "button", "aria-pressed": String(state === chosen), onclick: () => page.setQuery({ state, after: "", before: "" }) },
       words,
     );
   return h(
@@ -197,23 +201,23 @@ export function select(emptyLabel, chosen, options, onchange, label) {
 
 /**
  * Whether ACLs may have hidden entries of one of these resources from a response. Without `resources`, any resource counts.
- * @param {any} answer @param {...string} resources
+ * @param {any} response @param {...string} resources
  */
-export const hides = (answer, ...resources) =>
-  (answer?.hidden ?? []).some((/** @type {string} */ resource) => !resources.length || resources.includes(resource));
+export const hides = (response, ...resources) =>
+  (response?.hidden ?? []).some((/** @type {string} */ resource) => !resources.length || resources.includes(resource));
 
-/** Returns a notice that ACLs may have hidden entries from a response, or false if nothing is hidden. @param {any} answer */
-export function hiddenNotice(answer) {
-  if (!hides(answer)) return false;
-  const kinds = new Intl.ListFormat(language).format(answer.hidden.map((/** @type {string} */ resource) => t(`hidden.${resource}`)));
+/** Returns a notice that ACLs may have hidden entries from a response, or false if nothing is hidden. @param {any} response */
+export function hiddenNotice(response) {
+  if (!hides(response)) return false;
+  const kinds = new Intl.ListFormat(language).format(response.hidden.map((/** @type {string} */ resource) => t(`hidden.${resource}`)));
   return withoutToken() || h("p", { class: "notice" }, t("hidden.notice", { kinds }));
 }
 
 /**
  * Returns the text for an empty result: the given text, or a different one if ACLs may have hidden entries.
- * @param {any} answer @param {string} words
+ * @param {any} response @param {string} words
  */
-export const nothingIn = (answer, words) => (hides(answer) ? t("hidden.nothing") : words);
+export const nothingIn = (response, words) => (hides(response) ? t("hidden.nothing") : words);
 
 /** Returns a notice that no token was entered, or false if one was entered or none is needed. */
 export const withoutToken = () =>
@@ -253,9 +257,9 @@ export const subjectOf = ({ subject }) => (hasWords(`status.${subject}`) ? t(`st
 
 const REGISTER = "rostra services register -name=web -port=8080";
 
-/** Shows how to register a first service, for an empty catalog. @param {any} answer */
-export const firstService = (answer) =>
-  hides(answer, "service", "node")
+/** Shows how to register a first service, for an empty catalog. @param {any} response */
+export const firstService = (response) =>
+  hides(response, "service", "node")
     ? h("p", { class: "empty" }, t("hidden.nothing"))
     : h("div", { class: "empty" }, h("p", null, t("services.none")), h("pre", null, REGISTER));
 

@@ -45,7 +45,7 @@ export function picture(page) {
   /** @type {{servers: any[], state: string}} */
   const { servers, state } = page.data;
   const status = page.route.dc === agent.datacenter ? loadStatus(page) : null;
-  const own = status?.failure ? null : status?.answer;
+  const own = status?.failure ? null : status?.response;
   const leader = servers.find((server) => server.leader);
   const noLeaderText = t(state === "critical" ? "picture.no_leader" : "picture.unknown_leader");
   const unhealthy = servers.filter((server) => server.reason).map((server) => server.name);

@@ -3,7 +3,7 @@
 import { explain } from "./app.js";
 import { h } from "./dom.js";
 import { badge, table } from "./parts.js";
-import { may } from "./rights.js";
+import { may } from "./permissions.js";
 import { to } from "./routes.js";
 import { agent } from "./server.js";
 import { ago } from "./times.js";
@@ -19,11 +19,11 @@ export const replicaBadge = ({ State }) =>
 /** Shows the table of replicas, the most recent report first. @param {import("./app.js").Page} page */
 export function replicas(page) {
   if (!agent.secure_cluster || page.route.dc !== agent.datacenter || !may(page, "acl")) return null;
-  const { answer, failure } = page.load("/v1/acl/nodes?edge", { every_s: POLL_INTERVAL_S });
+  const { response, failure } = page.load("/v1/acl/nodes?edge", { every_s: POLL_INTERVAL_S });
   if (failure) return h("p", { class: "quiet" }, t("replicas.unknown"), " ", explain(failure));
   const text = (page.route.query.get("q") ?? "").toLowerCase();
   /** @type {any[]} */
-  const found = (answer ?? []).filter((/** @type {any} */ { Node, Address }) => `${Node} ${Address}`.toLowerCase().includes(text));
+  const found = (response ?? []).filter((/** @type {any} */ { Node, Address }) => `${Node} ${Address}`.toLowerCase().includes(text));
   found.sort((one, other) => Date.parse(other.RenewalTime) - Date.parse(one.RenewalTime));
   /** @type {import("./parts.js").Column[]} */
   const columns = [

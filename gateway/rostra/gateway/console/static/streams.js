@@ -18,7 +18,7 @@ export const ROWS = 100;
  * while the tab is hidden. `fail` is called with the error when the connection is lost, and with null when it works.
  * @param {string} list
  * @param {Record<string, any>} parameters
- * @param {(answer: any) => void} show
+ * @param {(response: any) => void} show
  * @param {(failure: Failure | null) => void} fail
  */
 export function follow(list, parameters, show, fail) {
@@ -55,21 +55,21 @@ export function follow(list, parameters, show, fail) {
 
   /** @param {AbortSignal} signal @param {() => void} onEvent */
   async function stream(signal, onEvent) {
-    let answer = null;
+    let response = null;
     for await (const { event, data } of events(await request(streamPath, { signal }))) {
-      answer = event === "all" ? data : applyChange(answer, data, rowKey(list));
+      response = event === "all" ? data : applyChange(response, data, rowKey(list));
       onEvent();
       fail(null);
-      show(answer);
+      show(response);
     }
   }
 
   /** @param {AbortSignal} signal */
   async function poll(signal) {
     try {
-      const answer = await get(pollPath, signal);
+      const response = await get(pollPath, signal);
       fail(null);
-      show(answer);
+      show(response);
     } catch (failure) {
       if (!signal.aborted) report(failure);
     }
@@ -140,13 +140,13 @@ export function rowKey(list) {
   return list === "locks" ? (row) => row.key : (row) => row.name;
 }
 
-/** @param {any} answer @param {any} change @param {(row: any) => string} keyOf */
-function applyChange(answer, change, keyOf) {
-  const rows = new Map(answer.rows.map((/** @type {any} */ row) => [keyOf(row), row]));
+/** @param {any} response @param {any} change @param {(row: any) => string} keyOf */
+function applyChange(response, change, keyOf) {
+  const rows = new Map(response.rows.map((/** @type {any} */ row) => [keyOf(row), row]));
   for (const key of change.gone ?? []) rows.delete(key);
   for (const [key, row] of Object.entries(change.set ?? {})) rows.set(key, row);
   const order = change.order ?? [...rows.keys()];
-  return { ...answer, ...change.top, rows: order.map((/** @type {string} */ key) => rows.get(key)).filter(Boolean) };
+  return { ...response, ...change.top, rows: order.map((/** @type {string} */ key) => rows.get(key)).filter(Boolean) };
 }
 
 /** Yields the server-sent events of a response. @param {Response} response @returns {AsyncGenerator<{event: string, data: any}>} */

@@ -29,12 +29,12 @@ const DESCRIBED_STEPS = 8;
 export function history(page, subject, defaultSpan) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : defaultSpan;
-  const { answer } = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
-  const span_ms = trimmedSpan([answer], SPANS[last]);
+  const { response } = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
+  const span_ms = trimmedSpan([response], SPANS[last]);
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
-      { type: "button", "aria-pressed": String(span === last), onclick: () => page.ask({ last: span === defaultSpan ? "" : span }) },
+      { type: "button", "aria-pressed": String(span === last), onclick: () => page.setQuery({ last: span === defaultSpan ? "" : span }) },
       duration(SPANS[span] ?? 0),
     );
   return h(
@@ -42,7 +42,7 @@ export function history(page, subject, defaultSpan) {
     { class: "history" },
     h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
     span_ms < SPANS[last] && h("span", { class: "quiet" }, t("history.from", { time: moment(now() - span_ms) })),
-    strip(answer, span_ms),
+    strip(response, span_ms),
   );
 }
 
@@ -55,7 +55,7 @@ export function histories(page, services, last) {
   // A page may stay open for weeks, so stop polling a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
-  const responses = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }).answer);
+  const responses = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }).response);
   const span_ms = trimmedSpan(responses, SPANS[last]);
   const time = span_ms < SPANS["1h"] ? clock : moment;
   return services.length > 0 && [
@@ -86,10 +86,10 @@ function trimmedSpan(responses, span_ms) {
 /** @param {Page} page @param {Record<string, string>} subject @param {string} last */
 const pathOf = (page, subject, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...subject, last });
 
-/** @param {{steps: Step[], reaches_ms: number} | undefined} answer @param {number} span_ms */
-function strip(answer, span_ms) {
-  if (!answer) return h("div", { class: "strip quiet" });
-  const { steps, reaches_ms } = answer;
+/** @param {{steps: Step[], reaches_ms: number} | undefined} response @param {number} span_ms */
+function strip(response, span_ms) {
+  if (!response) return h("div", { class: "strip quiet" });
+  const { steps, reaches_ms } = response;
   const end_ms = now();
   const start_ms = end_ms - span_ms;
   const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - start_ms, 0), span_ms) / span_ms) * WIDTH;

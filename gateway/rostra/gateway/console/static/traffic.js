@@ -16,17 +16,21 @@ const MARGIN = 2;
 /** @param {import("./app.js").Page} page */
 export function traffic(page) {
   if (page.route.dc !== agent.datacenter || agent.replica) return null; // behind a load balancer, each poll may reach another replica
-  const { answer, failure } = page.load("/v1/console/traffic", { every_s: POLL_INTERVAL_S });
-  const noticeKey = failure ? "traffic.unknown" : answer && !answer.steps ? "traffic.hidden" : !answer?.steps.length && "traffic.soon";
+  const { response, failure } = page.load("/v1/console/traffic", { every_s: POLL_INTERVAL_S });
+  const noticeKey = failure
+    ? "traffic.unknown"
+    : response && !response.steps
+    ? "traffic.hidden"
+    : !response?.steps.length && "traffic.soon";
   return h(
     "section",
     { key: "traffic" },
     h("h2", null, t("traffic.title", { node: agent.node })),
-    noticeKey ? h("p", { class: "quiet" }, t(noticeKey)) : charts(answer),
+    noticeKey ? h("p", { class: "quiet" }, t(noticeKey)) : charts(response),
   );
 }
 
-/** @param {{steps: Step[], step_ms: number}} answer */
+/** @param {{steps: Step[], step_ms: number}} response */
 function charts({ steps, step_ms }) {
   const span = duration(steps.length * step_ms);
   const rates = (/** @type {"requests" | "errors"} */ name) => steps.map((step) => (step[name] * 1000) / step_ms);

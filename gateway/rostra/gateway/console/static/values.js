@@ -24,8 +24,8 @@ export function keyPath(key, datacenter, parameters = {}) {
 
 /** Whether the cluster has no known leader. @param {import("./app.js").Page} page */
 export function isLeaderless(page) {
-  const { answer } = loadCluster(page);
-  return answer?.state === "critical" && !(answer.from_leader && answer.healthy_voters < answer.needed);
+  const { response } = loadCluster(page);
+  return response?.state === "critical" && !(response.from_leader && response.healthy_voters < response.needed);
 }
 
 /**

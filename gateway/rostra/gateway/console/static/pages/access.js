@@ -3,11 +3,11 @@
 import { explain, go } from "../app.js";
 import { editor, recordTitle, recordView } from "../access_editor.js";
 import { KINDS, listPath } from "../access_kinds.js";
-import { questions } from "../access_questions.js";
+import { explainView } from "../access_explain.js";
 import { change } from "../dialogs.js";
 import { h } from "../dom.js";
 import { badge, copy, curl, filters, table } from "../parts.js";
-import { may, mayWrite } from "../rights.js";
+import { may, mayWrite } from "../permissions.js";
 import { to } from "../routes.js";
 import { agent, withQuery } from "../server.js";
 import { ago, exactly } from "../times.js";
@@ -16,11 +16,11 @@ import { t } from "../words.js";
 /** @typedef {import("../app.js").Page} Page */
 /** @typedef {import("../parts.js").Column} Column */
 
-const WINDOW = 200;
-const SHOWN_RIGHTS = 6;
+const PAGE_SIZE = 200;
+const SHOWN_GRANTS = 6;
 
 /** Consul's addresses: acls/KIND, acls/KIND/ID, acls/KIND/create, acls/auth-methods/NAME/binding-rules. @param {import("../routes.js").Route} route */
-function placeOf({ names }) {
+function parseRoute({ names }) {
   const [kind = "", id = "", part = ""] = (names.part ?? "").split("/");
   if (part === "binding-rules") return { kind: part, id: "", method: id };
   return { kind: kind in KINDS ? kind : "", id, method: "" };
@@ -30,15 +30,21 @@ function placeOf({ names }) {
 export default {
   title: () => t("nav.access"),
   heading(page) {
-    const { kind, id } = placeOf(page.route);
+    const { kind, id } = parseRoute(page.route);
     return (agent.acl && id && id !== "create" && recordTitle(page, kind, id)) || t("nav.access");
   },
   view(page) {
     if (!agent.acl) return h("p", { class: "empty" }, t("settings.no_acl"));
-    const { kind, id, method } = placeOf(page.route);
+    const { kind, id, method } = parseRoute(page.route);
     return [
       menu(page, kind),
-      !kind ? questions(page) : id === "create" ? editor(page, kind, null) : id ? recordView(page, kind, id) : records(page, kind, method),
+      !kind
+        ? explainView(page)
+        : id === "create"
+        ? editor(page, kind, null)
+        : id
+        ? recordView(page, kind, id)
+        : records(page, kind, method),
     ];
   },
 };
@@ -53,12 +59,12 @@ function menu(page, chosen) {
 /** @param {Page} page @param {string} kind @param {string} method */
 function records(page, kind, method) {
   const path = withQuery(listPath(kind), { dc: page.route.dc, authmethod: method });
-  const { answer, failure } = page.load(path);
-  if (!answer) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
+  const { response, failure } = page.load(path);
+  if (!response) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
   const text = (page.route.query.get("q") ?? "").toLowerCase();
-  const found = answer.filter((/** @type {any} */ record) => !text || JSON.stringify(record).toLowerCase().includes(text));
+  const found = response.filter((/** @type {any} */ record) => !text || JSON.stringify(record).toLowerCase().includes(text));
   const before = Number(page.route.query.get("before") ?? 0);
-  const shown = found.slice(before, before + WINDOW);
+  const shown = found.slice(before, before + PAGE_SIZE);
   return [
     filters(page, {
       search: t("access.search"),
@@ -73,17 +79,18 @@ function records(page, kind, method) {
       { class: "foot" },
       t("list.range", { first: before + 1, last: before + shown.length, total: found.length }),
       " ",
-      steps(page, before, found.length),
+      pageButtons(page, before, found.length),
     ),
     copy(page, t("copy.curl"), curl(path)),
   ];
 }
 
 /** @param {Page} page @param {number} before @param {number} total */
-const steps = (page, before, total) => [
-  before > 0 && h("button", { onclick: () => page.ask({ before: "" }) }, t("list.first")),
+const pageButtons = (page, before, total) => [
+  before > 0 && h("button", { onclick: () => page.setQuery({ before: "" }) }, t("list.first")),
   " ",
-  before + WINDOW < total && h("button", { onclick: () => page.ask({ before: before + WINDOW }) }, t("list.next", { count: WINDOW })),
+  before + PAGE_SIZE < total &&
+  h("button", { onclick: () => page.setQuery({ before: before + PAGE_SIZE }) }, t("list.next", { count: PAGE_SIZE })),
 ];
 
 /** @param {Page} page @param {string} kind @returns {Column[]} */
@@ -103,7 +110,7 @@ function columns(page, kind) {
     title: t("access.rights"),
     narrow: /** @type {const} */ ("under"),
     named: true,
-    cell: (/** @type {any} */ record) => rights(page, record),
+    cell: (/** @type {any} */ record) => grants(page, record),
   };
   const created = {
     title: t("access.created"),
@@ -113,7 +120,7 @@ function columns(page, kind) {
   };
   /** @type {Record<string, Column[]>} */
   const others = {
-    tokens: [granted, { title: t("access.ends"), class: "number", narrow: false, cell: ends }, created],
+    tokens: [granted, { title: t("access.ends"), class: "number", narrow: false, cell: expiry }, created],
     policies: [plain("Description")],
     roles: [granted, plain("Description")],
     "auth-methods": [plain("Type"), plain("Description")],
@@ -123,26 +130,26 @@ function columns(page, kind) {
 }
 
 /** @param {any} token */
-const ends = (
+const expiry = (
   { ExpirationTime },
 ) => (ExpirationTime ? h("time", { datetime: ExpirationTime }, exactly(Date.parse(ExpirationTime))) : h("span", { class: "quiet" }, "–"));
 
 /** What a token or role has, by name. @param {Page} page @param {any} record */
-function rights(page, record) {
+function grants(page, record) {
   const names = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"].flatMap((field) =>
     (record[field] ?? []).map((/** @type {any} */ each) => each.Name ?? each.ServiceName ?? each.NodeName ?? each.TemplateName)
   );
-  if (!names.length) return withoutLinks(page, record);
+  if (!names.length) return withoutGrants(page, record);
   return [
-    names.slice(0, SHOWN_RIGHTS).map((name) => h("span", { class: "tag" }, name)),
-    names.length > SHOWN_RIGHTS && `+${names.length - SHOWN_RIGHTS}`,
+    names.slice(0, SHOWN_GRANTS).map((name) => h("span", { class: "tag" }, name)),
+    names.length > SHOWN_GRANTS && `+${names.length - SHOWN_GRANTS}`,
   ];
 }
 
 /** An invitation is a token without policies, but it admits machines. @param {Page} page @param {any} record */
-function withoutLinks(page, { AccessorID }) {
+function withoutGrants(page, { AccessorID }) {
   const path = withQuery("/v1/acl/invitations", { dc: page.route.dc });
-  const invitations = agent.secure_cluster && AccessorID ? page.load(path).answer : [];
+  const invitations = agent.secure_cluster && AccessorID ? page.load(path).response : [];
   const found = invitations?.find((/** @type {any} */ { ID }) => ID === AccessorID);
   if (!found) return h("span", { class: "quiet" }, t(invitations ? "access.no_rights" : "state.unknown"));
   if (found.Link) return t("access.admits_link");

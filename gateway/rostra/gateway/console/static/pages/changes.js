@@ -23,56 +23,56 @@ export default {
   view(page) {
     const { rows, reaches_ms, next, hides_authors } = page.data;
     return [
-      fields(page),
+      filterForm(page),
       bars(page),
-      rows.length ? h("ol", { class: "changes" }, rows.map(line)) : h("p", { class: "empty" }, nothingIn(page.data, none(page))),
-      next > 0 && h("button", { onclick: () => page.ask({ before: next }) }, t("changes.older")),
+      rows.length ? h("ol", { class: "changes" }, rows.map(line)) : h("p", { class: "empty" }, nothingIn(page.data, emptyText(page))),
+      next > 0 && h("button", { onclick: () => page.setQuery({ before: next }) }, t("changes.older")),
       " ",
-      page.route.query.has("before") && h("button", { onclick: () => page.ask({ before: "" }) }, t("changes.newest")),
+      page.route.query.has("before") && h("button", { onclick: () => page.setQuery({ before: "" }) }, t("changes.newest")),
       h("p", { class: "foot" }, t("changes.reaches", { time: duration(now() - reaches_ms) }), " ", hides_authors && t("by.hidden")),
       copy(page, t("copy.command"), `rostra changes${datacenterFlag(page)} -last ${page.route.query.get("last") ?? SPANS[1]}`),
       " ",
-      copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
+      copy(page, t("copy.curl"), curl(`/v1/console/${page.listRequest}`)),
     ];
   },
 };
 
 /** The span that the page asks for; NaN if it has another unit. @param {import("../routes.js").Route} route */
-function spanOf(route) {
+function spanMs(route) {
   const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
   return Number(count) * (unit === "h" ? 3_600_000 : 60_000);
 }
 
 /** That nothing changed, as far back as the server remembers. @param {Page} page */
-function none({ data: { now_ms, reaches_ms }, route }) {
-  const remembersAll = reaches_ms <= now_ms - spanOf(route);
-  return remembersAll ? t("changes.none") : t("changes.none_since", { time: clock(reaches_ms) });
+function emptyText({ data: { now_ms, reaches_ms }, route }) {
+  const coversSpan = reaches_ms <= now_ms - spanMs(route);
+  return coversSpan ? t("changes.none") : t("changes.none_since", { time: clock(reaches_ms) });
 }
 
 /** @param {Page} page */
-function fields(page) {
+function filterForm(page) {
   const value = (/** @type {string} */ name) => page.route.query.get(name) ?? "";
-  const ask = (/** @type {string} */ name) => (/** @type {any} */ event) => page.ask({ [name]: event.target.value, before: "" });
+  const setFilter = (/** @type {string} */ name) => (/** @type {any} */ event) => page.setQuery({ [name]: event.target.value, before: "" });
   const spans = /** @type {[string, string][]} */ (SPANS.map((span) => [span, t(`changes.last_${span}`)]));
   const kinds = /** @type {[string, string][]} */ (KINDS.map((kind) => [kind, t(`changes.kind_${kind}`)]));
   return h(
     "form",
     { class: "filters", role: "search", onsubmit: (/** @type {Event} */ event) => event.preventDefault() },
-    select(null, value("last") || SPANS[1], spans, ask("last"), t("changes.span")),
-    select(t("changes.any"), value("kind"), kinds, ask("kind")),
+    select(null, value("last") || SPANS[1], spans, setFilter("last"), t("changes.span")),
+    select(t("changes.any"), value("kind"), kinds, setFilter("kind")),
     h("input", {
       type: "search",
       value: value("q"),
       placeholder: t("changes.search"),
       "aria-label": t("changes.search"),
-      oninput: ask("q"),
+      oninput: setFilter("q"),
     }),
     ["service", "node"].map(
       (name) =>
         value(name) &&
         h("button", {
           type: "button",
-          onclick: () => page.ask({ [name]: "", before: "" }),
+          onclick: () => page.setQuery({ [name]: "", before: "" }),
         }, `${t(`changes.kind_${name}`)} ${value(name)} ✕`),
     ),
   );
@@ -81,7 +81,7 @@ function fields(page) {
 /** How many changes there were in each part of the time that the server remembers. @param {Page} page */
 function bars(page) {
   const { per_step, now_ms, reaches_ms } = page.data;
-  const known = Math.ceil((per_step.length * (now_ms - reaches_ms)) / spanOf(page.route)) + 1;
+  const known = Math.ceil((per_step.length * (now_ms - reaches_ms)) / spanMs(page.route)) + 1;
   const steps = known > 0 ? per_step.slice(-known) : per_step;
   const most = Math.max(1, ...steps);
   const total = steps.reduce((/** @type {number} */ sum, /** @type {number} */ count) => sum + count, 0);
@@ -105,7 +105,7 @@ export function line(change) {
     { key: `${change.index} ${change.kind} ${change.node} ${change.id}` },
     h("time", { datetime: new Date(change.time_ms).toISOString(), title: exactly(change.time_ms) }, clock(change.time_ms)),
     " ",
-    h("span", { class: "what" }, subject(change), " ", h("span", null, happened(change))),
+    h("span", { class: "what" }, subject(change), " ", h("span", null, describeChange(change))),
     " ",
     change.detail && h("span", { class: "quiet" }, change.detail),
     " ",
@@ -124,16 +124,16 @@ function author({ kind, accessor, name, account, description, removed }) {
 
 /** @param {any} change */
 function subject({ kind, node, service, id, count }) {
-  const place = node && [` ${t("changes.on")} `, h("a", { href: toNode(node) }, node)];
-  if (count > 1) return [t(`changes.many_${kind}`, { count }), place];
+  const onNode = node && [` ${t("changes.on")} `, h("a", { href: toNode(node) }, node)];
+  if (count > 1) return [t(`changes.many_${kind}`, { count }), onNode];
   if (kind === "key") return h("a", { href: toKey(id) }, id);
   if (kind === "node") return [`${t("changes.kind_node")} `, h("a", { href: toNode(node) }, node)];
-  if (kind === "service") return [h("a", { href: toInstance({ service, node, id }) }, id), place];
-  return [service ? h("a", { href: toService(service) }, service) : null, service ? ": " : null, id, place];
+  if (kind === "service") return [h("a", { href: toInstance({ service, node, id }) }, id), onNode];
+  return [service ? h("a", { href: toService(service) }, service) : null, service ? ": " : null, id, onNode];
 }
 
 /** @param {any} change */
-function happened({ kind, before, after, instances, removed }) {
+function describeChange({ kind, before, after, instances, removed }) {
   const more = instances > 1 && kind !== "service"
     ? h("span", { class: "quiet" }, ` ${t("changes.instances", { count: instances })}`)
     : null;

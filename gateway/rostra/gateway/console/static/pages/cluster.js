@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { links } from "../links.js";
 import { badge, copy, curl, datacenterFlag, hides, loadStatus, mark, table } from "../parts.js";
 import { picture } from "../picture.js";
-import { may } from "../rights.js";
+import { may } from "../permissions.js";
 import { agent, get, withQuery } from "../server.js";
 import { duration, since } from "../times.js";
 import { verdictTable } from "../verdicts.js";
@@ -28,10 +28,10 @@ export default {
       ];
     }
     return [
-      h("p", { class: "verdict" }, mark(state), " ", t(verdict(page.data), { count: can_lose, needed, voters })),
+      h("p", { class: "verdict" }, mark(state), " ", t(summaryKey(page.data), { count: can_lose, needed, voters })),
       voters < expected_voters && h("p", null, t("cluster.too_few", { expected: expected_voters, voters })),
       reasons.length > 0 && h("ul", null, reasons.map((/** @type {string} */ reason) => h("li", null, reason))),
-      servers.length > 0 && [picture(page), logs(page)],
+      servers.length > 0 && [picture(page), serverTable(page)],
       h(
         "ul",
         { class: "facts" },
@@ -43,13 +43,13 @@ export default {
       copy(page, t("copy.curl"), curl(withQuery("/v1/operator/autopilot/health", { dc: page.route.dc }))),
       links(page),
       h("h2", null, t("cluster.upkeep")),
-      page.route.dc === agent.datacenter ? upkeep(page) : h("p", { class: "quiet" }, t("cluster.upkeep_there", { dc: page.route.dc })),
+      page.route.dc === agent.datacenter ? upkeepTable(page) : h("p", { class: "quiet" }, t("cluster.upkeep_there", { dc: page.route.dc })),
     ];
   },
 };
 
 /** @param {any} cluster */
-function verdict(cluster) {
+function summaryKey(cluster) {
   const { state, from_leader, can_lose, voters } = cluster;
   if (state === "critical") return from_leader ? "cluster.says_too_few" : "cluster.says_none";
   if (!from_leader) return hides(cluster, "operator") ? "cluster.no_details" : "cluster.says_unknown";
@@ -58,9 +58,9 @@ function verdict(cluster) {
 }
 
 /** The state of each server and, if the leader has told, how far its log is beside the longest. @param {Page} page */
-function logs(page) {
+function serverTable(page) {
   const { servers, from_leader } = page.data;
-  const always = [
+  const baseColumns = [
     {
       title: t("cluster.server"),
       class: "server",
@@ -75,7 +75,7 @@ function logs(page) {
         server.reason ? badge("critical", server.reason) : server.healthy ? badge("passing", t("cluster.well")) : badge("unknown"),
     },
   ];
-  const ofLeader = [
+  const leaderColumns = [
     { title: t("cluster.log"), class: "log", narrow: false, cell: (/** @type {any} */ server) => progress(server, servers) },
     {
       title: t("cluster.behind"),
@@ -91,17 +91,17 @@ function logs(page) {
         ? "–"
         : server.last_contact_ms === null
         ? t("cluster.never")
-        : t("time.ago", { time: contact(server.last_contact_ms) })),
+        : t("time.ago", { time: formatElapsed(server.last_contact_ms) })),
     },
     { title: t("cluster.stable"), class: "number", narrow: false, cell: (/** @type {any} */ server) => since(server.stable_since_ms) },
   ];
   const version = { title: t("cluster.version"), narrow: false, cell: (/** @type {any} */ server) => server.version };
-  const columns = [...always, ...(from_leader ? ofLeader : []), version];
+  const columns = [...baseColumns, ...(from_leader ? leaderColumns : []), version];
   return table(columns, servers, (server) => server.id || server.name, { label: t("cluster.servers") });
 }
 
-/** @param {number} passed_ms */
-const contact = (passed_ms) => (passed_ms < 1000 ? `${Math.round(passed_ms)} ms` : duration(passed_ms));
+/** @param {number} elapsed_ms */
+const formatElapsed = (elapsed_ms) => (elapsed_ms < 1000 ? `${Math.round(elapsed_ms)} ms` : duration(elapsed_ms));
 
 /** The last thousand entries and more: a log that is a hundred entries behind is seen to be. @param {any} server @param {any[]} servers */
 function progress({ last_index, behind, healthy }, servers) {
@@ -118,28 +118,31 @@ function progress({ last_index, behind, healthy }, servers) {
 }
 
 /** Certificates, gossip keys and backups. @param {Page} page */
-function upkeep(page) {
-  const { answer } = loadStatus(page);
-  if (!answer) return null;
-  const of = (/** @type {string} */ subject) => answer.verdicts.filter((/** @type {any} */ verdict) => verdict.subject === subject);
-  const gossip = agent.replica ? [] : [{ subject: "gossip", ...gossipKeys(page, answer.gossip_encrypted) }];
-  return verdictTable([...of("certificates"), ...gossip, ...of("backups")], t("cluster.upkeep"));
+function upkeepTable(page) {
+  const { response } = loadStatus(page);
+  if (!response) return null;
+  const verdictsFor = (/** @type {string} */ subject) =>
+    response.verdicts.filter((/** @type {any} */ verdict) => verdict.subject === subject);
+  const gossip = agent.replica ? [] : [{ subject: "gossip", ...gossipKeys(page, response.gossip_encrypted) }];
+  return verdictTable([...verdictsFor("certificates"), ...gossip, ...verdictsFor("backups")], t("cluster.upkeep"));
 }
 
 /** The verdict on the gossip keys. Every member must answer for it, so they are asked only on a click. @param {Page} page @param {boolean | null} isEncrypted */
 function gossipKeys(page, isEncrypted) {
   if (isEncrypted === false) return { state: "passing", text: t("gossip.plain") }; // a choice, as in Status
-  const onclick = () => ((page.state.asks_keys = true), page.forget(KEYRING));
+  const onclick = () => ((page.state.keyring_requested = true), page.forget(KEYRING));
   const button = may(page, "keyring") && h("button", { key: "ask", onclick }, t("gossip.ask"));
-  const says = (/** @type {string} */ state, /** @type {string} */ text) => ({ state, text: [text, " ", button] });
-  if (!page.state.asks_keys) return isEncrypted ? says("passing", t("gossip.encrypted")) : says("unknown", t("gossip.unknown"));
-  const { answer, failure } = page.load(KEYRING, { by: keyCounts });
-  if (!answer) return says("unknown", failure ? explain(failure) : t("live.loading"));
-  const pools = /** @type {Awaited<ReturnType<typeof keyCounts>>} */ (answer);
+  const withButton = (/** @type {string} */ state, /** @type {string} */ text) => ({ state, text: [text, " ", button] });
+  if (!page.state.keyring_requested) {
+    return isEncrypted ? withButton("passing", t("gossip.encrypted")) : withButton("unknown", t("gossip.unknown"));
+  }
+  const { response, failure } = page.load(KEYRING, { by: keyCounts });
+  if (!response) return withButton("unknown", failure ? explain(failure) : t("live.loading"));
+  const pools = /** @type {Awaited<ReturnType<typeof keyCounts>>} */ (response);
   const text = pools.map((pool) => t("gossip.pool", pool)).join(" ");
   return pools.every(({ members, using }) => using === members)
-    ? says("passing", text)
-    : { ...says("warning", text), advice: t("gossip.finish") };
+    ? withButton("passing", text)
+    : { ...withButton("warning", text), advice: t("gossip.finish") };
 }
 
 /** For each pool: the number of keys, of members, and of those that use the commonest key. The keys are not kept. @param {string} path @param {AbortSignal} [signal] */

@@ -5,7 +5,7 @@ import { checkList, metaList } from "../checks.js";
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";
 import { lossesIn, SERVERS } from "../impact.js";
-import { place, reason } from "../instances.js";
+import { hostPort, reason } from "../instances.js";
 import { badge, copy, curl, hides, nothingIn } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
@@ -15,7 +15,7 @@ import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-const EVERY_S = 5;
+const POLL_INTERVAL_S = 5;
 
 /** @type {import("../app.js").PageModule} */
 export default {
@@ -28,17 +28,17 @@ export default {
   view(page) {
     const { service, node, id } = /** @type {{service: string, node: string, id: string}} */ (page.route.names);
     const [row] = page.data.rows;
-    if (!row) return missing(page, service, id);
+    if (!row) return notFound(page, service, id);
     const path = withQuery("/v1/console/instances", { dc: page.route.dc, service, limit: 1 });
-    const loaded = page.load(path, { every_s: EVERY_S });
-    const all = !hides(loaded.answer) && loaded.answer?.counts;
+    const loaded = page.load(path, { every_s: POLL_INTERVAL_S });
+    const all = !hides(loaded.response) && loaded.response?.counts;
     const isUsable = ["passing", "warning"].includes(row.state);
     const loss = lossesIn(loaded, ({ counts }) => [{ service, usable: usable(counts), left: usable(counts) - Number(isUsable) }]);
     return [
       h(
         "p",
         { class: "facts" },
-        h("b", { class: "code" }, place(row)),
+        h("b", { class: "code" }, hostPort(row)),
         h(
           "span",
           null,
@@ -88,8 +88,8 @@ export default {
 };
 
 /** @param {Page} page @param {string} service @param {string} id */
-function missing(page, service, id) {
-  const last = page.load(withQuery("/v1/console/changes", { dc: page.route.dc, service, q: id, limit: 1 })).answer?.rows[0];
+function notFound(page, service, id) {
+  const last = page.load(withQuery("/v1/console/changes", { dc: page.route.dc, service, q: id, limit: 1 })).response?.rows[0];
   return h(
     "div",
     { class: "empty" },

@@ -6,7 +6,7 @@ import { h } from "../dom.js";
 import { valueView } from "../key_editor.js";
 import { deletedKeys } from "../key_history.js";
 import { copy, curl, filters, hiddenNotice, hides, table } from "../parts.js";
-import { mayWrite } from "../rights.js";
+import { mayWrite } from "../permissions.js";
 import { to, toKey } from "../routes.js";
 import { agent, withQuery, write } from "../server.js";
 import { isLeaderless, keyPath, loadKeys, readNames } from "../values.js";
@@ -14,26 +14,26 @@ import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-const WINDOW = 200;
-const LOOK_S = 5;
-const MOST_COUNTED = 10_000;
+const PAGE_SIZE = 200;
+const POLL_INTERVAL_S = 5;
+const MAX_COUNTED_KEYS = 10_000;
 const SHOWN_KEYS = 10;
 
 /** A name that ends in a slash is a folder, unless the address asks for the key of that name. @param {import("../routes.js").Route} route */
-const isFolder = ({ names: { key = "" }, query }) => key === "" || (key.endsWith("/") && !query.has("value") && !query.has("new"));
+const isPrefix = ({ names: { key = "" }, query }) => key === "" || (key.endsWith("/") && !query.has("value") && !query.has("new"));
 
 /** @type {import("../app.js").PageModule} */
 export default {
   title: ({ names }) => names.key || t("nav.keys"),
-  heading: (page) => crumbs(page.route.names.key ?? ""),
+  heading: (page) => breadcrumbs(page.route.names.key ?? ""),
   view: (page) => [
     isLeaderless(page) && h("p", { key: "old", class: "notice", role: "status" }, t("live.no_leader")),
-    isFolder(page.route) ? folder(page, page.route.names.key ?? "") : valueView(page, page.route.names.key),
+    isPrefix(page.route) ? prefixView(page, page.route.names.key ?? "") : valueView(page, page.route.names.key),
   ],
 };
 
 /** The way to a key; each folder is a link. @param {string} key */
-function crumbs(key) {
+function breadcrumbs(key) {
   if (!key) return t("nav.keys");
   const parts = key.split(/(?<=\/)/);
   const links = parts.slice(0, -1).map((part, at) => h("a", { href: toKey(parts.slice(0, at + 1).join("")) }, part));
@@ -41,56 +41,58 @@ function crumbs(key) {
 }
 
 /** @param {Page} page @param {string} prefix */
-function folder(page, prefix) {
+function prefixView(page, prefix) {
   const { query } = page.route;
-  const wanted = prefix + (query.get("q") ?? "");
+  const searchPrefix = prefix + (query.get("q") ?? "");
   const mayCreate = mayWrite(page, "key", prefix, "write-any");
   const showsDeleted = query.has("deleted");
-  const turn = () => (page.forget("/v1/kv"), page.ask({ deleted: showsDeleted ? "" : "1", after: "", before: "" }));
+  const toggleDeleted = () => (page.forget("/v1/kv"), page.setQuery({ deleted: showsDeleted ? "" : "1", after: "", before: "" }));
   return [
-    hiddenNotice(sight(page)),
+    hiddenNotice(aclVisibility(page)),
     filters(page, {
       search: t("keys.search"),
       more: [
         mayCreate &&
-        change(t("keys.new"), () => page.ask({ create: query.has("create") ? "" : "1" }), { "aria-expanded": String(query.has("create")) }),
-        h("button", { type: "button", onclick: turn }, t(showsDeleted ? "versions.present_keys" : "versions.deleted_keys")),
+        change(t("keys.new"), () => page.setQuery({ create: query.has("create") ? "" : "1" }), {
+          "aria-expanded": String(query.has("create")),
+        }),
+        h("button", { type: "button", onclick: toggleDeleted }, t(showsDeleted ? "versions.present_keys" : "versions.deleted_keys")),
         prefix !== "" && !showsDeleted && mayWrite(page, "key", prefix, "write-prefix") &&
-        change(t("keys.delete_folder"), () => deleteFolder(page, prefix), { class: "danger" }),
+        change(t("keys.delete_folder"), () => deletePrefix(page, prefix), { class: "danger" }),
       ],
     }),
     query.has("create") && mayCreate && newKey(page, prefix),
-    showsDeleted ? [h("h2", null, t("versions.deleted_keys")), deletedKeys(page, wanted)] : presentKeys(page, prefix, wanted),
+    showsDeleted ? [h("h2", null, t("versions.deleted_keys")), deletedKeys(page, searchPrefix)] : currentKeys(page, prefix, searchPrefix),
   ];
 }
 
-/** @param {Page} page @param {string} prefix @param {string} wanted */
-function presentKeys(page, prefix, wanted) {
+/** @param {Page} page @param {string} prefix @param {string} searchPrefix */
+function currentKeys(page, prefix, searchPrefix) {
   const { query, dc } = page.route;
-  const parameters = { keys: "true", separator: "/", limit: WINDOW + 1, "start-after": query.get("after") };
-  const { answer, failure } = loadKeys(page, wanted, parameters, { every_s: LOOK_S, by: readNames });
-  if (answer) page.state.names = answer;
+  const parameters = { keys: "true", separator: "/", limit: PAGE_SIZE + 1, "start-after": query.get("after") };
+  const { response, failure } = loadKeys(page, searchPrefix, parameters, { every_s: POLL_INTERVAL_S, by: readNames });
+  if (response) page.state.names = response;
   const names = /** @type {string[] | undefined} */ (page.state.names);
   return [
     failure && h("p", { class: "notice" }, explain(failure)),
     names ? entries(page, prefix, names) : !failure && h("p", null, t("live.loading")),
-    copy(page, t("copy.curl"), curl(keyPath(wanted, dc, { keys: "true", separator: "/" }))),
+    copy(page, t("copy.curl"), curl(keyPath(searchPrefix, dc, { keys: "true", separator: "/" }))),
   ];
 }
 
 /** An answer that says whether the token may hide keys, which a list of keys does not; undefined while that is unknown. @param {Page} page */
-const sight = (page) =>
-  agent.acl ? page.load(withQuery("/v1/console/changes", { dc: page.route.dc, kind: "key", last: "1s", limit: 1 })).answer : {};
+const aclVisibility = (page) =>
+  agent.acl ? page.load(withQuery("/v1/console/changes", { dc: page.route.dc, kind: "key", last: "1s", limit: 1 })).response : {};
 
 /** @param {Page} page @param {string} prefix @param {string[]} names */
 function entries(page, prefix, names) {
-  if (!names.length) return nothing(page, prefix);
-  const shown = names.slice(0, WINDOW).map((name) => ({ name }));
+  if (!names.length) return emptyNotice(page, prefix);
+  const shown = names.slice(0, PAGE_SIZE).map((name) => ({ name }));
   const before = Number(page.route.query.get("before") ?? 0);
   // The key that has the folder's own name.
-  const own = (/** @type {string} */ name) => (name === prefix ? { value: "1" } : {});
+  const linkQuery = (/** @type {string} */ name) => (name === prefix ? { value: "1" } : {});
   const link = (/** @type {{name: string}} */ { name }) =>
-    h("a", { href: toKey(name, own(name)) }, name.slice(prefix.length) || t("keys.own"));
+    h("a", { href: toKey(name, linkQuery(name)) }, name.slice(prefix.length) || t("keys.own"));
   return [
     table([{ title: t("keys.name"), cell: link }], shown, ({ name }) => name, { label: t("nav.keys") }),
     h(
@@ -98,19 +100,23 @@ function entries(page, prefix, names) {
       { class: "foot" },
       t("keys.range", { first: before + 1, last: before + shown.length }),
       " ",
-      before > 0 && h("button", { onclick: () => page.ask({ after: "", before: "" }) }, t("list.first")),
+      before > 0 && h("button", { onclick: () => page.setQuery({ after: "", before: "" }) }, t("list.first")),
       " ",
-      names.length > WINDOW &&
-        h("button", { onclick: () => page.ask({ after: shown.at(-1)?.name, before: before + WINDOW }) }, t("list.next", { count: WINDOW })),
+      names.length > PAGE_SIZE &&
+        h(
+          "button",
+          { onclick: () => page.setQuery({ after: shown.at(-1)?.name, before: before + PAGE_SIZE }) },
+          t("list.next", { count: PAGE_SIZE }),
+        ),
     ),
   ];
 }
 
 /** @param {Page} page @param {string} prefix */
-function nothing(page, prefix) {
+function emptyNotice(page, prefix) {
   const text = page.route.query.get("q");
-  if (!sight(page)) return null;
-  if (hides(sight(page))) return h("p", { class: "empty" }, t("hidden.nothing"));
+  if (!aclVisibility(page)) return null;
+  if (hides(aclVisibility(page))) return h("p", { class: "empty" }, t("hidden.nothing"));
   if (text) return h("p", { class: "empty" }, t("keys.no_match", { text: prefix + text }));
   if (prefix) return h("p", { class: "empty" }, t("keys.no_folder"));
   return h("div", { class: "empty" }, h("p", null, t("keys.none")), h("pre", null, "rostra kv put config/web/workers 4"));
@@ -141,10 +147,10 @@ function newKey(page, prefix) {
 }
 
 /** @param {Page} page @param {string} prefix */
-async function deleteFolder(page, prefix) {
+async function deletePrefix(page, prefix) {
   const { dc } = page.route;
-  const names = await readNames(keyPath(prefix, dc, { keys: "true", limit: MOST_COUNTED + 1 }));
-  const count = names.length > MOST_COUNTED ? t("keys.over", { count: MOST_COUNTED }) : names.length;
+  const names = await readNames(keyPath(prefix, dc, { keys: "true", limit: MAX_COUNTED_KEYS + 1 }));
+  const count = names.length > MAX_COUNTED_KEYS ? t("keys.over", { count: MAX_COUNTED_KEYS }) : names.length;
   const path = keyPath(prefix, dc, { recurse: "true" });
   const done = await review(page, {
     title: t("keys.delete_folder_title", { name: prefix }),

@@ -4,7 +4,7 @@ import { explain } from "../app.js";
 import { change, Conflict, review } from "../dialogs.js";
 import { h } from "../dom.js";
 import { copy, curl, filters, hides, list, nothingIn, table } from "../parts.js";
-import { mayWrite } from "../rights.js";
+import { mayWrite } from "../permissions.js";
 import { toKey, toNode } from "../routes.js";
 import { agent, get, withQuery, write } from "../server.js";
 import { duration, since } from "../times.js";
@@ -12,7 +12,7 @@ import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-const MOST = 1000;
+const PAGE_SIZE = 1000;
 const SHOWN_LOCKS = 30;
 
 /** @type {import("../app.js").PageModule} */
@@ -28,27 +28,27 @@ export default {
         title: t("locks.ends"),
         narrow: /** @type {const} */ ("under"),
         named: true,
-        cell: (/** @type {any} */ row) => h("span", { class: "quiet" }, ends(row)),
+        cell: (/** @type {any} */ row) => h("span", { class: "quiet" }, releaseConditions(row)),
       },
-      ...button(page, t("locks.release"), (row) => release(page, row)),
+      ...actionColumn(page, t("locks.release"), (row) => release(page, row)),
     ];
     return [
       filters(page, { search: t("locks.search") }),
       list(page, columns, { label: t("nav.locks"), empty: empty(page) }),
-      copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
-      idle(page),
+      copy(page, t("copy.curl"), curl(`/v1/console/${page.listRequest}`)),
+      idleSection(page),
     ];
   },
 };
 
 /**
  * The column with a button for each session that the token may end. It is not there if the console is read-only.
- * @param {Page} page @param {string} words @param {(row: any) => void} begin
+ * @param {Page} page @param {string} label @param {(row: any) => void} action
  */
-function button(page, words, begin) {
+function actionColumn(page, label, action) {
   const cell = (/** @type {any} */ row) => {
     const node = row.node ?? row.Node; // empty if the token may not even read the session
-    return !!node && mayWrite(page, "session", node) && change(words, () => begin(row));
+    return !!node && mayWrite(page, "session", node) && change(label, () => action(row));
   };
   return agent.read_only ? [] : [{ title: t("locks.actions"), class: "tight", cell }];
 }
@@ -60,7 +60,7 @@ function holder({ name, session, node }) {
 }
 
 /** What ends the lock. @param {{node: string, ttl_ms: number, checks: string[], deletes: boolean}} lock */
-function ends({ node, ttl_ms, checks, deletes }) {
+function releaseConditions({ node, ttl_ms, checks, deletes }) {
   if (!node) return t("state.unknown");
   const others = checks.filter((check) => check !== "serfHealth");
   const causes = [
@@ -78,7 +78,7 @@ function empty(page) {
   if (!text) return [h("p", null, t("locks.none")), h("pre", null, "rostra lock jobs/leader ./job.sh")];
   return [
     h("p", null, nothingIn(page.data, t("locks.no_match", { text }))),
-    h("button", { onclick: () => page.ask({ q: "", after: "" }) }, t("list.all")),
+    h("button", { onclick: () => page.setQuery({ q: "", after: "" }) }, t("list.all")),
   ];
 }
 
@@ -88,9 +88,9 @@ async function allLocks(datacenter, text = "", signal) {
   const rows = [];
   let after = "";
   do {
-    const answer = await get(withQuery("/v1/console/locks", { dc: datacenter, q: text, after, limit: MOST }), signal);
-    rows.push(...answer.rows);
-    after = answer.next;
+    const response = await get(withQuery("/v1/console/locks", { dc: datacenter, q: text, after, limit: PAGE_SIZE }), signal);
+    rows.push(...response.rows);
+    after = response.next;
   } while (after);
   return rows;
 }
@@ -101,11 +101,11 @@ const heldBy = async (page, session, node) => (await allLocks(page.route.dc, nod
 /** @param {Page} page @param {any} lock */
 async function release(page, { key, session, name, node }) {
   const locks = await heldBy(page, session, node);
-  await endSession(page, { ID: session, Name: name, Node: node }, locks.length ? locks : [{ key, deletes: false }]);
+  await destroySession(page, { ID: session, Name: name, Node: node }, locks.length ? locks : [{ key, deletes: false }]);
 }
 
 /** @param {Page} page @param {{ID: string, Name: string, Node: string}} session @param {{key: string, deletes: boolean}[]} locks */
-async function endSession(page, { ID, Name, Node }, locks) {
+async function destroySession(page, { ID, Name, Node }, locks) {
   const { dc } = page.route;
   const path = withQuery(`/v1/session/destroy/${ID}`, { dc: dc === agent.datacenter ? "" : dc });
   const keys = locks.slice(0, SHOWN_LOCKS).map(({ key }) => h("li", null, key));
@@ -137,7 +137,7 @@ async function endSession(page, { ID, Name, Node }, locks) {
 }
 
 /** Sessions that hold nothing, folded. @param {Page} page */
-function idle(page) {
+function idleSection(page) {
   const { dc } = page.route;
   const ontoggle = (/** @type {any} */ event) => {
     page.state.open = event.target.open;
@@ -147,21 +147,21 @@ function idle(page) {
     "details",
     { ontoggle },
     h("summary", null, t(hides(page.data, "key") ? "locks.idle_visible" : "locks.idle")),
-    page.state.open && sessions(page, dc),
+    page.state.open && idleTable(page, dc),
   );
 }
 
 /** @param {Page} page @param {string} dc */
-function sessions(page, dc) {
-  const { answer, failure } = page.load("idle", { by: (_, signal) => idleSessions(dc, signal) });
-  if (!answer) return h("p", null, failure ? explain(failure) : t("live.loading"));
-  if (!answer.length) return h("p", { class: "quiet" }, t(hides(page.data, "session") ? "hidden.nothing" : "locks.no_idle"));
+function idleTable(page, dc) {
+  const { response, failure } = page.load("idle", { by: (_, signal) => idleSessions(dc, signal) });
+  if (!response) return h("p", null, failure ? explain(failure) : t("live.loading"));
+  if (!response.length) return h("p", { class: "quiet" }, t(hides(page.data, "session") ? "hidden.nothing" : "locks.no_idle"));
   const columns = [
     { title: t("locks.session"), cell: (/** @type {any} */ row) => holder({ name: row.Name, session: row.ID, node: row.Node }) },
     { title: "ID", narrow: false, cell: (/** @type {any} */ row) => h("span", { class: "code" }, row.ID) },
-    ...button(page, t("locks.end_session"), async (row) => endSession(page, row, await heldBy(page, row.ID, row.Node))),
+    ...actionColumn(page, t("locks.end_session"), async (row) => destroySession(page, row, await heldBy(page, row.ID, row.Node))),
   ];
-  return table(columns, answer, (row) => row.ID, { label: t("locks.idle") });
+  return table(columns, response, (row) => row.ID, { label: t("locks.idle") });
 }
 
 /** @param {string} datacenter @param {AbortSignal} [signal] */

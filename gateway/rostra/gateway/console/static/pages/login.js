@@ -9,13 +9,13 @@ import { t } from "../words.js";
 export default {
   title: () => t("login.title"),
   view(page) {
-    const { answer } = page.load("login", {
+    const { response } = page.load("login", {
       by: () => {
         // The code must not stay in the address bar, the history or a bookmark.
         history.replaceState(null, "", location.pathname);
         return finishLogin(page.route.query);
       },
     });
-    return answer ? loginChoices(page, answer) : h("p", null, t("live.loading"));
+    return response ? loginChoices(page, response) : h("p", null, t("live.loading"));
   },
 };

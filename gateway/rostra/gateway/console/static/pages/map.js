@@ -10,48 +10,53 @@ import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 /** @typedef {import("../groups.js").Group} Group */
-/** @typedef {import("../distances.js").Place} Place */
+/** @typedef {import("../distances.js").NodeCoordinate} NodeCoordinate */
 
-const EVERY_S = 30;
-const NEAREST = 40;
+const POLL_INTERVAL_S = 30;
+const SHOWN_NEAREST = 40;
 const SIZE = { x: 900, y: 420 };
 /** What a group needs with its label, and what a time on a line needs. */
-const ROOM = { x: 170, y: 100 };
-const TIME_ROOM = { x: 56, y: 18 };
-const MOST_LETTERS = 18;
-const MOST_LINES = 12;
+const GROUP_BOX = { x: 170, y: 100 };
+const TIME_BOX = { x: 56, y: 18 };
+const MAX_LABEL_CHARACTERS = 18;
+const MAX_LINES = 12;
 
 /** @type {import("../app.js").PageModule} */
 export default {
   title: () => t("nav.map"),
   view(page) {
-    const { answer, failure } = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc }), { every_s: EVERY_S });
-    if (!answer) return !failure && h("p", { class: "notice" }, t("live.loading"));
-    /** @type {Place[]} */
-    const places = answer.nodes;
-    if (places.length < 2) {
-      return [hiddenNotice(answer), h("p", { class: "empty" }, !places.length ? nothingIn(answer, t("map.empty")) : t("map.empty"))];
+    const { response, failure } = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc }), { every_s: POLL_INTERVAL_S });
+    if (!response) return !failure && h("p", { class: "notice" }, t("live.loading"));
+    /** @type {NodeCoordinate[]} */
+    const coordinates = response.nodes;
+    if (coordinates.length < 2) {
+      return [
+        hiddenNotice(response),
+        h("p", { class: "empty" }, !coordinates.length ? nothingIn(response, t("map.empty")) : t("map.empty")),
+      ];
     }
-    if (page.state.nodes !== places) Object.assign(page.state, { nodes: places, groups: fitted(groups(places), SIZE, ROOM) });
-    const from = places.find((place) => place.name === page.route.query.get("node")) ?? places[0];
+    if (page.state.nodes !== coordinates) {
+      Object.assign(page.state, { nodes: coordinates, groups: fitted(groups(coordinates), SIZE, GROUP_BOX) });
+    }
+    const from = coordinates.find((node) => node.name === page.route.query.get("node")) ?? coordinates[0];
     /** @type {Group[]} */
-    const found = page.state.groups;
+    const nodeGroups = page.state.groups;
     return [
-      hiddenNotice(answer),
-      found.length > 1
-        ? h("div", { class: "wide-only" }, plane(page, found, from), h("p", { class: "foot" }, t("map.note")))
+      hiddenNotice(response),
+      nodeGroups.length > 1
+        ? h("div", { class: "wide-only" }, plane(page, nodeGroups, from), h("p", { class: "foot" }, t("map.note")))
         : h("p", { class: "foot" }, t("map.near")),
-      distances(page, places, from),
+      distances(page, coordinates, from),
     ];
   },
 };
 
-/** @param {Page} page @param {Group[]} found @param {Place} from */
-function plane(page, found, from) {
-  const discs = found.map((group) => {
+/** @param {Page} page @param {Group[]} nodeGroups @param {NodeCoordinate} from */
+function plane(page, nodeGroups, from) {
+  const discs = nodeGroups.map((group) => {
     const { x, y } = group;
-    const state = worst(group.nodes);
-    const choose = () => page.ask({ node: group.nodes[0].name });
+    const state = worstState(group.nodes);
+    const choose = () => page.setQuery({ node: group.nodes[0].name });
     const failed = group.nodes.filter((node) => node.state === "critical").length;
     const counts = [t("now.nodes", { count: group.nodes.length }), failed && t("map.failed", { count: failed })].filter(Boolean).join(", ");
     return h(
@@ -65,29 +70,33 @@ function plane(page, found, from) {
         onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && choose(),
       },
       h("circle", { cx: x, cy: y, r: 10 + 3 * Math.log10(group.nodes.length) }),
-      h("text", { x, y: y - 28 }, group.name.length > MOST_LETTERS ? `${group.name.slice(0, MOST_LETTERS - 1)}…` : group.name),
+      h(
+        "text",
+        { x, y: y - 28 },
+        group.name.length > MAX_LABEL_CHARACTERS ? `${group.name.slice(0, MAX_LABEL_CHARACTERS - 1)}…` : group.name,
+      ),
       h("text", { class: "quiet", x, y: y + 36 }, counts),
     );
   });
-  const top = Math.min(...found.map(({ y }) => y)) - ROOM.y / 2;
-  const height = Math.max(...found.map(({ y }) => y)) + ROOM.y / 2 - top;
+  const top = Math.min(...nodeGroups.map(({ y }) => y)) - GROUP_BOX.y / 2;
+  const height = Math.max(...nodeGroups.map(({ y }) => y)) + GROUP_BOX.y / 2 - top;
   return h(
     "svg",
     { class: "map", viewBox: `${-SIZE.x / 2} ${top} ${SIZE.x} ${height}`, "aria-label": t("map.label") },
-    lines(found),
+    lines(nodeGroups),
     discs,
   );
 }
 
-/** Lines between groups with their round-trip times. A line is left out if its time would cover other text. @param {Group[]} found */
-function lines(found) {
-  const clearance = { x: (ROOM.x + TIME_ROOM.x) / 2, y: (ROOM.y + TIME_ROOM.y) / 2 };
+/** Lines between groups with their round-trip times. A line is left out if its time would cover other text. @param {Group[]} nodeGroups */
+function lines(nodeGroups) {
+  const clearance = { x: (GROUP_BOX.x + TIME_BOX.x) / 2, y: (GROUP_BOX.y + TIME_BOX.y) / 2 };
   /** @type {{a: Group, b: Group, ms: number, x: number, y: number}[]} */
   const shown = [];
-  for (const { a, b, ms } of pairs(found)) {
+  for (const { a, b, ms } of pairs(nodeGroups)) {
     const middle = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
-    const covers = found.some((group) => overlap(middle, group, clearance)) || shown.some((time) => overlap(middle, time, TIME_ROOM));
-    if (!covers && shown.length < MOST_LINES) shown.push({ a, b, ms, ...middle });
+    const covers = nodeGroups.some((group) => overlap(middle, group, clearance)) || shown.some((time) => overlap(middle, time, TIME_BOX));
+    if (!covers && shown.length < MAX_LINES) shown.push({ a, b, ms, ...middle });
   }
   return [
     shown.map(({ a, b }) => h("line", { x1: a.x, y1: a.y, x2: b.x, y2: b.y })),
@@ -95,26 +104,28 @@ function lines(found) {
   ];
 }
 
-/** The nearest pairs first: they say most about where a request should go. @param {Group[]} found */
-function pairs(found) {
-  const all = found.flatMap((a, at) => found.slice(at + 1).map((b) => ({ a, b, ms: roundTrip(typical(a), typical(b)) })));
+/** The nearest pairs first: they say most about where a request should go. @param {Group[]} nodeGroups */
+function pairs(nodeGroups) {
+  const all = nodeGroups.flatMap((a, at) =>
+    nodeGroups.slice(at + 1).map((b) => ({ a, b, ms: roundTrip(groupCoordinate(a), groupCoordinate(b)) }))
+  );
   return all.sort((one, other) => one.ms - other.ms);
 }
 
-/** @param {Group} group @returns {Place} */
-const typical = (group) => ({ ...group.nodes[0], vec: group.vec });
+/** @param {Group} group @returns {NodeCoordinate} */
+const groupCoordinate = (group) => ({ ...group.nodes[0], vec: group.vec });
 
-/** @param {Place[]} nodes */
-const worst = (nodes) =>
+/** @param {NodeCoordinate[]} nodes */
+const worstState = (nodes) =>
   ["critical", "warning", "maintenance", "unknown"].find((state) => nodes.some((node) => (node.state || "unknown") === state)) ?? "passing";
 
-/** @param {Page} page @param {Place[]} places @param {Place} from */
-function distances(page, places, from) {
-  const rows = places.filter((place) => place !== from).map((place) => ({ ...place, ms: roundTrip(from, place) }));
+/** @param {Page} page @param {NodeCoordinate[]} coordinates @param {NodeCoordinate} from */
+function distances(page, coordinates, from) {
+  const rows = coordinates.filter((node) => node !== from).map((node) => ({ ...node, ms: roundTrip(from, node) }));
   rows.sort((one, other) => one.ms - other.ms);
-  const shown = rows.slice(0, NEAREST);
+  const shown = rows.slice(0, SHOWN_NEAREST);
   const longest = shown.at(-1)?.ms || 1;
-  const names = /** @type {[string, string][]} */ (places.map(({ name }) => [name, name]).sort());
+  const names = /** @type {[string, string][]} */ (coordinates.map(({ name }) => [name, name]).sort());
   const columns = [
     {
       title: t("map.node"),
@@ -141,9 +152,9 @@ function distances(page, places, from) {
       null,
       t("map.from"),
       " ",
-      select(null, from.name, names, (/** @type {any} */ event) => page.ask({ node: event.target.value }), t("map.from")),
+      select(null, from.name, names, (/** @type {any} */ event) => page.setQuery({ node: event.target.value }), t("map.from")),
     ),
     table(columns, shown, (row) => row.name, { label: t("map.from") }),
-    rows.length > NEAREST && h("p", { class: "foot" }, t("map.nearest", { count: NEAREST, total: rows.length })),
+    rows.length > SHOWN_NEAREST && h("p", { class: "foot" }, t("map.nearest", { count: SHOWN_NEAREST, total: rows.length })),
   ];
 }

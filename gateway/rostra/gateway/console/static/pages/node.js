@@ -5,9 +5,9 @@ import { checkList, metaList } from "../checks.js";
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
 import { line, lockLines, losses, lossesIn, SERVERS } from "../impact.js";
-import { inDns, place } from "../instances.js";
+import { hostPort, inDns } from "../instances.js";
 import { badge, copy, curl, hides, list, loadCluster, nothingIn, table } from "../parts.js";
-import { isLink } from "../rights.js";
+import { isLink } from "../permissions.js";
 import { to, toInstance, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
 import { ago, since, start } from "../times.js";
@@ -16,9 +16,9 @@ import { nodeAgent, nodeBadge } from "./nodes.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-const EVERY_S = 5;
-const NEAREST = 5;
-const MOST_LOCKS = 1000;
+const POLL_INTERVAL_S = 5;
+const SHOWN_NEAREST = 5;
+const MAX_LOCKS = 1000;
 
 /** @type {import("../app.js").PageModule} */
 export default {
@@ -28,15 +28,15 @@ export default {
     parameters: { node: names.node, ...Object.fromEntries(["q", "state", "tag", "sort", "after"].map((name) => [name, query.get(name)])) },
   }),
   heading(page) {
-    const node = found(page);
+    const node = loadNode(page);
     return [h("span", null, page.route.names.node), node && [" ", nodeBadge(node)]];
   },
   view(page) {
     const name = page.route.names.node ?? "";
-    const node = found(page);
+    const node = loadNode(page);
     const checks = page.data.node_checks;
     const loss = lossesWithout(page, name, node);
-    if (node === null) return missing(page, name);
+    if (node === null) return notFound(page, name);
     return [
       node &&
       h(
@@ -51,13 +51,15 @@ export default {
       h(
         "p",
         { class: "actions" },
-        node.failed || !node.kind ? removeNode(page, node, page.data.rows, locks(page, name)) : nodeMaintenance(page, name, checks, loss),
+        node.failed || !node.kind
+          ? removeNode(page, node, page.data.rows, loadLocks(page, name))
+          : nodeMaintenance(page, name, checks, loss),
       ),
       loss && impact(page, name, node, loss),
       h("h2", null, t(hides(page.data) ? "node.visible" : "now.instances", { count: page.data.total })),
       list(page, COLUMNS, { label: t("node.instances", { node: name }), empty: nothingIn(page.data, t("node.empty")) }),
       checks.length > 0 && [h("h2", null, t("node.checks")), checkList(page, checks)],
-      isLink(page) === false && near(page, name),
+      isLink(page) === false && nearestNodes(page, name),
       h(
         "p",
         { class: "actions" },
@@ -69,9 +71,11 @@ export default {
 };
 
 /** The node, undefined before it is known, null if it is not there. @param {Page} page */
-function found(page) {
-  const { answer } = page.load(withQuery("/v1/console/nodes", { dc: page.route.dc, node: page.route.names.node }), { every_s: EVERY_S });
-  return answer && (answer.rows[0] ?? null);
+function loadNode(page) {
+  const { response } = page.load(withQuery("/v1/console/nodes", { dc: page.route.dc, node: page.route.names.node }), {
+    every_s: POLL_INTERVAL_S,
+  });
+  return response && (response.rows[0] ?? null);
 }
 
 /** @type {import("../parts.js").Column[]} */
@@ -79,7 +83,7 @@ const COLUMNS = [
   { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.service) }, row.service) },
   { title: t("service.instance"), class: "short", named: true, cell: (row) => h("a", { href: toInstance(row) }, row.id) },
-  { title: t("service.address"), class: "medium", narrow: false, cell: place },
+  { title: t("service.address"), class: "medium", narrow: false, cell: hostPort },
   { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
 ];
@@ -87,12 +91,12 @@ const COLUMNS = [
 /** What each service loses with the node; undefined before it is known. @param {Page} page @param {string} name @param {any} node */
 function lossesWithout(page, name, node) {
   // What a failed node had is not among the usable instances any more.
-  const had = (/** @type {string} */ service) =>
+  const lostInstances = (/** @type {string} */ service) =>
     node?.failed ? page.data.rows.filter((/** @type {any} */ row) => row.service === service).length : 0;
   return lossesIn(
-    page.load(withQuery("/v1/console/impact", { dc: page.route.dc, node: name }), { every_s: EVERY_S }),
+    page.load(withQuery("/v1/console/impact", { dc: page.route.dc, node: name }), { every_s: POLL_INTERVAL_S }),
     (/** @type {{services: import("../impact.js").Loss[]}} */ { services }) =>
-      services.filter(({ service }) => service !== SERVERS).map((each) => ({ ...each, usable: each.usable + had(each.service) })),
+      services.filter(({ service }) => service !== SERVERS).map((each) => ({ ...each, usable: each.usable + lostInstances(each.service) })),
   );
 }
 
@@ -103,33 +107,33 @@ const impact = (page, name, node, loss) => [
     "ul",
     { class: "impact" },
     losses(loss),
-    node?.kind === "server" && withoutServer(page),
-    isLink(page) === false && lockLines(locks(page, name), name),
+    node?.kind === "server" && serverLossLine(page),
+    isLink(page) === false && lockLines(loadLocks(page, name), name),
   ),
 ];
 
 /** Whether the cluster may lose a server. @param {Page} page */
-function withoutServer(page) {
-  const { answer, failure } = loadCluster(page);
-  if (failure || !answer?.from_leader) return (failure || answer) && line("unknown", t("node.unknown_server"));
-  return line(answer.can_lose ? "passing" : "critical", t(answer.can_lose ? "node.server" : "node.last_server"));
+function serverLossLine(page) {
+  const { response, failure } = loadCluster(page);
+  if (failure || !response?.from_leader) return (failure || response) && line("unknown", t("node.unknown_server"));
+  return line(response.can_lose ? "passing" : "critical", t(response.can_lose ? "node.server" : "node.last_server"));
 }
 
 /** The locks that have the name of this node in their key, holder or node. @param {Page} page @param {string} name */
-const locks = (page, name) =>
-  page.load(withQuery("/v1/console/locks", { dc: page.route.dc, q: name, limit: MOST_LOCKS }), { every_s: EVERY_S });
+const loadLocks = (page, name) =>
+  page.load(withQuery("/v1/console/locks", { dc: page.route.dc, q: name, limit: MAX_LOCKS }), { every_s: POLL_INTERVAL_S });
 
 /** The nearest nodes, and each zone with its nearest one. @param {Page} page @param {string} name */
-function near(page, name) {
-  /** @type {import("../distances.js").Place[]} */
-  const places = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc })).answer?.nodes ?? [];
-  const from = places.find((place) => place.name === name);
-  if (!from || places.length < 2) return null;
-  const rows = places.filter((place) => place !== from).map((place) => ({ ...place, ms: roundTrip(from, place) }));
+function nearestNodes(page, name) {
+  /** @type {import("../distances.js").NodeCoordinate[]} */
+  const coordinates = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc })).response?.nodes ?? [];
+  const from = coordinates.find((entry) => entry.name === name);
+  if (!from || coordinates.length < 2) return null;
+  const rows = coordinates.filter((entry) => entry !== from).map((entry) => ({ ...entry, ms: roundTrip(from, entry) }));
   rows.sort((one, other) => one.ms - other.ms);
   const zones = new Set();
   const isFirst = (/** @type {string} */ zone) => zone !== "" && !zones.has(zone) && zones.add(zone);
-  const shown = rows.filter(({ zone }, at) => isFirst(zone) || at < NEAREST);
+  const shown = rows.filter(({ zone }, at) => isFirst(zone) || at < SHOWN_NEAREST);
   const longest = Math.max(...shown.map(({ ms }) => ms));
   const columns = [
     { title: t("service.node"), class: "name", cell: (/** @type {any} */ row) => h("a", { href: toNode(row.name) }, row.name) },
@@ -149,8 +153,8 @@ function near(page, name) {
 }
 
 /** @param {Page} page @param {string} name */
-function missing(page, name) {
-  const last = page.load(withQuery("/v1/console/changes", { dc: page.route.dc, node: name, limit: 1 })).answer?.rows[0];
+function notFound(page, name) {
+  const last = page.load(withQuery("/v1/console/changes", { dc: page.route.dc, node: name, limit: 1 })).response?.rows[0];
   return h(
     "div",
     { class: "empty" },

@@ -23,7 +23,7 @@ export default {
       sorts: ["worst", "name", "latest"],
     }),
     list(page, COLUMNS, { label: t("nav.nodes"), empty: noMatch(page) }),
-    copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
+    copy(page, t("copy.curl"), curl(`/v1/console/${page.listRequest}`)),
     replicas(page),
   ],
 };
@@ -50,5 +50,5 @@ export function nodeAgent({ kind, version }) {
 /** @param {Page} page */
 const noMatch = (page) => [
   h("p", null, t(hides(page.data, "node") ? "hidden.nothing" : "nodes.no_match")),
-  h("button", { onclick: () => page.ask({ q: "", state: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
+  h("button", { onclick: () => page.setQuery({ q: "", state: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
 ];

@@ -2,8 +2,8 @@
 
 import { h } from "../dom.js";
 import { total } from "../health.js";
-import { badge, begun, clusterWords, firstService, hides, loadStatus, mark, nothingIn, subjectOf, table } from "../parts.js";
-import { isLink, readable } from "../rights.js";
+import { badge, clusterWords, firstService, hides, loadStatus, mark, nothingIn, rowsToDraw, subjectOf, table } from "../parts.js";
+import { isLink, readable } from "../permissions.js";
 import { to, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
 import { histories } from "../strip.js";
@@ -15,7 +15,7 @@ import { line } from "./changes.js";
 /** @typedef {import("../app.js").Page} Page */
 
 /** Each strip is a request, for which a server reads its latest changes. */
-const MOST_STRIPS = 10;
+const MAX_STRIPS = 10;
 
 /** @type {import("../app.js").PageModule} */
 export default {
@@ -26,26 +26,32 @@ export default {
   view(page) {
     const { services, changes, problems } = page.data;
     const [shown, count] = [problems.length + page.data.gone.length, page.data.problem_count + page.data.gone_count];
-    const all = [...cluster(page.data), ...endings(page.data), ...verdicts(page), ...gone(page.data), ...problems];
+    const all = [
+      ...clusterProblems(page.data),
+      ...certificateProblems(page.data),
+      ...statusProblems(page),
+      ...removedServices(page.data),
+      ...problems,
+    ];
     const rows = [...all.filter(({ state }) => state === "critical"), ...all.filter(({ state }) => state !== "critical")];
-    const note = unlisted(page.data);
+    const note = certificateNote(page.data);
     return [
       h(
         "div",
         { key: "tiles", class: "tiles" },
-        counts("services", page.data),
-        counts("nodes", page.data),
-        !isLink(page) && servers(page.data.cluster),
+        countsTile("services", page.data),
+        countsTile("nodes", page.data),
+        !isLink(page) && serversTile(page.data.cluster),
       ),
       !total(services) && (readsOnlyKeys(page) ? h("p", null, h("a", { href: to("kv/") }, t("now.to_keys"))) : firstService(page.data)),
       rows.length > 0 &&
-      table(COLUMNS, begun(page, rows), (row) => JSON.stringify([row.service, row.node, row.certificate, row.subject]), {
+      table(COLUMNS, rowsToDraw(page, rows), (row) => JSON.stringify([row.service, row.node, row.certificate, row.subject]), {
         label: t("now.problems"),
       }),
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
       note && h("p", { class: "foot" }, note),
       traffic(page),
-      lastHours(page, rows),
+      historyStrips(page, rows),
       h("h2", null, t("now.changes")),
       changes.length
         ? h("ol", { class: "changes" }, changes.map(line))
@@ -59,21 +65,21 @@ export default {
 const readsOnlyKeys = (page) => readable(page)?.includes("key") && !readable(page)?.includes("service");
 
 /** A strip for each service that a problem names, the worst first. @param {Page} page @param {any[]} problems */
-function lastHours(page, problems) {
+function historyStrips(page, problems) {
   const names = [...new Set([...problems.map((row) => row.service), ...problems.flatMap((row) => row.reduced_services)])].filter(Boolean);
-  const strips = histories(page, names.slice(0, MOST_STRIPS), "6h");
-  const more = names.length > MOST_STRIPS && h("p", { class: "foot" }, t("now.more_hours"));
+  const strips = histories(page, names.slice(0, MAX_STRIPS), "6h");
+  const more = names.length > MAX_STRIPS && h("p", { class: "foot" }, t("now.more_hours"));
   return h("div", { key: "hours" }, strips && [strips, more]);
 }
 
 /** The whole in a sentence. @param {Page} page */
 function heading(page) {
   const { data } = page;
-  const own = verdicts(page);
+  const statusRows = statusProblems(page);
   const { services, nodes, certificates, problem_count, gone_count, well_since_ms } = data;
   if (!data.known_leader) return [mark("critical"), " ", t("now.old")];
   if (data.cluster.state === "critical") return [mark("critical"), " ", t("cluster.says_too_few")];
-  if (problem_count || gone_count || certificates?.count || own.length) {
+  if (problem_count || gone_count || certificates?.count || statusRows.length) {
     const parts = [
       services.critical && t("now.down", { count: services.critical }),
       gone_count && t("now.gone", { count: gone_count }),
@@ -81,10 +87,10 @@ function heading(page) {
       nodes.critical && t("now.failed", { count: nodes.critical }),
       nodes.warning && t("now.node_warnings", { count: nodes.warning }),
       certificates?.count && t("now.certificates", { count: certificates.count }),
-      own.length && t("status.not_well"),
+      statusRows.length && t("status.not_well"),
     ];
     const isCritical = services.critical || nodes.critical ||
-      [...certificates?.rows ?? [], ...own].some(({ state }) => state === "critical");
+      [...certificates?.rows ?? [], ...statusRows].some(({ state }) => state === "critical");
     return [mark(isCritical ? "critical" : "warning"), " ", parts.filter(Boolean).join(" · ")];
   }
   if (!total(services)) return t("nav.now");
@@ -94,33 +100,37 @@ function heading(page) {
 }
 
 /** The cluster is one problem more if it is not well, or if its leader does not tell. @param {any} data */
-function cluster(data) {
+function clusterProblems(data) {
   const { state, text } = data.cluster;
   const isForbidden = state === "unknown" && hides(data, "operator");
   return state === "passing" || isForbidden ? [] : [{ service: "", node: "", state, reason: text, since_ms: 0 }];
 }
 
 /** Each service that was removed with a dead node is one problem more. @param {any} data */
-const gone = (data) => data.gone.map((/** @type {any} */ row) => ({ ...row, isGone: true }));
+const removedServices = (data) => data.gone.map((/** @type {any} */ row) => ({ ...row, isGone: true }));
 
 /** Each node with a certificate that ends soon is one problem more. @param {any} data */
-const endings = ({ certificates }) =>
+const certificateProblems = ({ certificates }) =>
   (certificates?.rows ?? []).map((/** @type {any} */ { node, use, ends_ms, state }) => {
-    const places = { use: hasWords(`now.use_${use}`) ? t(`now.use_${use}`) : use, time: exactly(ends_ms), left: duration(ends_ms - now()) };
+    const textValues = {
+      use: hasWords(`now.use_${use}`) ? t(`now.use_${use}`) : use,
+      time: exactly(ends_ms),
+      left: duration(ends_ms - now()),
+    };
     const since_ms = state === "critical" ? ends_ms : 0;
-    return { service: "", node: "", certificate: node, state, reason: t(`now.certificate_${state}`, places), since_ms };
+    return { service: "", node: "", certificate: node, state, reason: t(`now.certificate_${state}`, textValues), since_ms };
   });
 
 /** Each verdict of Status that finds a problem is one more, unless the rows above have it. @param {Page} page @returns {any[]} */
-function verdicts(page) {
-  const all = page.route.dc === agent.datacenter ? loadStatus(page).answer?.verdicts ?? [] : [];
+function statusProblems(page) {
+  const all = page.route.dc === agent.datacenter ? loadStatus(page).response?.verdicts ?? [] : [];
   return /** @type {any[]} */ (all)
     .filter(({ subject, state }) => ["warning", "critical"].includes(state) && !["servers", "certificates"].includes(subject))
     .map(({ subject, state, text }) => ({ service: "", node: "", subject, state, reason: text, since_ms: 0 }));
 }
 
 /** Whose certificates the page does not show; empty: it shows all. @param {any} data */
-function unlisted({ certificates }) {
+function certificateNote({ certificates }) {
   if (!certificates) return t("now.no_certificates");
   const { rows, count, unreported } = certificates;
   const more = count > rows.length && t("now.more_certificates", { shown: rows.length, count });
@@ -134,14 +144,14 @@ const COLUMNS = [
     class: "tight",
     cell: (row) => badge(row.state, row.isGone ? t("state.gone") : row.node && row.state === "critical" ? t("state.failed") : undefined),
   },
-  { title: t("now.what"), class: "name", cell: what },
-  { title: t("services.usable"), class: "number", named: true, cell: left },
+  { title: t("now.what"), class: "name", cell: subjectCell },
+  { title: t("services.usable"), class: "number", named: true, cell: usableCell },
   { title: t("services.since"), class: "number", cell: (row) => start(row.since_ms) },
-  { title: t("services.reason"), class: "why whole", narrow: "under", cell: why },
+  { title: t("services.reason"), class: "why whole", narrow: "under", cell: reasonCell },
 ];
 
 /** @param {any} problem */
-function what({ service, node, certificate, subject }) {
+function subjectCell({ service, node, certificate, subject }) {
   if (subject) return h("a", { href: to("status") }, subjectOf({ subject }));
   if (certificate) return [`${t("now.certificate")} `, h("a", { href: toNode(certificate) }, certificate)];
   if (service) return h("a", { href: toService(service) }, service);
@@ -150,12 +160,12 @@ function what({ service, node, certificate, subject }) {
 }
 
 /** No instance on a critical node is usable. Of a node with a warning, the answer does not tell. @param {any} problem */
-function left({ service, state, usable, instances }) {
+function usableCell({ service, state, usable, instances }) {
   return instances > 0 && (service || state === "critical") && t("now.usable", { usable, instances });
 }
 
 /** @param {any} problem */
-function why(problem) {
+function reasonCell(problem) {
   const { service, node, reason, reason_count, instances, isGone } = problem;
   if (isGone) return t("now.gone_with", { node });
   if (node) return [reason, effects(problem)];
@@ -174,7 +184,7 @@ function effects({ state, lost_services, reduced_services, reduced_count }) {
 }
 
 /** A tile: how many are in which state, with the way to them. @param {"services" | "nodes"} list @param {any} data */
-function counts(list, data) {
+function countsTile(list, data) {
   const counts = /** @type {import("../health.js").Counts} */ (data[list]);
   const isHidden = hides(data, "node") || (list === "services" && hides(data, "service"));
   if (!total(counts) && isHidden) return tile(t(`nav.${list}`), badge("unknown"));
@@ -187,7 +197,7 @@ function counts(list, data) {
 }
 
 /** A tile: how many servers there are, and how many failures they tolerate. @param {any} cluster */
-function servers({ state, servers: count, can_lose, from_leader }) {
+function serversTile({ state, servers: count, can_lose, from_leader }) {
   const title = from_leader ? t("now.servers", { count }) : t("cluster.servers");
   return tile(h("a", { href: to("cluster") }, title), h("span", null, mark(state), " ", clusterWords({ state, can_lose, from_leader })));
 }

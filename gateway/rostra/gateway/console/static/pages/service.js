@@ -1,9 +1,9 @@
 // One service: where it runs, what DNS gives of it, and why not all.
 
-import { answers, dnsName } from "../answers.js";
+import { answers, dnsName } from "../dns_answers.js";
 import { h } from "../dom.js";
 import { together, total, usable } from "../health.js";
-import { inDns, place } from "../instances.js";
+import { hostPort, inDns } from "../instances.js";
 import { badge, copy, curl, filters, hides, list, mark, nothingIn, quoted } from "../parts.js";
 import { to, toHit, toInstance, toNode, toService } from "../routes.js";
 import { agent, withQuery } from "../server.js";
@@ -27,19 +27,19 @@ export default {
   }),
   heading(page) {
     const { counts, total: all, dns_name, dns_answered } = page.data;
-    const words = dns_name && dns_answered !== undefined
+    const summary = dns_name && dns_answered !== undefined
       ? t("service.answered", { usable: dns_answered, count: all })
       : t("service.usable", { usable: usable(counts), count: all });
     const state = together(counts);
     return [
       h("span", null, page.route.names.service),
       " ",
-      all > 0 && badge(hides(page.data) && state === "passing" ? "unknown" : state, words),
+      all > 0 && badge(hides(page.data) && state === "passing" ? "unknown" : state, summary),
     ];
   },
   view(page) {
     const service = page.route.names.service ?? "";
-    if (!page.data.total) return missing(page, service);
+    if (!page.data.total) return notFound(page, service);
     return [
       history(page, { service }, "1h"),
       answers(page),
@@ -53,7 +53,7 @@ export default {
       h(
         "p",
         { class: "actions" },
-        copy(page, t("copy.addresses"), page.data.rows.map(place).join("\n")),
+        copy(page, t("copy.addresses"), page.data.rows.map(hostPort).join("\n")),
         agent.dns_port > 0 && !agent.replica &&
           copy(page, t("copy.dig"), `dig @${location.hostname} -p ${agent.dns_port} ${quoted(dnsName(page))} SRV`),
         copy(page, t("copy.curl"), curl(withQuery(`/v1/health/service/${encodeURIComponent(service)}`, { dc: page.route.dc }))),
@@ -68,7 +68,7 @@ export default {
 const COLUMNS = [
   { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
   { title: t("service.instance"), class: "name", cell: (row) => h("a", { href: toInstance(row) }, row.id) },
-  { title: t("service.address"), class: "medium", cell: place },
+  { title: t("service.address"), class: "medium", cell: hostPort },
   { title: t("service.node"), class: "short", named: true, cell: (row) => h("a", { href: toNode(row.node) }, row.node) },
   { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
@@ -86,7 +86,7 @@ function tags(page) {
         key: tag,
         class: "tag",
         "aria-pressed": String(tag === chosen),
-        onclick: () => page.ask({ tag: tag === chosen ? "" : tag, after: "", before: "" }),
+        onclick: () => page.setQuery({ tag: tag === chosen ? "" : tag, after: "", before: "" }),
       },
       tag,
       h("span", { class: "quiet" }, ` ${number(instances)}`),
@@ -113,20 +113,24 @@ function dashboards(page, service) {
 /** @param {Page} page */
 const noMatch = (page) => [
   h("p", null, nothingIn(page.data, t("service.no_match"))),
-  h("button", { onclick: () => page.ask({ q: "", state: "", tag: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
+  h(
+    "button",
+    { onclick: () => page.setQuery({ q: "", state: "", tag: "", after: "" }) },
+    t("services.show_all", { count: page.data.total }),
+  ),
 ];
 
 /** @param {Page} page @param {string} service */
-function missing(page, service) {
+function notFound(page, service) {
   const { dc } = page.route;
-  const near = page.load(withQuery("/v1/console/find", { dc, q: service })).answer?.hits ?? [];
-  const last = page.load(withQuery("/v1/console/changes", { dc, service, limit: 1 })).answer?.rows[0];
+  const similar = page.load(withQuery("/v1/console/find", { dc, q: service })).response?.hits ?? [];
+  const last = page.load(withQuery("/v1/console/changes", { dc, service, limit: 1 })).response?.rows[0];
   return h(
     "div",
     { class: "empty" },
     h("p", null, nothingIn(page.data, t("service.none", { service })), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
     agent.acl ? h("p", null, t("service.maybe_refused")) : null,
-    near.map((/** @type {any} */ hit) => h("p", null, mark(hit.state), " ", h("a", { href: toHit(hit) }, hit.name))),
+    similar.map((/** @type {any} */ hit) => h("p", null, mark(hit.state), " ", h("a", { href: toHit(hit) }, hit.name))),
     h("p", null, h("a", { href: to("services") }, t("service.all"))),
   );
 }

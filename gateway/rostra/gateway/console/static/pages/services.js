@@ -27,10 +27,11 @@ export default {
         search: t("services.search"),
         states: ["critical", "warning", "maintenance", "passing"],
         sorts: ["worst", "name", "latest"],
-        more: tag && h("button", { type: "button", onclick: () => page.ask({ tag: "", after: "" }) }, t("services.tag", { tag }), " ✕"),
+        more: tag &&
+          h("button", { type: "button", onclick: () => page.setQuery({ tag: "", after: "" }) }, t("services.tag", { tag }), " ✕"),
       }),
       list(page, COLUMNS, { label: t("nav.services"), empty: noMatch(page) }),
-      copy(page, t("copy.curl"), curl(`/v1/console/${page.question}`)),
+      copy(page, t("copy.curl"), curl(`/v1/console/${page.listRequest}`)),
     ];
   },
 };
@@ -46,12 +47,12 @@ const COLUMNS = [
     cell: ({ instances }) => `${number(usable(instances))} / ${number(total(instances))}`,
   },
   { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
-  { title: t("services.reason"), class: "why", narrow: "under", cell: why },
+  { title: t("services.reason"), class: "why", narrow: "under", cell: reasonCell },
   { title: t("services.tags"), class: "medium", narrow: false, cell: tags },
 ];
 
 /** @param {any} row */
-function why({ reason, reason_count }) {
+function reasonCell({ reason, reason_count }) {
   return reason_count > 1 ? `${number(reason_count)} × ${reason}` : reason;
 }
 
@@ -66,5 +67,9 @@ function tags({ name, tags }) {
 /** @param {Page} page */
 const noMatch = (page) => [
   h("p", null, nothingIn(page.data, t("services.no_match"))),
-  h("button", { onclick: () => page.ask({ q: "", state: "", tag: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
+  h(
+    "button",
+    { onclick: () => page.setQuery({ q: "", state: "", tag: "", after: "" }) },
+    t("services.show_all", { count: page.data.total }),
+  ),
 ];

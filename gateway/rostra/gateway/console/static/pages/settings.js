@@ -61,8 +61,8 @@ export default {
   },
 };
 
-/** @param {string} name @param {import("../dom.js").Child} what */
-const row = (name, what) => [h("h2", null, name), h("div", null, what)];
+/** @param {string} name @param {import("../dom.js").Child} content */
+const row = (name, content) => [h("h2", null, name), h("div", null, content)];
 
 /** @param {Event} event */
 const valueOf = (event) => /** @type {HTMLSelectElement} */ (event.target).value;
@@ -77,27 +77,27 @@ function chooseTheme(name) {
 function tokenField(page) {
   const forget = token.get() && h("button", { type: "button", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "settings.forget"));
   return row(t("settings.token"), [
-    whose(page),
+    tokenStatus(page),
     h("div", { class: "actions" }, needsLogin(page) && loginButtons(page)),
     tokenForm(() => page.forget(), forget),
   ]);
 }
 
 /** Whose token is in use. @param {Page} page */
-function whose(page) {
+function tokenStatus(page) {
   if (!token.get()) return h("p", { role: "status" }, t("settings.none"));
-  const { answer, failure } = page.load(SELF);
+  const { response, failure } = page.load(SELF);
   if (failure) {
     const isUnknown = failure.status === 403;
     return h("p", { class: "notice", role: "status" }, isUnknown ? t("settings.unknown", { text: failure.message }) : explain(failure));
   }
-  if (!answer) return h("p", null, t("live.loading"));
+  if (!response) return h("p", null, t("live.loading"));
   return h(
     "p",
     { role: "status" },
     t("settings.whose"),
     " ",
-    h("a", { href: to(`acls/tokens/${encodeURIComponent(answer.AccessorID)}`) }, tokenName(answer)),
-    answer.ExpirationTime && ` ${t("settings.expires", { time: exactly(Date.parse(answer.ExpirationTime)) })}`,
+    h("a", { href: to(`acls/tokens/${encodeURIComponent(response.AccessorID)}`) }, tokenName(response)),
+    response.ExpirationTime && ` ${t("settings.expires", { time: exactly(Date.parse(response.ExpirationTime)) })}`,
   );
 }

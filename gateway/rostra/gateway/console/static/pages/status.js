@@ -10,16 +10,16 @@ import { t } from "../words.js";
 export default {
   title: () => t("nav.status"),
   view(page) {
-    const { answer, failure } = loadStatus(page);
-    if (!answer) return !failure && h("p", { class: "notice" }, t("live.loading"));
-    const state = failure ? "unknown" : answer.state;
+    const { response, failure } = loadStatus(page);
+    if (!response) return !failure && h("p", { class: "notice" }, t("live.loading"));
+    const state = failure ? "unknown" : response.state;
     return [
-      answer.hidden.length > 0 && withoutToken(),
+      response.hidden.length > 0 && withoutToken(),
       h("p", { class: "verdict" }, mark(state), " ", t(`status.says_${state}`, { node: agent.node, dc: agent.datacenter })),
-      verdictTable(answer.verdicts, t("nav.status")),
-      answer.services.length > 0 && [
+      verdictTable(response.verdicts, t("nav.status")),
+      response.services.length > 0 && [
         h("h2", null, t("status.services")),
-        table(columns(answer.services), answer.services, (row) => row.name, { label: t("status.services") }),
+        table(columns(response.services), response.services, (row) => row.name, { label: t("status.services") }),
       ],
       h("p", { class: "actions" }, copy(page, t("copy.command"), "rostra status"), copy(page, t("copy.curl"), curl(STATUS))),
     ];

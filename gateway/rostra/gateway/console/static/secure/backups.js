@@ -6,15 +6,17 @@ import { badge, loadStatus, mark, table } from "../parts.js";
 import { ago } from "../times.js";
 import { t } from "../words.js";
 import { shortKey } from "./secrets.js";
-import { withAnswer } from "./sections.js";
+import { withResponse } from "./sections.js";
 
 /** @param {import("../app.js").Page} page */
 export function backups(page) {
   // The verdict also knows of overdue backups, and of servers with different keys.
-  const fault = loadStatus(page).answer?.verdicts.find((/** @type {any} */ each) => each.subject === "backups" && each.state !== "passing");
+  const problem = loadStatus(page).response?.verdicts.find((/** @type {any} */ each) =>
+    each.subject === "backups" && each.state !== "passing"
+  );
   return [
-    withAnswer(page, "keyring", SECRETS, ({ Backups }) => (Backups ? view(Backups.Servers) : h("p", null, t("backups.old_leader")))),
-    fault && h("p", { class: "notice" }, mark(fault.state), " ", fault.text, " ", fault.advice),
+    withResponse(page, "keyring", SECRETS, ({ Backups }) => (Backups ? view(Backups.Servers) : h("p", null, t("backups.old_leader")))),
+    problem && h("p", { class: "notice" }, mark(problem.state), " ", problem.text, " ", problem.advice),
   ];
 }
 
@@ -24,19 +26,24 @@ function view(servers) {
   const columns = [
     { title: t("cluster.server"), class: "name", cell: ({ Node }) => h("b", null, Node) },
     { title: t("backups.newest"), class: "tight", cell: ({ SaveTime }) => (SaveTime ? ago(Date.parse(SaveTime)) : "–") },
-    { title: t("backups.restores"), class: "sentences", narrow: "under", named: true, cell: outcome },
+    { title: t("backups.restores"), class: "sentences", narrow: "under", named: true, cell: restoreCell },
   ];
   return [table(columns, servers, ({ Node }) => Node, { label: t("secure.backups") }), h("p", { class: "foot" }, t("backups.limits"))];
 }
 
 /** @param {any} server */
-function outcome(server) {
-  const [state, answer, reason] = judge(server);
-  return [badge(state, t(answer)), " · ", t(reason, { key: shortKey(server.SealedTo) }), server.Failing && ` ${t("backups.failing")}`];
+function restoreCell(server) {
+  const [state, resultKey, reasonKey] = restoreStatus(server);
+  return [
+    badge(state, t(resultKey)),
+    " · ",
+    t(reasonKey, { key: shortKey(server.SealedTo) }),
+    server.Failing && ` ${t("backups.failing")}`,
+  ];
 }
 
 /** A state, and the names of the words for the answer and its reason. @param {any} server */
-function judge({ Saves, SaveTime, Older, Current, Failing, SealedTo }) {
+function restoreStatus({ Saves, SaveTime, Older, Current, Failing, SealedTo }) {
   if (!Saves) return ["warning", "backups.no", "backups.off"];
   if (!SaveTime) return [Failing ? "critical" : "warning", "backups.no", "backups.none"];
   if (Older) return ["unknown", "state.unknown", "backups.older"];

@@ -4,23 +4,23 @@ import { change, field, review } from "../dialogs.js";
 import { h, render } from "../dom.js";
 import { SECRETS } from "../members.js";
 import { badge, copy, quoted } from "../parts.js";
-import { mayWrite } from "../rights.js";
+import { mayWrite } from "../permissions.js";
 import { Failure, write } from "../server.js";
 import { ago, exactly } from "../times.js";
 import { t } from "../words.js";
-import { pagedTable, policyColumn, shortId, withAnswer } from "./sections.js";
+import { pagedTable, policyColumn, shortId, withResponse } from "./sections.js";
 
 /** @typedef {import("../app.js").Page} Page */
-/** The fields of the dialog, as typed. @typedef {{server: boolean, uses: string, ttl: string, policies: string}} Wish */
+/** The fields of the dialog, as typed. @typedef {{server: boolean, uses: string, ttl: string, policies: string}} InvitationForm */
 
 const LIST = "/v1/acl/invitations";
 /** For this answer, a server reads all policies and tokens. */
-const HOLDERS_S = 60;
-const JOIN = "rostra agent -invite-file invite -data-dir /var/lib/rostra";
+const HOLDERS_POLL_INTERVAL_S = 60;
+const JOIN_COMMAND = "rostra agent -invite-file invite -data-dir /var/lib/rostra";
 
 /** @param {Page} page */
 export const invitations = (page) =>
-  withAnswer(page, "acl", LIST, (found) => (found.length ? view(page, found) : h("p", { class: "quiet" }, t("invite.none"))));
+  withResponse(page, "acl", LIST, (found) => (found.length ? view(page, found) : h("p", { class: "quiet" }, t("invite.none"))));
 
 /** @param {Page} page */
 export const inviteButton = (page) => mayWrite(page, "acl") && change(t("invite.begin"), () => invite(page));
@@ -28,7 +28,7 @@ export const inviteButton = (page) => mayWrite(page, "acl") && change(t("invite.
 /** @param {Page} page @param {any[]} found */
 function view(page, found) {
   /** @type {any[]} */
-  const holders = page.load(`${SECRETS}/holders`, { every_s: HOLDERS_S }).answer?.Holders ?? [];
+  const holders = page.load(`${SECRETS}/holders`, { every_s: HOLDERS_POLL_INTERVAL_S }).response?.Holders ?? [];
   const outdated = new Set(holders.filter((each) => each.Kind === "invitation" && each.ChangesLeft < 0).map((each) => each.Name));
   const expires = (/** @type {any} */ each) => (outdated.has(each.ID) ? badge("warning", t("invite.outdated")) : expiry(each));
   const used = (/** @type {any} */ each) => t(each.Uses ? "invite.of" : "invite.of_any", each);
@@ -57,25 +57,25 @@ const expiry = ({ ExpirationTime }) => (ExpirationTime ? exactly(Date.parse(Expi
 
 /** @param {Page} page */
 async function invite(page) {
-  /** @type {Wish} */
-  const wish = { server: false, uses: "1", ttl: "1h", policies: "" };
-  let made = "";
+  /** @type {InvitationForm} */
+  const form = { server: false, uses: "1", ttl: "1h", policies: "" };
+  let created = "";
   const done = await review(page, {
     title: t("invite.title"),
     changes: (update) => [
-      ["uses", "ttl", "policies", "server"].map((name) => field(t(`invite.field_${name}`), wish, name, update)),
-      h("div", { role: "status" }, warnings(wish.server, policiesOf(wish))),
+      ["uses", "ttl", "policies", "server"].map((name) => field(t(`invite.field_${name}`), form, name, update)),
+      h("div", { role: "status" }, warnings(form.server, policiesOf(form))),
     ],
-    command: () => command(wish),
+    command: () => command(form),
     action: t("invite.do"),
-    write: async () => (made = await write("PUT", "/v1/acl/invitation", body(wish)).catch(withReason)),
+    write: async () => (created = await write("PUT", "/v1/acl/invitation", body(form)).catch(rethrowWithReason)),
   });
   if (!done) return;
   page.forget(LIST);
-  showInvitation(JSON.parse(made));
+  showInvitation(JSON.parse(created));
 }
 
-/** @param {Wish} wish */
+/** @param {InvitationForm} form */
 const policiesOf = ({ policies }) => policies.split(/[\s,]+/).filter(Boolean);
 
 /** @param {boolean} isForServers @param {unknown[]} policies */
@@ -84,41 +84,41 @@ const warnings = (isForServers, policies) => [
   policies.length > 0 && h("p", { class: "notice" }, t("invite.policy_warning")),
 ];
 
-/** The server refuses a text as `Uses`. NaN would be sent as null, which admits any number of machines. @param {Wish} wish */
-function body(wish) {
-  const Uses = /^\d{0,15}$/.test(wish.uses.trim()) ? Number(wish.uses) : wish.uses;
-  return { Server: wish.server, Uses, TTL: wish.ttl.trim(), Policies: policiesOf(wish).map((Name) => ({ Name })) };
+/** The server refuses a text as `Uses`. NaN would be sent as null, which admits any number of machines. @param {InvitationForm} form */
+function body(form) {
+  const Uses = /^\d{0,15}$/.test(form.uses.trim()) ? Number(form.uses) : form.uses;
+  return { Server: form.server, Uses, TTL: form.ttl.trim(), Policies: policiesOf(form).map((Name) => ({ Name })) };
 }
 
-/** @param {Wish} wish */
-function command(wish) {
-  const flags = [["uses", wish.uses.trim()], ["ttl", wish.ttl.trim()], ...policiesOf(wish).map((name) => ["policy", name])];
+/** @param {InvitationForm} form */
+function command(form) {
+  const flags = [["uses", form.uses.trim()], ["ttl", form.ttl.trim()], ...policiesOf(form).map((name) => ["policy", name])];
   const given = flags.filter(([, value]) => value).map(([flag, value]) => ` -${flag} ${quoted(value)}`);
-  return `rostra invite${wish.server ? " -server" : ""}${given.join("")}`;
+  return `rostra invite${form.server ? " -server" : ""}${given.join("")}`;
 }
 
 /** Servers before version 0.5 refuse policies. The usual words for 501 would blame this agent. @param {Failure} failure @returns {never} */
-function withReason(failure) {
+function rethrowWithReason(failure) {
   throw failure.status === 501 ? new Failure(409, failure.message) : failure;
 }
 
-/** Only this dialog has the secret. @param {any} made */
-function showInvitation(made) {
+/** Only this dialog has the secret. @param {any} created */
+function showInvitation(created) {
   const dialog = document.createElement("dialog");
   /** What `copy` needs of a page. @type {any} */
-  const frame = { state: {}, update: draw };
+  const pageStub = { state: {}, update: draw };
   function draw() {
     const close = h("button", { key: "close", onclick: () => dialog.close() }, t("write.close"));
     render(
       dialog,
-      h("h2", { id: "invitation" }, t("invite.one"), " ", shortId(made.ID)),
-      h("p", null, t("invite.secret", { time: expiry(made) })),
-      h("pre", { class: "invitation" }, made.Invitation),
+      h("h2", { id: "invitation" }, t("invite.one"), " ", shortId(created.ID)),
+      h("p", null, t("invite.secret", { time: expiry(created) })),
+      h("pre", { class: "invitation" }, created.Invitation),
       h("p", null, t("invite.join")),
-      h("pre", null, JOIN),
-      made.Server && h("p", null, t("invite.server_flags")),
-      warnings(made.Server, made.Policies),
-      h("div", { class: "actions" }, copy(frame, t("invite.copy"), made.Invitation), close),
+      h("pre", null, JOIN_COMMAND),
+      created.Server && h("p", null, t("invite.server_flags")),
+      warnings(created.Server, created.Policies),
+      h("div", { class: "actions" }, copy(pageStub, t("invite.copy"), created.Invitation), close),
     );
   }
   dialog.setAttribute("aria-labelledby", "invitation");

@@ -9,7 +9,7 @@ import { toNode } from "../routes.js";
 import { ago } from "../times.js";
 import { hasWords, t } from "../words.js";
 import { inviteButton } from "./invitations.js";
-import { pagedTable, policyColumn, shortId, withAnswer } from "./sections.js";
+import { pagedTable, policyColumn, shortId, withResponse } from "./sections.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
@@ -17,7 +17,7 @@ import { pagedTable, policyColumn, shortId, withAnswer } from "./sections.js";
 const MARKS = { alive: "passing", failed: "critical", unverified: "warning", leaving: "none", left: "none", absent: "none" };
 
 /** @param {Page} page */
-export const machines = (page) => withAnswer(page, "acl", "/v1/acl/nodes", (nodes) => view(page, nodes));
+export const machines = (page) => withResponse(page, "acl", "/v1/acl/nodes", (nodes) => view(page, nodes));
 
 /** Servers come first, then failed clients; replicas last. @param {Page} page @param {any[]} nodes */
 function view(page, nodes) {
@@ -57,17 +57,17 @@ function columns(page, nodes) {
 
 /** @param {Page} page @param {any} node */
 async function remove(page, { Node: name, State, Edge, Link }) {
-  const way = memberRemoval(page, name, { isReplica: Edge, isLink: Link });
-  const mayRun = !["failed", "left", "absent", "silent"].includes(State);
+  const removal = memberRemoval(page, name, { isReplica: Edge, isLink: Link });
+  const mayBeRunning = !["failed", "left", "absent", "silent"].includes(State);
   const done = await review(page, {
     title: t("act.remove_title", { name }),
-    changes: (update) => [!Edge && h("p", null, t("machines.leaves")), way.effect, way.options?.(update)],
-    command: way.command,
+    changes: (update) => [!Edge && h("p", null, t("machines.leaves")), removal.effect, removal.options?.(update)],
+    command: removal.command,
     action: t("act.remove_do", { name }),
     danger: true,
-    confirm: mayRun ? name : undefined,
-    write: way.write,
+    confirm: mayBeRunning ? name : undefined,
+    write: removal.write,
   });
   if (done) page.forget();
-  await way.report?.();
+  await removal.report?.();
 }

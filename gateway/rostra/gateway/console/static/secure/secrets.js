@@ -6,22 +6,22 @@ import { mark, table } from "../parts.js";
 import { to } from "../routes.js";
 import { exactly, since } from "../times.js";
 import { t } from "../words.js";
-import { withAnswer } from "./sections.js";
+import { withResponse } from "./sections.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
 const MANAGEMENT_TOKENS = "/v1/acl/tokens?policy=00000000-0000-0000-0000-000000000001";
-const TOKENS_S = 30;
+const TOKENS_POLL_INTERVAL_S = 30;
 
 /** @param {Page} page */
-export const secrets = (page) => withAnswer(page, "keyring", SECRETS, (status) => view(page, status));
+export const secrets = (page) => withResponse(page, "keyring", SECRETS, (status) => view(page, status));
 
 /** The end of a public key, which tells keys apart. @param {string} key */
 export const shortKey = (key) => `age1…${key.slice(-8)}`;
 
 /** @param {Page} page @param {any} status */
 function view(page, { Dates, GossipKey, Authority, Backups }) {
-  const tokens = withAnswer(page, "acl", MANAGEMENT_TOKENS, oldestToken, TOKENS_S);
+  const tokens = withResponse(page, "acl", MANAGEMENT_TOKENS, oldestToken, TOKENS_POLL_INTERVAL_S);
   const rows = [
     { name: "gossip-key", age: age(Dates.GossipKey, Dates.First), state: progress("gossip-key", GossipKey) },
     { name: "authority", age: age(Dates.Authority, Dates.First), state: progress("authority", Authority) },
@@ -61,13 +61,13 @@ function oldestToken(tokens) {
 function progress(name, change) {
   if (isOver(change)) return t("secrets.at_rest");
   const { Step, Steps, Waiting } = change;
-  const off = Waiting.filter((node) => !node.Alive);
+  const offline = Waiting.filter((node) => !node.Alive);
   const older = name === "authority" ? Waiting.filter((node) => node.RenewsBy) : [];
   const renewed_ms = Math.max(...older.map((node) => Date.parse(node.RenewsBy)));
   const sentences = [
     t(Step < Steps ? `secrets.${name}_${Step}` : "secrets.no_step"),
     Waiting.length > 0 && t("secrets.waiting", { names: listed(namesOf(Waiting)) }),
-    off.length > 0 && t("member.key_waits", { names: listed(namesOf(off)) }),
+    offline.length > 0 && t("member.key_waits", { names: listed(namesOf(offline)) }),
     older.length > 0 && t("secrets.older", { names: listed(namesOf(older)), time: exactly(renewed_ms) }),
   ];
   return [mark("warning"), " ", sentences.filter(Boolean).join(" ")];

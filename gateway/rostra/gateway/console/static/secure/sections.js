@@ -3,26 +3,26 @@
 import { explain } from "../app.js";
 import { h } from "../dom.js";
 import { table } from "../parts.js";
-import { may } from "../rights.js";
+import { may } from "../permissions.js";
 import { to } from "../routes.js";
 import { t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-const LOOK_S = 5;
+const POLL_INTERVAL_S = 5;
 /** Few, because other sections follow. */
-const WINDOW = 20;
+const PAGE_SIZE = 20;
 
 /**
  * The view of an answer that needs the right to read `resource`, or why there is none. An answer is not shown once it is outdated.
- * @param {Page} page @param {string} resource @param {string} path @param {(answer: any) => import("../dom.js").Child} view
+ * @param {Page} page @param {string} resource @param {string} path @param {(response: any) => import("../dom.js").Child} view
  */
-export function withAnswer(page, resource, path, view, every_s = LOOK_S) {
+export function withResponse(page, resource, path, view, every_s = POLL_INTERVAL_S) {
   const isAllowed = may(page, resource);
   if (isAllowed === false) return h("p", { class: "quiet" }, t("secure.needs", { resource }));
   const loaded = isAllowed && page.load(path, { every_s });
   if (loaded?.failure) return h("p", { class: "notice" }, t("secure.unknown"), " ", explain(loaded.failure));
-  return loaded?.answer ? view(loaded.answer) : h("p", null, t("live.loading"));
+  return loaded?.response ? view(loaded.response) : h("p", null, t("live.loading"));
 }
 
 /**
@@ -31,9 +31,9 @@ export function withAnswer(page, resource, path, view, every_s = LOOK_S) {
  * @param {{label: string, parameter: string, keyOf: (row: any) => string}} options
  */
 export function pagedTable(page, columns, rows, { label, parameter, keyOf }) {
-  const asked = Number(page.route.query.get(parameter));
-  const before = rows[asked] ? asked : 0;
-  const last = Math.min(before + WINDOW, rows.length);
+  const requested = Number(page.route.query.get(parameter));
+  const before = rows[requested] ? requested : 0;
+  const last = Math.min(before + PAGE_SIZE, rows.length);
   return [
     table(columns, rows.slice(before, last), keyOf, { label }),
     last - before < rows.length && h(
@@ -41,9 +41,10 @@ export function pagedTable(page, columns, rows, { label, parameter, keyOf }) {
       { class: "foot" },
       t("list.range", { first: before + 1, last, total: rows.length }),
       " ",
-      before > 0 && h("button", { onclick: () => page.ask({ [parameter]: "" }) }, t("list.first")),
+      before > 0 && h("button", { onclick: () => page.setQuery({ [parameter]: "" }) }, t("list.first")),
       " ",
-      last < rows.length && h("button", { key: "next", onclick: () => page.ask({ [parameter]: last }) }, t("list.next", { count: WINDOW })),
+      last < rows.length &&
+        h("button", { key: "next", onclick: () => page.setQuery({ [parameter]: last }) }, t("list.next", { count: PAGE_SIZE })),
     ),
   ];
 }

@@ -24,10 +24,10 @@ export function answers(page) {
   const name = dnsName(page);
   const found = TYPES.map((type) => {
     const path = dnsPath(name, type);
-    return { type, path, ...(path ? page.load(path, { every_s: POLL_INTERVAL_S, by: queryDns }) : { answer: undefined, failure: null }) };
+    return { type, path, ...(path ? page.load(path, { every_s: POLL_INTERVAL_S, by: queryDns }) : { response: undefined, failure: null }) };
   });
   if (!found[0]?.path) return h("p", { class: "quiet" }, t("dns.no_name", { name }));
-  const counts = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? count(answer) : "…"}`);
+  const counts = found.map(({ type, response, failure }) => ` ${type} ${failure ? "?" : response ? count(response) : "…"}`);
   const title = dns_service === "running" ? "dns.says" : agent.replica ? "dns.records" : "dns.would_say";
   const ttl = page.data.dns_name && ` · ${t("dns.ttl", { count: page.data.dns_ttl_s })}`;
   return h(
@@ -37,18 +37,18 @@ export function answers(page) {
     h(
       "div",
       { class: "records" },
-      found.map(({ type, answer, failure }) => answer && h("div", null, h("h2", null, type), records(answer, failure, type))),
+      found.map(({ type, response, failure }) => response && h("div", null, h("h2", null, type), records(response, failure, type))),
     ),
   );
 }
 
 /**
  * Returns the number of records, or an error code such as SERVFAIL, which does not mean that there are none.
- * @param {import("./dns.js").DnsAnswer} answer
+ * @param {import("./dns.js").DnsAnswer} response
  */
 const count = ({ code, answers }) => (["NOERROR", "NXDOMAIN"].includes(code) ? number(answers.length) : code);
 
-/** @param {import("./dns.js").DnsAnswer} answer @param {any} failure @param {string} label */
+/** @param {import("./dns.js").DnsAnswer} response @param {any} failure @param {string} label */
 function records({ code, answers, more }, failure, label) {
   if (failure) return h("p", null, failure.message);
   if (!answers.length) return h("p", { class: "quiet" }, code === "NOERROR" ? t("dns.empty") : code);

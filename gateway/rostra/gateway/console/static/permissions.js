@@ -24,9 +24,9 @@ let last = {};
  */
 export function readable(page) {
   if (!agent.acl) return null;
-  const { answer, failure } = loadPermissions(page);
+  const { response, failure } = loadPermissions(page);
   const cacheKey = `${page.route.dc} ${token.get()}`;
-  if (answer || isRejected(page)) last = { cacheKey, resources: answer?.readable ?? [], isLink: answer?.link };
+  if (response || isRejected(page)) last = { cacheKey, resources: response?.readable ?? [], isLink: response?.link };
   else if (failure) return null;
   return last.cacheKey === cacheKey ? last.resources : undefined;
 }

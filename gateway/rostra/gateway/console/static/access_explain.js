@@ -3,7 +3,7 @@
 import { explain as inWords } from "./app.js";
 import { h } from "./dom.js";
 import { badge, copy, quoted, select, withoutToken } from "./parts.js";
-import { authorize, readWithBody, recordLink } from "./rights.js";
+import { authorize, readWithBody, recordLink } from "./permissions.js";
 import { to } from "./routes.js";
 import { token } from "./server.js";
 import { t } from "./words.js";
@@ -22,7 +22,7 @@ const EXAMPLES = [
 ];
 
 /** @param {Page} page */
-export function questions(page) {
+export function explainView(page) {
   const { query } = page.route;
   return [
     withoutToken(),
@@ -39,7 +39,7 @@ function form(page) {
   const submit = (/** @type {any} */ event) => {
     event.preventDefault();
     const { method, path, token: otherToken } = event.target.elements;
-    page.ask({ method: method.value, path: path.value.trim(), token: otherToken.value.trim() });
+    page.setQuery({ method: method.value, path: path.value.trim(), token: otherToken.value.trim() });
   };
   return h(
     "form",
@@ -77,7 +77,7 @@ function examples(page) {
     " ",
     EXAMPLES.map((
       [method, path],
-    ) => [h("button", { class: "plain code", onclick: () => page.ask({ method, path }) }, `${method} ${path}`), " "]),
+    ) => [h("button", { class: "plain code", onclick: () => page.setQuery({ method, path }) }, `${method} ${path}`), " "]),
   );
 }
 
@@ -86,7 +86,7 @@ function explanation(page) {
   const { query } = page.route;
   const [method, path, otherToken] = ["method", "path", "token"].map((name) => query.get(name) ?? "");
   const explainRequest = { method, path, token: otherToken };
-  const { answer: found, failure } = page.load(`explain ${JSON.stringify(explainRequest)}`, {
+  const { response: found, failure } = page.load(`explain ${JSON.stringify(explainRequest)}`, {
     by: () => readWithBody(page, "PUT", "/v1/acl/explain", explainRequest),
   });
   if (failure) return h("p", { class: "notice", role: "status" }, inWords(failure));
@@ -128,7 +128,7 @@ const policy = (page, name) => (/^[\w-]+$/.test(name) ? recordLink(page, { href:
 /** Shows the current token's permissions for names that no specific rule matches. @param {Page} page */
 function overview(page) {
   const checks = RESOURCES.flatMap((Resource) => LEVELS.map((Access) => ({ Resource, Access })));
-  const { answer: found } = page.load("overview", { by: () => authorize(page, checks) });
+  const { response: found } = page.load("overview", { by: () => authorize(page, checks) });
   if (!found) return null;
   const cell = (/** @type {string} */ resource, /** @type {string} */ level) => {
     const allowed = found.find((/** @type {any} */ each) => each.Resource === resource && each.Access === level)?.Allow;
