@@ -97,7 +97,7 @@ export class Page {
   }
 
   /**
-   * Returns the cached result of an additional API request. The first call starts the request, and `response` is undefined until the response
+   * Returns the cached result of an additional API request. The first call starts the request, and `response` is undefined until it
    * arrives. `every_s` is the polling interval, if any. `by` replaces the default loader, which GETs JSON.
    * @param {string} path
    * @param {{every_s?: number, by?: typeof get}} [options]

@@ -1,4 +1,4 @@
-// Access control: first why a request is refused, then tokens, policies, roles, auth methods and binding rules.
+// The Access page: explains why a request is allowed or denied, and lists tokens, policies, roles, auth methods and binding rules.
 
 import { explain, go } from "../app.js";
 import { editor, recordTitle, recordView } from "../access_editor.js";
@@ -19,7 +19,10 @@ import { t } from "../words.js";
 const PAGE_SIZE = 200;
 const SHOWN_GRANTS = 6;
 
-/** Consul's addresses: acls/KIND, acls/KIND/ID, acls/KIND/create, acls/auth-methods/NAME/binding-rules. @param {import("../routes.js").Route} route */
+/**
+ * Parses the route, which follows Consul's URLs: acls/KIND, acls/KIND/ID, acls/KIND/create and acls/auth-methods/NAME/binding-rules.
+ * @param {import("../routes.js").Route} route
+ */
 function parseRoute({ names }) {
   const [kind = "", id = "", part = ""] = (names.part ?? "").split("/");
   if (part === "binding-rules") return { kind: part, id: "", method: id };
@@ -134,7 +137,7 @@ const expiry = (
   { ExpirationTime },
 ) => (ExpirationTime ? h("time", { datetime: ExpirationTime }, exactly(Date.parse(ExpirationTime))) : h("span", { class: "quiet" }, "–"));
 
-/** What a token or role has, by name. @param {Page} page @param {any} record */
+/** Shows the names of the policies, roles and identities that a token or role has. @param {Page} page @param {any} record */
 function grants(page, record) {
   const names = ["Policies", "Roles", "ServiceIdentities", "NodeIdentities", "TemplatedPolicies"].flatMap((field) =>
     (record[field] ?? []).map((/** @type {any} */ each) => each.Name ?? each.ServiceName ?? each.NodeName ?? each.TemplateName)
@@ -146,7 +149,10 @@ function grants(page, record) {
   ];
 }
 
-/** An invitation is a token without policies, but it admits machines. @param {Page} page @param {any} record */
+/**
+ * Describes a token or role that has no grants. It may be an invitation: a token that has no policies but admits machines.
+ * @param {Page} page @param {any} record
+ */
 function withoutGrants(page, { AccessorID }) {
   const path = withQuery("/v1/acl/invitations", { dc: page.route.dc });
   const invitations = agent.secure_cluster && AccessorID ? page.load(path).response : [];

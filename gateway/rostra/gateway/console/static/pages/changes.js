@@ -1,4 +1,4 @@
-// What happened, the newest first.
+// The Changes page: lists recent changes to nodes, services, checks and keys, newest first.
 
 import { h } from "../dom.js";
 import { badge, copy, curl, datacenterFlag, mark, nothingIn, select } from "../parts.js";
@@ -37,13 +37,19 @@ export default {
   },
 };
 
-/** The span that the page asks for; NaN if it has another unit. @param {import("../routes.js").Route} route */
+/**
+ * Returns the selected time span in milliseconds, or NaN if its unit is neither minutes nor hours.
+ * @param {import("../routes.js").Route} route
+ */
 function spanMs(route) {
   const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
   return Number(count) * (unit === "h" ? 3_600_000 : 60_000);
 }
 
-/** That nothing changed, as far back as the server remembers. @param {Page} page */
+/**
+ * Returns the text for an empty list. If the server's history is shorter than the span, the text says when the history starts.
+ * @param {Page} page
+ */
 function emptyText({ data: { now_ms, reaches_ms }, route }) {
   const coversSpan = reaches_ms <= now_ms - spanMs(route);
   return coversSpan ? t("changes.none") : t("changes.none_since", { time: clock(reaches_ms) });
@@ -78,7 +84,7 @@ function filterForm(page) {
   );
 }
 
-/** How many changes there were in each part of the time that the server remembers. @param {Page} page */
+/** Draws a bar chart of the number of changes per time step, for the period that the server's history covers. @param {Page} page */
 function bars(page) {
   const { per_step, now_ms, reaches_ms } = page.data;
   const known = Math.ceil((per_step.length * (now_ms - reaches_ms)) / spanMs(page.route)) + 1;
@@ -98,7 +104,7 @@ function bars(page) {
   );
 }
 
-/** One change, or several like ones. @param {any} change */
+/** Shows one change, or a group of similar changes, as a list item. @param {any} change */
 export function line(change) {
   return h(
     "li",
@@ -113,7 +119,10 @@ export function line(change) {
   );
 }
 
-/** Who caused a change. @param {{kind: string, accessor: string, name?: string, account?: string, description: string, removed: boolean}} by */
+/**
+ * Shows what caused a change, with a link to the token if it still exists.
+ * @param {{kind: string, accessor: string, name?: string, account?: string, description: string, removed: boolean}} by
+ */
 function author({ kind, accessor, name, account, description, removed }) {
   const token = removed ? h("span", { title: account || accessor }, name || t("by.removed", { accessor })) : accessor &&
     h("a", { href: to(`acls/tokens/${encodeURIComponent(accessor)}`), title: account || accessor }, name || description || accessor);

@@ -1,4 +1,5 @@
-// The servers: how far each log is, how many may fail, and why a server is not well. Then certificates, gossip keys and backups.
+// The Cluster page: shows each server's health and replication progress, and how many server failures the cluster tolerates. It also shows
+// the status of certificates, gossip keys and backups.
 
 import { explain } from "../app.js";
 import { h } from "../dom.js";
@@ -57,7 +58,10 @@ function summaryKey(cluster) {
   return can_lose ? "cluster.says_spare" : "cluster.says_tight";
 }
 
-/** The state of each server and, if the leader has told, how far its log is beside the longest. @param {Page} page */
+/**
+ * Shows a table with the state of each server. If the data comes from the leader, it also shows how far each log is behind the longest.
+ * @param {Page} page
+ */
 function serverTable(page) {
   const { servers, from_leader } = page.data;
   const baseColumns = [
@@ -103,7 +107,11 @@ function serverTable(page) {
 /** @param {number} elapsed_ms */
 const formatElapsed = (elapsed_ms) => (elapsed_ms < 1000 ? `${Math.round(elapsed_ms)} ms` : duration(elapsed_ms));
 
-/** The last thousand entries and more: a log that is a hundred entries behind is seen to be. @param {any} server @param {any[]} servers */
+/**
+ * Draws a server's replication progress as a bar. The bar covers only the end of the log, at least 1,000 entries, so that a lag of 100
+ * entries is visible.
+ * @param {any} server @param {any[]} servers
+ */
 function progress({ last_index, behind, healthy }, servers) {
   const scale = Math.max(1000, ...servers.map((server) => server.behind * 1.5));
   const share = last_index ? Math.max(2, 100 * (1 - behind / scale)) : 0;
@@ -117,7 +125,7 @@ function progress({ last_index, behind, healthy }, servers) {
   );
 }
 
-/** Certificates, gossip keys and backups. @param {Page} page */
+/** Shows the status of certificates, gossip keys and backups. @param {Page} page */
 function upkeepTable(page) {
   const { response } = loadStatus(page);
   if (!response) return null;
@@ -127,9 +135,12 @@ function upkeepTable(page) {
   return verdictTable([...verdictsFor("certificates"), ...gossip, ...verdictsFor("backups")], t("cluster.upkeep"));
 }
 
-/** The verdict on the gossip keys. Every member must answer for it, so they are asked only on a click. @param {Page} page @param {boolean | null} isEncrypted */
+/**
+ * Returns the status of the gossip keys. Listing the keys needs a response from every member, so it happens only on a click.
+ * @param {Page} page @param {boolean | null} isEncrypted
+ */
 function gossipKeys(page, isEncrypted) {
-  if (isEncrypted === false) return { state: "passing", text: t("gossip.plain") }; // a choice, as in Status
+  if (isEncrypted === false) return { state: "passing", text: t("gossip.plain") }; // a valid choice, as on the Status page
   const onclick = () => ((page.state.keyring_requested = true), page.forget(KEYRING));
   const button = may(page, "keyring") && h("button", { key: "ask", onclick }, t("gossip.ask"));
   const withButton = (/** @type {string} */ state, /** @type {string} */ text) => ({ state, text: [text, " ", button] });
@@ -145,7 +156,11 @@ function gossipKeys(page, isEncrypted) {
     : { ...withButton("warning", text), advice: t("gossip.finish") };
 }
 
-/** For each pool: the number of keys, of members, and of those that use the commonest key. The keys are not kept. @param {string} path @param {AbortSignal} [signal] */
+/**
+ * Returns, for each gossip pool, the number of keys, of members, and of members that use the most common primary key. The keys themselves
+ * are discarded.
+ * @param {string} path @param {AbortSignal} [signal]
+ */
 async function keyCounts(path, signal) {
   const pools = /** @type {any[]} */ (await get(path, signal));
   return pools.map(({ WAN, Keys, PrimaryKeys, NumNodes }) => ({

@@ -1,4 +1,4 @@
-// One instance of a service: its checks, and whether clients get it.
+// The page of one service instance: shows its checks, and whether DNS returns it to clients.
 
 import { deregister, hasAgent, instanceMaintenance } from "../actions.js";
 import { checkList, metaList } from "../checks.js";

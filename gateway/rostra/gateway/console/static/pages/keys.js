@@ -1,4 +1,4 @@
-// Keys: folders by their slashes, and one key with its value.
+// The Keys page: lists the keys under a prefix, with slashes as separators, or shows one key with its value.
 
 import { explain, go } from "../app.js";
 import { change, review } from "../dialogs.js";
@@ -19,7 +19,10 @@ const POLL_INTERVAL_S = 5;
 const MAX_COUNTED_KEYS = 10_000;
 const SHOWN_KEYS = 10;
 
-/** A name that ends in a slash is a folder, unless the address asks for the key of that name. @param {import("../routes.js").Route} route */
+/**
+ * Whether the route names a prefix. A name that ends in a slash is a prefix, unless the URL requests the key of that name.
+ * @param {import("../routes.js").Route} route
+ */
 const isPrefix = ({ names: { key = "" }, query }) => key === "" || (key.endsWith("/") && !query.has("value") && !query.has("new"));
 
 /** @type {import("../app.js").PageModule} */
@@ -32,7 +35,7 @@ export default {
   ],
 };
 
-/** The way to a key; each folder is a link. @param {string} key */
+/** Shows the path of a key, with a link for each parent prefix. @param {string} key */
 function breadcrumbs(key) {
   if (!key) return t("nav.keys");
   const parts = key.split(/(?<=\/)/);
@@ -80,7 +83,11 @@ function currentKeys(page, prefix, searchPrefix) {
   ];
 }
 
-/** An answer that says whether the token may hide keys, which a list of keys does not; undefined while that is unknown. @param {Page} page */
+/**
+ * Returns a response that says whether ACLs may hide keys from the token, or undefined while that is unknown. A key listing does not carry
+ * this information.
+ * @param {Page} page
+ */
 const aclVisibility = (page) =>
   agent.acl ? page.load(withQuery("/v1/console/changes", { dc: page.route.dc, kind: "key", last: "1s", limit: 1 })).response : {};
 
@@ -89,7 +96,7 @@ function entries(page, prefix, names) {
   if (!names.length) return emptyNotice(page, prefix);
   const shown = names.slice(0, PAGE_SIZE).map((name) => ({ name }));
   const before = Number(page.route.query.get("before") ?? 0);
-  // The key that has the folder's own name.
+  // A key can have the same name as the prefix. Its link needs `value`, or it would open the prefix again.
   const linkQuery = (/** @type {string} */ name) => (name === prefix ? { value: "1" } : {});
   const link = (/** @type {{name: string}} */ { name }) =>
     h("a", { href: toKey(name, linkQuery(name)) }, name.slice(prefix.length) || t("keys.own"));
@@ -122,7 +129,10 @@ function emptyNotice(page, prefix) {
   return h("div", { class: "empty" }, h("p", null, t("keys.none")), h("pre", null, "rostra kv put config/web/workers 4"));
 }
 
-/** Asks for the name. The page of that key then shows what is there, or an empty text to write. @param {Page} page @param {string} prefix */
+/**
+ * Shows a form for the name of a new key. Submitting it opens that key's page, with the existing value or an empty editor.
+ * @param {Page} page @param {string} prefix
+ */
 function newKey(page, prefix) {
   const name = () => page.state.name ?? prefix;
   const open = (/** @type {Event} */ event) => {

@@ -1,4 +1,4 @@
-// Who holds which lock, and since when.
+// The Locks page: shows which session holds each lock and since when, and lets the user destroy sessions.
 
 import { explain } from "../app.js";
 import { change, Conflict, review } from "../dialogs.js";
@@ -42,7 +42,8 @@ export default {
 };
 
 /**
- * The column with a button for each session that the token may end. It is not there if the console is read-only.
+ * Returns a list with one column, which has a button for each session that the token may destroy. The list is empty if the console is
+ * read-only.
  * @param {Page} page @param {string} label @param {(row: any) => void} action
  */
 function actionColumn(page, label, action) {
@@ -53,13 +54,13 @@ function actionColumn(page, label, action) {
   return agent.read_only ? [] : [{ title: t("locks.actions"), class: "tight", cell }];
 }
 
-/** The session: its name and node. @param {{name: string, session: string, node: string}} lock */
+/** Shows the name and node of a session. @param {{name: string, session: string, node: string}} lock */
 function holder({ name, session, node }) {
   if (!node) return h("span", { class: "quiet", title: session }, t("locks.hidden"));
   return [h("b", { title: session }, name || t("locks.no_name")), ` ${t("locks.on")} `, h("a", { href: toNode(node) }, node)];
 }
 
-/** What ends the lock. @param {{node: string, ttl_ms: number, checks: string[], deletes: boolean}} lock */
+/** Describes the events that would release the lock. @param {{node: string, ttl_ms: number, checks: string[], deletes: boolean}} lock */
 function releaseConditions({ node, ttl_ms, checks, deletes }) {
   if (!node) return t("state.unknown");
   const others = checks.filter((check) => check !== "serfHealth");
@@ -82,7 +83,10 @@ function empty(page) {
   ];
 }
 
-/** All locks that match, however many. @param {string} datacenter @param {string} [text] @param {AbortSignal} [signal] */
+/**
+ * Fetches all matching locks, across all pages of the list.
+ * @param {string} datacenter @param {string} [text] @param {AbortSignal} [signal]
+ */
 async function allLocks(datacenter, text = "", signal) {
   /** @type {any[]} */
   const rows = [];
@@ -95,7 +99,7 @@ async function allLocks(datacenter, text = "", signal) {
   return rows;
 }
 
-/** The locks that a session holds now. @param {Page} page @param {string} session @param {string} node */
+/** Fetches the locks that a session currently holds. @param {Page} page @param {string} session @param {string} node */
 const heldBy = async (page, session, node) => (await allLocks(page.route.dc, node)).filter((lock) => lock.session === session);
 
 /** @param {Page} page @param {any} lock */
@@ -136,7 +140,7 @@ async function destroySession(page, { ID, Name, Node }, locks) {
   if (done) page.forget();
 }
 
-/** Sessions that hold nothing, folded. @param {Page} page */
+/** Shows a collapsed section with the sessions that hold no lock. @param {Page} page */
 function idleSection(page) {
   const { dc } = page.route;
   const ontoggle = (/** @type {any} */ event) => {

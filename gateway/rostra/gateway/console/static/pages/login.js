@@ -1,4 +1,4 @@
-// Where the provider sends the browser after a login.
+// The OIDC callback page: completes a login after the identity provider redirects the browser here.
 
 import { h } from "../dom.js";
 import { loginChoices } from "../gate.js";

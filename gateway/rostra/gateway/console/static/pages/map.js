@@ -1,4 +1,4 @@
-// Nodes by round-trip time: groups on a plane, and the distances from one node as bars.
+// The Map page: draws groups of nodes on a plane by round-trip time, and shows the round-trip times from one node as bars.
 
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
@@ -15,7 +15,7 @@ import { t } from "../words.js";
 const POLL_INTERVAL_S = 30;
 const SHOWN_NEAREST = 40;
 const SIZE = { x: 900, y: 420 };
-/** What a group needs with its label, and what a time on a line needs. */
+/** The space that a group needs with its label. `TIME_BOX` is the space for the round-trip time on a line. */
 const GROUP_BOX = { x: 170, y: 100 };
 const TIME_BOX = { x: 56, y: 18 };
 const MAX_LABEL_CHARACTERS = 18;
@@ -88,7 +88,10 @@ function plane(page, nodeGroups, from) {
   );
 }
 
-/** Lines between groups with their round-trip times. A line is left out if its time would cover other text. @param {Group[]} nodeGroups */
+/**
+ * Draws lines between groups, with their round-trip times. A line is omitted if its time would cover other text.
+ * @param {Group[]} nodeGroups
+ */
 function lines(nodeGroups) {
   const clearance = { x: (GROUP_BOX.x + TIME_BOX.x) / 2, y: (GROUP_BOX.y + TIME_BOX.y) / 2 };
   /** @type {{a: Group, b: Group, ms: number, x: number, y: number}[]} */
@@ -104,7 +107,10 @@ function lines(nodeGroups) {
   ];
 }
 
-/** The nearest pairs first: they say most about where a request should go. @param {Group[]} nodeGroups */
+/**
+ * Returns all pairs of groups, nearest first, because near pairs matter most for deciding where to send a request.
+ * @param {Group[]} nodeGroups
+ */
 function pairs(nodeGroups) {
   const all = nodeGroups.flatMap((a, at) =>
     nodeGroups.slice(at + 1).map((b) => ({ a, b, ms: roundTrip(groupCoordinate(a), groupCoordinate(b)) }))

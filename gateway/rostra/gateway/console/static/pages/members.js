@@ -1,4 +1,4 @@
-// A secure cluster: its members, invitations, secrets and backups.
+// The Members page: shows the admitted nodes, invitations, secrets and backups of a secure cluster.
 
 import "../secure/words.js";
 import { h } from "../dom.js";

@@ -1,4 +1,4 @@
-// One node: what runs on it, what would be gone without it, and how far away the others are.
+// The page of one node: shows its instances and checks, the impact of losing it, and the round-trip times to other nodes.
 
 import { nodeMaintenance, removeNode } from "../actions.js";
 import { checkList, metaList } from "../checks.js";
@@ -70,7 +70,7 @@ export default {
   },
 };
 
-/** The node, undefined before it is known, null if it is not there. @param {Page} page */
+/** Returns the node, undefined while it is loading, or null if it does not exist. @param {Page} page */
 function loadNode(page) {
   const { response } = page.load(withQuery("/v1/console/nodes", { dc: page.route.dc, node: page.route.names.node }), {
     every_s: POLL_INTERVAL_S,
@@ -88,9 +88,12 @@ const COLUMNS = [
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
 ];
 
-/** What each service loses with the node; undefined before it is known. @param {Page} page @param {string} name @param {any} node */
+/**
+ * Returns what each service loses without the node, or undefined while that is loading.
+ * @param {Page} page @param {string} name @param {any} node
+ */
 function lossesWithout(page, name, node) {
-  // What a failed node had is not among the usable instances any more.
+  // A failed node's instances no longer count as usable, so they are added back to get the count before the failure.
   const lostInstances = (/** @type {string} */ service) =>
     node?.failed ? page.data.rows.filter((/** @type {any} */ row) => row.service === service).length : 0;
   return lossesIn(
@@ -100,7 +103,10 @@ function lossesWithout(page, name, node) {
   );
 }
 
-/** May this node stop? @param {Page} page @param {string} name @param {any} node @param {import("../impact.js").Losses} loss */
+/**
+ * Shows the impact of stopping the node on services, quorum and locks.
+ * @param {Page} page @param {string} name @param {any} node @param {import("../impact.js").Losses} loss
+ */
 const impact = (page, name, node, loss) => [
   h("h2", null, t(node?.failed ? "node.stopped" : "node.if_stops")),
   h(
@@ -112,18 +118,18 @@ const impact = (page, name, node, loss) => [
   ),
 ];
 
-/** Whether the cluster may lose a server. @param {Page} page */
+/** Shows whether the cluster tolerates the loss of a server. @param {Page} page */
 function serverLossLine(page) {
   const { response, failure } = loadCluster(page);
   if (failure || !response?.from_leader) return (failure || response) && line("unknown", t("node.unknown_server"));
   return line(response.can_lose ? "passing" : "critical", t(response.can_lose ? "node.server" : "node.last_server"));
 }
 
-/** The locks that have the name of this node in their key, holder or node. @param {Page} page @param {string} name */
+/** Loads the locks whose key, holder or node contains this node's name. @param {Page} page @param {string} name */
 const loadLocks = (page, name) =>
   page.load(withQuery("/v1/console/locks", { dc: page.route.dc, q: name, limit: MAX_LOCKS }), { every_s: POLL_INTERVAL_S });
 
-/** The nearest nodes, and each zone with its nearest one. @param {Page} page @param {string} name */
+/** Shows the nearest nodes, plus the nearest node of each zone. @param {Page} page @param {string} name */
 function nearestNodes(page, name) {
   /** @type {import("../distances.js").NodeCoordinate[]} */
   const coordinates = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc })).response?.nodes ?? [];

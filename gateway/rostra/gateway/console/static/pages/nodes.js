@@ -1,4 +1,4 @@
-// All nodes, the failed ones first.
+// The Nodes page: lists all nodes, by default with the failed ones first.
 
 import { h } from "../dom.js";
 import { badge, copy, curl, filters, hides, list } from "../parts.js";
@@ -28,7 +28,10 @@ export default {
   ],
 };
 
-/** The state of a node: a failed one is lost to the others, whatever its checks said. @param {any} node */
+/**
+ * Shows a node's state. A failed node is unreachable, so it is labelled as failed regardless of its last check results.
+ * @param {any} node
+ */
 export const nodeBadge = ({ state, failed }) => badge(state, failed ? t("state.failed") : undefined);
 
 /** @type {import("../parts.js").Column[]} */

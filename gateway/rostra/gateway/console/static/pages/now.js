@@ -1,4 +1,4 @@
-// What is wrong now, since when and why: the first page.
+// The Now page, which is the start page: lists the current problems, with the start time and cause of each.
 
 import { h } from "../dom.js";
 import { total } from "../health.js";
@@ -14,7 +14,7 @@ import { line } from "./changes.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
-/** Each strip is a request, for which a server reads its latest changes. */
+/** Each history strip costs one request, for which a server reads its latest changes. */
 const MAX_STRIPS = 10;
 
 /** @type {import("../app.js").PageModule} */
@@ -64,7 +64,7 @@ export default {
 /** Whether the token may read keys, but no service. @param {Page} page */
 const readsOnlyKeys = (page) => readable(page)?.includes("key") && !readable(page)?.includes("service");
 
-/** A strip for each service that a problem names, the worst first. @param {Page} page @param {any[]} problems */
+/** Shows a history strip for each service that a problem affects, worst first. @param {Page} page @param {any[]} problems */
 function historyStrips(page, problems) {
   const names = [...new Set([...problems.map((row) => row.service), ...problems.flatMap((row) => row.reduced_services)])].filter(Boolean);
   const strips = histories(page, names.slice(0, MAX_STRIPS), "6h");
@@ -72,7 +72,7 @@ function historyStrips(page, problems) {
   return h("div", { key: "hours" }, strips && [strips, more]);
 }
 
-/** The whole in a sentence. @param {Page} page */
+/** Summarizes the state of the datacenter in one line. @param {Page} page */
 function heading(page) {
   const { data } = page;
   const statusRows = statusProblems(page);
@@ -99,17 +99,20 @@ function heading(page) {
   return [mark("passing"), " ", t("now.well", { count: total(services) }), since];
 }
 
-/** The cluster is one problem more if it is not well, or if its leader does not tell. @param {any} data */
+/**
+ * Returns a problem row if the cluster is unhealthy, or if its leader does not report the state. A state hidden by ACLs is no problem.
+ * @param {any} data
+ */
 function clusterProblems(data) {
   const { state, text } = data.cluster;
   const isForbidden = state === "unknown" && hides(data, "operator");
   return state === "passing" || isForbidden ? [] : [{ service: "", node: "", state, reason: text, since_ms: 0 }];
 }
 
-/** Each service that was removed with a dead node is one problem more. @param {any} data */
+/** Returns a problem row for each service that was removed together with a dead node. @param {any} data */
 const removedServices = (data) => data.gone.map((/** @type {any} */ row) => ({ ...row, isGone: true }));
 
-/** Each node with a certificate that ends soon is one problem more. @param {any} data */
+/** Returns a problem row for each node whose certificate expires soon or has expired. @param {any} data */
 const certificateProblems = ({ certificates }) =>
   (certificates?.rows ?? []).map((/** @type {any} */ { node, use, ends_ms, state }) => {
     const textValues = {
@@ -121,7 +124,11 @@ const certificateProblems = ({ certificates }) =>
     return { service: "", node: "", certificate: node, state, reason: t(`now.certificate_${state}`, textValues), since_ms };
   });
 
-/** Each verdict of Status that finds a problem is one more, unless the rows above have it. @param {Page} page @returns {any[]} */
+/**
+ * Returns a problem row for each verdict (a finding of `rostra status`) that is a warning or critical. Servers and certificates are
+ * skipped, because they have their own rows.
+ * @param {Page} page @returns {any[]}
+ */
 function statusProblems(page) {
   const all = page.route.dc === agent.datacenter ? loadStatus(page).response?.verdicts ?? [] : [];
   return /** @type {any[]} */ (all)
@@ -129,7 +136,7 @@ function statusProblems(page) {
     .map(({ subject, state, text }) => ({ service: "", node: "", subject, state, reason: text, since_ms: 0 }));
 }
 
-/** Whose certificates the page does not show; empty: it shows all. @param {any} data */
+/** Returns a note about the certificates that the page does not show, or an empty string if it shows all. @param {any} data */
 function certificateNote({ certificates }) {
   if (!certificates) return t("now.no_certificates");
   const { rows, count, unreported } = certificates;
@@ -159,7 +166,10 @@ function subjectCell({ service, node, certificate, subject }) {
   return h("a", { href: to("cluster") }, t("nav.cluster"));
 }
 
-/** No instance on a critical node is usable. Of a node with a warning, the answer does not tell. @param {any} problem */
+/**
+ * Shows how many instances are usable. On a critical node, none is. For a node with a warning, the response does not have the number.
+ * @param {any} problem
+ */
 function usableCell({ service, state, usable, instances }) {
   return instances > 0 && (service || state === "critical") && t("now.usable", { usable, instances });
 }
@@ -173,7 +183,7 @@ function reasonCell(problem) {
   return `${reason_count === instances ? t("now.each") : `${number(reason_count)} ×`} ${reason}`;
 }
 
-/** What a node that is not well does to its services. @param {any} problem */
+/** Shows how an unhealthy node affects its services. @param {any} problem */
 function effects({ state, lost_services, reduced_services, reduced_count }) {
   const links = (/** @type {string[]} */ names) => names.map((name, at) => [at ? ", " : " ", h("a", { href: toService(name) }, name)]);
   const more = reduced_count > reduced_services.length && ` ${t("impact.more", { count: reduced_count - reduced_services.length })}`;
@@ -183,7 +193,10 @@ function effects({ state, lost_services, reduced_services, reduced_count }) {
   ];
 }
 
-/** A tile: how many are in which state, with the way to them. @param {"services" | "nodes"} list @param {any} data */
+/**
+ * Shows a tile with the number of services or nodes in each state. Each number links to the filtered list.
+ * @param {"services" | "nodes"} list @param {any} data
+ */
 function countsTile(list, data) {
   const counts = /** @type {import("../health.js").Counts} */ (data[list]);
   const isHidden = hides(data, "node") || (list === "services" && hides(data, "service"));
@@ -196,7 +209,7 @@ function countsTile(list, data) {
   return tile(h("a", { href: to(list) }, t(`now.${list}`, { count: total(counts) })), links);
 }
 
-/** A tile: how many servers there are, and how many failures they tolerate. @param {any} cluster */
+/** Shows a tile with the number of servers, and how many failures they tolerate. @param {any} cluster */
 function serversTile({ state, servers: count, can_lose, from_leader }) {
   const title = from_leader ? t("now.servers", { count }) : t("cluster.servers");
   return tile(h("a", { href: to("cluster") }, title), h("span", null, mark(state), " ", clusterWords({ state, can_lose, from_leader })));

@@ -1,4 +1,4 @@
-// One prepared query: what it selects, and which instances it gives now.
+// The page of one prepared query: shows what it selects, and which instances it currently returns.
 
 import { explain } from "../app.js";
 import { metaList } from "../checks.js";
@@ -56,7 +56,7 @@ function facts({ Tags, OnlyPassing, NodeMeta, ServiceMeta, Failover }, service) 
   );
 }
 
-/** The API shuffles them, so they are sorted here. @param {Page} page */
+/** Executes the query and shows the instances. They are sorted here, because the API shuffles them. @param {Page} page */
 function instances(page) {
   const { response, failure } = page.load(pathOf(page, "/execute", { limit: MAX_ROWS + 1 }), { every_s: POLL_INTERVAL_S });
   if (failure || !response) return loadingOrError(failure);

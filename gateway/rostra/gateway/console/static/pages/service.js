@@ -1,4 +1,4 @@
-// One service: where it runs, what DNS gives of it, and why not all.
+// The page of one service: lists its instances, which of them DNS returns, and why it omits the others.
 
 import { answers, dnsName } from "../dns_answers.js";
 import { h } from "../dom.js";
@@ -74,7 +74,7 @@ const COLUMNS = [
   { title: t("service.in_dns"), class: "why", narrow: "under", named: true, cell: inDns },
 ];
 
-/** The tags as filters. @param {Page} page */
+/** Shows the service's tags as filter buttons. @param {Page} page */
 function tags(page) {
   const chosen = page.route.query.get("tag");
   const shown = page.data.tags.filter((/** @type {any} */ { tag }, /** @type {number} */ at) => at < SHOWN_TAGS || tag === chosen);
@@ -94,7 +94,10 @@ function tags(page) {
   return h("p", { class: "tags" }, t("services.tags"), " ", shown.map(button));
 }
 
-/** Links to other programs, as the agent's configuration names them. @param {Page} page @param {string} service */
+/**
+ * Shows a link to the service's external dashboard, if the agent's configuration has a URL template for it.
+ * @param {Page} page @param {string} service
+ */
 function dashboards(page, service) {
   const values = /** @type {Record<string, string>} */ ({
     "Service.Name": service,

@@ -1,4 +1,4 @@
-// All services, the worst first. https://developer.hashicorp.com/consul/docs/ui has the page's model.
+// The Services page: lists all services, by default worst first. It is modelled on https://developer.hashicorp.com/consul/docs/ui.
 
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";

@@ -1,4 +1,4 @@
-// What this browser remembers: the token, until its tab is closed, and how the console looks.
+// The Settings page: edits what the browser stores, which is the display preferences and the token. The token is kept until the tab closes.
 
 import { explain } from "../app.js";
 import { h } from "../dom.js";
@@ -83,7 +83,7 @@ function tokenField(page) {
   ]);
 }
 
-/** Whose token is in use. @param {Page} page */
+/** Shows which token is in use, and when it expires. @param {Page} page */
 function tokenStatus(page) {
   if (!token.get()) return h("p", { role: "status" }, t("settings.none"));
   const { response, failure } = page.load(SELF);

@@ -1,4 +1,5 @@
-// The verdicts of `rostra status`: whether the node that serves the page is well, and if not, what to do.
+// The Status page: shows the verdicts (findings) of `rostra status`. They say whether the node that serves the console is healthy and, if
+// not, what to do.
 
 import { h } from "../dom.js";
 import { badge, copy, curl, loadStatus, mark, PROCESS_MARKS, STATUS, table, withoutToken } from "../parts.js";
@@ -26,7 +27,10 @@ export default {
   },
 };
 
-/** The host is shown if the processes are on several. @param {{host: string}[]} processes */
+/**
+ * Returns the columns of the process table. The host column appears only if the processes run on several hosts.
+ * @param {{host: string}[]} processes
+ */
 function columns(processes) {
   return new Set(processes.map(({ host }) => host).filter(Boolean)).size > 1 ? [...SERVICES, HOST] : SERVICES;
 }

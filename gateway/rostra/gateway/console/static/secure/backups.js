@@ -1,4 +1,4 @@
-// The newest backup of each living server, and whether it would bring this cluster back.
+// The Backups section of the Members page: shows the newest backup of each live server, and whether it could restore this cluster.
 
 import { h } from "../dom.js";
 import { SECRETS } from "../members.js";
@@ -10,7 +10,7 @@ import { withResponse } from "./sections.js";
 
 /** @param {import("../app.js").Page} page */
 export function backups(page) {
-  // The verdict also knows of overdue backups, and of servers with different keys.
+  // The verdict (finding) of `rostra status` also covers overdue backups, and servers with different keys.
   const problem = loadStatus(page).response?.verdicts.find((/** @type {any} */ each) =>
     each.subject === "backups" && each.state !== "passing"
   );
@@ -42,7 +42,10 @@ function restoreCell(server) {
   ];
 }
 
-/** A state, and the names of the words for the answer and its reason. @param {any} server */
+/**
+ * Determines whether a server's backup could restore the cluster. Returns a state, and the translation keys of the result and its reason.
+ * @param {any} server
+ */
 function restoreStatus({ Saves, SaveTime, Older, Current, Failing, SealedTo }) {
   if (!Saves) return ["warning", "backups.no", "backups.off"];
   if (!SaveTime) return [Failing ? "critical" : "warning", "backups.no", "backups.none"];

@@ -1,4 +1,5 @@
-// Lists, creates and revokes invitations, as `rostra invite` does.
+// The Invitations section of the Members page: lists, creates and revokes invitations, as `rostra invite` does. An invitation is a token
+// that admits machines to the cluster.
 
 import { change, field, review } from "../dialogs.js";
 import { h, render } from "../dom.js";
@@ -11,10 +12,13 @@ import { t } from "../words.js";
 import { pagedTable, policyColumn, shortId, withResponse } from "./sections.js";
 
 /** @typedef {import("../app.js").Page} Page */
-/** The fields of the dialog, as typed. @typedef {{server: boolean, uses: string, ttl: string, policies: string}} InvitationForm */
+/**
+ * The fields of the dialog, as the user typed them.
+ * @typedef {{server: boolean, uses: string, ttl: string, policies: string}} InvitationForm
+ */
 
 const LIST = "/v1/acl/invitations";
-/** For this answer, a server reads all policies and tokens. */
+/** This interval is long, because a server reads all policies and tokens for each request. */
 const HOLDERS_POLL_INTERVAL_S = 60;
 const JOIN_COMMAND = "rostra agent -invite-file invite -data-dir /var/lib/rostra";
 
@@ -84,7 +88,11 @@ const warnings = (isForServers, policies) => [
   policies.length > 0 && h("p", { class: "notice" }, t("invite.policy_warning")),
 ];
 
-/** The server refuses a text as `Uses`. NaN would be sent as null, which admits any number of machines. @param {InvitationForm} form */
+/**
+ * Returns the request body. An invalid `Uses` is sent as text, so that the server rejects it. NaN would be sent as null, which admits any
+ * number of machines.
+ * @param {InvitationForm} form
+ */
 function body(form) {
   const Uses = /^\d{0,15}$/.test(form.uses.trim()) ? Number(form.uses) : form.uses;
   return { Server: form.server, Uses, TTL: form.ttl.trim(), Policies: policiesOf(form).map((Name) => ({ Name })) };
@@ -97,15 +105,19 @@ function command(form) {
   return `rostra invite${form.server ? " -server" : ""}${given.join("")}`;
 }
 
-/** Servers before version 0.5 refuse policies. The usual words for 501 would blame this agent. @param {Failure} failure @returns {never} */
+/**
+ * Rethrows a failure, with status 501 changed to 409 so that the server's own message is shown. Servers before version 0.5 reject policies
+ * with 501, and the standard text for that status would blame this agent.
+ * @param {Failure} failure @returns {never}
+ */
 function rethrowWithReason(failure) {
   throw failure.status === 501 ? new Failure(409, failure.message) : failure;
 }
 
-/** Only this dialog has the secret. @param {any} created */
+/** Shows a new invitation in a dialog. Its secret is available nowhere else. @param {any} created */
 function showInvitation(created) {
   const dialog = document.createElement("dialog");
-  /** What `copy` needs of a page. @type {any} */
+  /** The parts of a page that `copy` needs. @type {any} */
   const pageStub = { state: {}, update: draw };
   function draw() {
     const close = h("button", { key: "close", onclick: () => dialog.close() }, t("write.close"));

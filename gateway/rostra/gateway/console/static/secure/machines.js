@@ -1,4 +1,4 @@
-// The admitted nodes, as in `rostra node list`.
+// The first section of the Members page: lists the admitted nodes, as `rostra node list` does, and lets the user remove them.
 
 import { change, review } from "../dialogs.js";
 import { h } from "../dom.js";
@@ -19,7 +19,7 @@ const MARKS = { alive: "passing", failed: "critical", unverified: "warning", lea
 /** @param {Page} page */
 export const machines = (page) => withResponse(page, "acl", "/v1/acl/nodes", (nodes) => view(page, nodes));
 
-/** Servers come first, then failed clients; replicas last. @param {Page} page @param {any[]} nodes */
+/** Shows the matching nodes in this order: servers, failed nodes, other clients, replicas. @param {Page} page @param {any[]} nodes */
 function view(page, nodes) {
   const text = (page.route.query.get("q") ?? "").toLowerCase();
   const rank = (/** @type {any} */ node) => (node.Server ? 0 : node.State === "failed" ? 1 : node.Edge ? 3 : 2);

@@ -1,4 +1,5 @@
-// The age of each secret and the progress of its change, as in `rostra rotate status`.
+// The Secrets section of the Members page: shows each secret's age and rotation progress, as `rostra rotate status` does. In names,
+// "authority" is the certificate authority (CA), and "sealed" means encrypted.
 
 import { h } from "../dom.js";
 import { isOver, listed, namesOf, SECRETS } from "../members.js";
@@ -16,7 +17,7 @@ const TOKENS_POLL_INTERVAL_S = 30;
 /** @param {Page} page */
 export const secrets = (page) => withResponse(page, "keyring", SECRETS, (status) => view(page, status));
 
-/** The end of a public key, which tells keys apart. @param {string} key */
+/** Abbreviates a public key to its last characters, which are enough to distinguish keys. @param {string} key */
 export const shortKey = (key) => `age1…${key.slice(-8)}`;
 
 /** @param {Page} page @param {any} status */
@@ -44,7 +45,11 @@ const FILES = { "backup-key": " secrets/backup.key", token: " -file secrets/admi
 /** @param {string} name */
 const command = (name) => `rostra rotate ${name}${FILES[name] ?? ""}`;
 
-/** The first secrets come from a file or a backup, so they are older than the log. @param {string | null} changed @param {string | null} first */
+/**
+ * Shows a secret's age. For a secret that was never rotated this is a lower bound: the initial secrets come from a file or a backup, so
+ * they are older than the log.
+ * @param {string | null} changed @param {string | null} first
+ */
 function age(changed, first) {
   if (changed) return since(Date.parse(changed));
   return first ? [t("secrets.at_least"), " ", since(Date.parse(first))] : t("state.unknown");
@@ -57,7 +62,10 @@ function oldestToken(tokens) {
   return [since(created_ms), tokens.length > 1 && t("secrets.oldest", { count: tokens.length })];
 }
 
-/** In the last step, nodes may be waiting for the other secret. @param {string} name @param {{Step: number, Steps: number, Waiting: any[]}} change */
+/**
+ * Shows the progress of a rotation. In the last step, nodes may be waiting for the other secret.
+ * @param {string} name @param {{Step: number, Steps: number, Waiting: any[]}} change
+ */
 function progress(name, change) {
   if (isOver(change)) return t("secrets.at_rest");
   const { Step, Steps, Waiting } = change;

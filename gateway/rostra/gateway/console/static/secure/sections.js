@@ -1,4 +1,4 @@
-// What the sections of the page Members share.
+// Helpers that the sections of the Members page share: loading with a permission check, and paged tables.
 
 import { explain } from "../app.js";
 import { h } from "../dom.js";
@@ -10,11 +10,12 @@ import { t } from "../words.js";
 /** @typedef {import("../app.js").Page} Page */
 
 const POLL_INTERVAL_S = 5;
-/** Few, because other sections follow. */
+/** The page size is small, because other sections follow each table. */
 const PAGE_SIZE = 20;
 
 /**
- * The view of an answer that needs the right to read `resource`, or why there is none. An answer is not shown once it is outdated.
+ * Loads `path`, which needs read permission on `resource`, and shows `view` of the response or the reason why there is none. After a failed
+ * refresh, the stale response is not shown.
  * @param {Page} page @param {string} resource @param {string} path @param {(response: any) => import("../dom.js").Child} view
  */
 export function withResponse(page, resource, path, view, every_s = POLL_INTERVAL_S) {
@@ -26,7 +27,7 @@ export function withResponse(page, resource, path, view, every_s = POLL_INTERVAL
 }
 
 /**
- * A table with one window of the rows. `parameter` has its position in the address.
+ * Shows one page of the rows as a table. `parameter` names the URL query parameter that holds the offset.
  * @param {Page} page @param {import("../parts.js").Column[]} columns @param {any[]} rows
  * @param {{label: string, parameter: string, keyOf: (row: any) => string}} options
  */
@@ -49,12 +50,15 @@ export function pagedTable(page, columns, rows, { label, parameter, keyOf }) {
   ];
 }
 
-/** The column for members or invitations, if one of them has a policy. @param {any[]} records @returns {import("../parts.js").Column[]} */
+/**
+ * Returns a list with the policy column for members or invitations. The list is empty if none of them has a policy.
+ * @param {any[]} records @returns {import("../parts.js").Column[]}
+ */
 export function policyColumn(records) {
   const link = (/** @type {any} */ { ID, Name }) => h("a", { class: "tag", href: to(`acls/policies/${ID}`) }, Name);
   if (!records.some(({ Policies }) => Policies?.length)) return [];
   return [{ title: t("access.policies"), narrow: "under", named: true, cell: ({ Policies }) => Policies?.map(link) }];
 }
 
-/** The beginning of an ID. @param {string} id */
+/** Shows the first characters of an ID, with the full ID as a tooltip. @param {string} id */
 export const shortId = (id) => id && h("code", { title: id }, id.slice(0, 8));

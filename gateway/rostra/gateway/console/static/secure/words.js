@@ -1,4 +1,4 @@
-// The words of the page Members.
+// The translated texts of the Members page.
 
 import { addWords } from "../words.js";
 
