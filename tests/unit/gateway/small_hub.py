@@ -114,7 +114,7 @@ class SmallHub:
             self.changes += 1
         return view
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         pass
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
@@ -124,10 +124,10 @@ class SmallHub:
     def subscribe(self, topics) -> None:
         pass
 
-    def ask(self, topic, tell, consistency=Consistency.STALE) -> bool:
+    def read_once(self, topic, on_done, consistency=Consistency.STALE) -> bool:
         return False
 
-    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+    def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
         if not self.knows_at_once or not self.leader:
             return None
         self.barriers += 1
@@ -493,7 +493,7 @@ class SmallCoordinates:
         self.registered = {"ext"}
         self.looks = 0
 
-    async def list_node_coordinates(self, timeout_s: float, *, told_only: bool) -> Mapping[str, Coordinate]:
+    async def list_node_coordinates(self, timeout_s: float, *, stored_only: bool) -> Mapping[str, Coordinate]:
         self.looks += 1
         return dict(self.told)
 

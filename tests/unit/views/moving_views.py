@@ -37,7 +37,7 @@ class Views:
         await until(lambda: self.connection is not None)
         return self.connection
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         pass
 
     def no_leader_error(self) -> RostraError:

@@ -40,7 +40,7 @@ class Views:
         instance = ServiceInstance(Node("n", address), Service("web", "web", port=80), (check,))
         self.view.apply(self.view.index + 1, [Entry(address, 1, instance)])
 
-    def use(self) -> None:
+    def mark_used(self) -> None:
         pass
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:

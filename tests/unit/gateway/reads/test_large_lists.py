@@ -274,7 +274,7 @@ async def test_a_moved_instance_wakes_the_list_of_all_checks(catalog, roomy, tig
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("limit", ["MANY_SERVICES", "MANY_INSTANCES"])
+@pytest.mark.parametrize("limit", ["MAX_WATCHED_SERVICES", "MAX_WATCHED_INSTANCES"])
 async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monkeypatch, limit):
     monkeypatch.setattr(endpoints, limit, 5)
     assert (await roomy.get("services/", "filter=Node==n4")).body == b'{"db4":["all","t0"],"web":["all","t0"]}'

@@ -24,7 +24,7 @@ async def client(world: World, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     hub = Hub(FixedUpstreams([Upstream("server", world.hub.channel)]), IDENTITY, hold_s=60.0)
     task = asyncio.create_task(hub.run())
     await hub.read((), Consistency.DEFAULT)
-    for method in ("barrier", "barrier_at_once", "peek", "ask", "read"):
+    for method in ("barrier", "immediate_barrier", "peek", "read_once", "read"):
         monkeypatch.setattr(world.hub, method, getattr(hub, method))
     yield world
     await stop(task)

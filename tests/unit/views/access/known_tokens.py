@@ -36,7 +36,7 @@ class KnownTokens:
             self._grants[each] = grants
             self.on_change(each)
 
-    async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
+    async def look_up(self, secret: str, *, is_fresh: bool, timeout_s: float, waits_for_server: bool) -> TokenGrants | None:
         if self.refusal is not None:
             raise self.refusal
         if not self.upstream:

@@ -28,7 +28,7 @@ class Stream:
         self._results = asyncio.Queue()
         self.receive = self._results.get
 
-    def refusal_of(self, write):
+    def unsupported_error(self, write):
         return None
 
     async def send(self, batch):

@@ -38,7 +38,7 @@ HERE = Coordinate()
 class Catalog:
     """The coordinates of nodes without an agent, as the catalog shows them to each token."""
 
-    async def list_node_coordinates(self, timeout_s: float, *, told_only: bool) -> dict[str, Coordinate]:
+    async def list_node_coordinates(self, timeout_s: float, *, stored_only: bool) -> dict[str, Coordinate]:
         return {"ext": HERE} if TOKEN.get() == "all" else {}
 
 
