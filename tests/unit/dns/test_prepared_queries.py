@@ -48,13 +48,13 @@ class Queries:
         return SimpleNamespace(execute=partial(self._execute, datacenter))
 
     async def _execute(
-        self, datacenter: str, query: str, options: Any, *, asker: QuerySource, without_outputs: bool, timeout_s: float
+        self, datacenter: str, query: str, options: Any, *, source: QuerySource, without_outputs: bool, timeout_s: float
     ) -> Result[QueryResult]:
         assert without_outputs, "error pages as outputs would make the answer too large"
         await self.answers.wait()
         if datacenter == "dc9":
             raise NoPath
-        self.asked.append((query, datacenter, TOKEN.get(), asker))
+        self.asked.append((query, datacenter, TOKEN.get(), source))
         self.levels.append(options.consistency)
         if query == "template":
             raise BadRequest("prepared query templates can only be resolved up by name, not by ID")

@@ -138,7 +138,7 @@ async def near(catalog, add_hub):
 @pytest.mark.parametrize("way", ["direct", "packed", "protobuf"])
 @pytest.mark.parametrize("who", ["management", "limited", "anonymous"])
 async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tight, who, way, monkeypatch):
-    unused = {"direct": ("_packed", "_parts"), "packed": ("_parts",), "protobuf": ("_packed",)}[way]
+    unused = {"direct": ("_packed_messages", "_entry_messages"), "packed": ("_entry_messages",), "protobuf": ("_packed_messages",)}[way]
     for name in unused:
         monkeypatch.delattr(topic_lists, name)
     if way == "direct":

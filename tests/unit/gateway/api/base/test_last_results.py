@@ -37,11 +37,11 @@ class Outage:
     def listen(self, listener: object) -> None:
         pass
 
-    def permissions_now(self, secret: str) -> UncheckedPermissions:
+    def cached_permissions(self, secret: str) -> UncheckedPermissions:
         return self.permissions.setdefault(secret, UncheckedPermissions(secret))
 
     async def while_current(self, secret: str, work: Any) -> Any:
-        return await work(self.permissions_now(secret))
+        return await work(self.cached_permissions(secret))
 
     @contextmanager
     def failing(self, effect: Any = NoServers) -> Any:
