@@ -116,7 +116,7 @@ def is_spare_seed(item: pytest.Item) -> bool:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """The tests themselves are never garbage. To look through them again and again takes each process a second. With
+    """The tests themselves are never garbage. To scan them again and again takes each process a second. With
     Python's own threshold, collections would also take a twentieth of the time of unit tests."""
     gc.set_threshold(10_000)
     gc.disable()

@@ -42,9 +42,9 @@ class Agent:
 
 
 def agent_command(*flags: str, node: str, host: str = HOST, ports: Ports | None = None, program: Sequence[str] = CONSUL) -> list[str]:
-    """The command line of an agent that uses only ``host``, and does not look for updates. Without ``ports``, it has the default ones."""
-    place = [f"-node={node}", f"-bind={host}", f"-client={host}", *(ports.flags() if ports else ())]
-    return [*program, "agent", *place, "-hcl=disable_update_check = true", *flags]
+    """The command line of an agent that uses only ``host``, and does not check for updates. Without ``ports``, it has the default ones."""
+    binding = [f"-node={node}", f"-bind={host}", f"-client={host}", *(ports.flags() if ports else ())]
+    return [*program, "agent", *binding, "-hcl=disable_update_check = true", *flags]
 
 
 def is_registered(agent: Agent) -> bool:

@@ -14,7 +14,7 @@ def stretched(limit_s: float) -> float:
     """A limit as it is on a machine with cores to spare; where N programs share each core, N times as long.
 
     What is promised is promised of a machine that is not overrun; a test that fails because others run beside it says nothing. A hang, or
-    a time that is another one than promised, is still told apart; what it takes to the tenth of a second is measured in ``benchmarks/``.
+    a time that is another one than promised, is still detected; what it takes to the tenth of a second is measured in ``benchmarks/``.
     """
     return limit_s * max(ALWAYS, overload())
 

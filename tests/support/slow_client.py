@@ -1,4 +1,4 @@
-"""A client with a small receive buffer that reads only when the test tells it to."""
+"""A client with a small receive buffer that reads only when the test requests it."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ _PLAIN, _MAPPED = 8, 32
 
 
 def owners_of_connections(among: Iterable[int], wanted: Collection[Ends]) -> dict[Ends, int]:
-    """Which of these processes has each of these IPv4 connections; one that none has is left out. A look at every socket of the machine,
+    """Which of these processes has each of these IPv4 connections; one that none has is left out. One scan of every socket of the machine,
     however many are wanted."""
     by_text = {f"{_encoded(*local)} {_encoded(*remote)}": (local, remote) for local, remote in wanted}
     by_inode: dict[str, Ends] = {}

@@ -23,9 +23,9 @@ Result = TypeVar("Result")
 PAUSE_S = 0.02
 PAUSE_MAX_S = 0.25
 PAUSE_SHARE = 0.05
-"""Of the time waited so far. A long wait looks less often, and so leaves the CPU to the awaited work."""
-QUICK_LOOKS = 100
-"""``until`` first looks in each turn of the loop: most conditions need no timer."""
+"""Of the time waited so far. A long wait polls less often, and so leaves the CPU to the awaited work."""
+QUICK_POLLS = 100
+"""``until`` first polls in each turn of the loop: most conditions need no timer."""
 LOOP_PAUSE_S = 0.002
 _NOT_THERE = (AssertionError, AttributeError, LookupError, TypeError, ValueError)
 NOT_YET = (*_NOT_THERE, OSError, httpx.HTTPError, grpc.RpcError, dns.exception.DNSException, RostraError)
@@ -55,9 +55,9 @@ async def until(condition: Callable[[], object], within_s: float = 20.0, what: s
     """
     loop = asyncio.get_running_loop()
     end = loop.time() + (within_s if isinstance(loop, VirtualLoop) else stretched(within_s))
-    for look in itertools.count():
+    for poll in itertools.count():
         asked_at, result = loop.time(), condition()
-        pause_s = 0.0 if look < QUICK_LOOKS else LOOP_PAUSE_S
+        pause_s = 0.0 if poll < QUICK_POLLS else LOOP_PAUSE_S
         if inspect.isawaitable(result):
             result = await result
             pause_s = min(max(LOOP_PAUSE_S, 2 * (loop.time() - asked_at)), PAUSE_MAX_S)  # it may start a program each time

@@ -1,4 +1,4 @@
-"""Names with several addresses, and proxies, for every part that connects to a name. Only the look-up of names is replaced."""
+"""Names with several addresses, and proxies, for every part that connects to a name. Only the lookup of names is replaced."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ class Catalog:
         del self.instances[node, service_id]
         self._changed()
 
-    def look(self, topic: Topic) -> View | None:
+    def get_view(self, topic: Topic) -> View | None:
         if not self.ready or (topic not in self._known and not self._subscribed):
             return None
         return self._view(topic)
@@ -87,7 +87,7 @@ class Catalog:
         pass
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
-        views = [self.look(topic) for topic in topics]
+        views = [self.get_view(topic) for topic in topics]
         found = tuple(view for view in views if view is not None)
         return Reading(found, self.contact, Consistency.STALE) if len(found) == len(views) else None
 
@@ -162,11 +162,11 @@ class Asker:
         self.core = Core(settings or DnsSettings(), random.Random(seed))
 
     def wire(self, query: dns.message.Message, transport: Transport = Transport.UDP) -> bytes:
-        outcome = self.core.respond(query.to_wire(), transport, self.catalog.look)
+        outcome = self.core.respond(query.to_wire(), transport, self.catalog.get_view)
         if isinstance(outcome, MissingView) and outcome.render is not None:  # as a responder does, in slices
             for topic in outcome.topics:
                 self.catalog._view(topic).fragments(outcome.render)
-            outcome = self.core.respond(query.to_wire(), transport, self.catalog.look)
+            outcome = self.core.respond(query.to_wire(), transport, self.catalog.get_view)
         assert isinstance(outcome, bytes), outcome
         return outcome
 

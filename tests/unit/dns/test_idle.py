@@ -97,7 +97,7 @@ async def test_cached_answers_that_nobody_asks_for_are_dropped() -> None:
     popular, *others = (dns.message.make_query(f"s{number}.service.consul", "A").to_wire() for number in range(31))
     for message in others:
         for each in (popular, message):
-            core.respond(each, Transport.UDP, catalog.look)
+            core.respond(each, Transport.UDP, catalog.get_view)
         await asyncio.sleep(61)
     assert [core._cache.get(message[2:]) is not None for message in (popular, *others[:20], *others[-5:])] == [1] + [0] * 20 + [1] * 5
     task.cancel()

@@ -28,7 +28,7 @@ from rostra.errors import BadRequest, NoPath, NotFound
 
 from .support import CRITICAL, Catalog, lines, make_instance
 
-FAR, NEAR = Node("far", "10.0.0.1"), Node("near", "10.0.0.2")
+FAR, NEARBY = Node("far", "10.0.0.1"), Node("near", "10.0.0.2")
 
 
 class Queries:
@@ -111,14 +111,14 @@ async def test_the_nearest_instances_come_first_if_the_query_sorts(edns: bool) -
 
 async def test_an_instance_whose_failed_check_the_query_ignores_is_there() -> None:
     world = World(only_passing=True)
-    world.queries.put("q", make_instance(NEAR, "web", status=CRITICAL))
+    world.queries.put("q", make_instance(NEARBY, "web", status=CRITICAL))
     assert lines((await world.ask("q.query.consul")).answer) == ["q.query.consul. A 10.0.0.2"]
 
 
 async def test_names() -> None:
     world = World()
-    world.queries.put("has.dot", make_instance(NEAR, "web"))
-    world.queries.put("web", make_instance(NEAR, "web"))
+    world.queries.put("has.dot", make_instance(NEARBY, "web"))
+    world.queries.put("web", make_instance(NEARBY, "web"))
     world.queries.put("none")
     rcodes = {
         name: dns.rcode.to_text((await world.ask(f"{name}.consul")).rcode())
@@ -143,7 +143,7 @@ async def test_names() -> None:
 
 async def test_answers_are_not_cached() -> None:
     world = World()
-    world.queries.put("q", make_instance(NEAR, "web"))
+    world.queries.put("q", make_instance(NEARBY, "web"))
     world.catalog.add(make_instance(world.catalog.node("n1"), "alias", address="q.query.consul"))
     assert lines((await world.ask("alias.service.consul")).answer)[1] == "q.query.consul. A 10.0.0.2"
     assert lines((await world.ask("alias.service.consul", "SRV")).additional) == ["q.query.consul. A 10.0.0.2"]
@@ -154,13 +154,13 @@ async def test_answers_are_not_cached() -> None:
 
 async def test_a_slow_catalog_holds_up_no_other_question() -> None:
     world = World(max_pending=4)
-    world.queries.put("q", make_instance(NEAR, "web"))
+    world.queries.put("q", make_instance(NEARBY, "web"))
     world.queries.answers.clear()
     async with asyncio.TaskGroup() as tasks:
         waiting = [tasks.create_task(world.ask("q.query.consul")) for _ in range(2)]
         await asyncio.sleep(0)
         refused = await world.ask("q.query.consul")
-        assert refused.rcode() == dns.rcode.SERVFAIL, "half of the places stay free"
+        assert refused.rcode() == dns.rcode.SERVFAIL, "half of the slots stay free"
         world.catalog.node("n1")
         assert (await world.ask("n1.node.consul")).rcode() == dns.rcode.NOERROR
         world.queries.answers.set()
@@ -170,14 +170,14 @@ async def test_a_slow_catalog_holds_up_no_other_question() -> None:
 async def test_otherwise_the_order_is_random_by_weight() -> None:
     world = World()
     rare = make_instance(FAR, "web", weights=Weights(1, 1))
-    world.queries.put("q", rare, make_instance(NEAR, "web", weights=Weights(50, 50)))
+    world.queries.put("q", rare, make_instance(NEARBY, "web", weights=Weights(50, 50)))
     first = [lines((await world.ask("q.query.consul")).answer)[0].rpartition(" ")[2] for _ in range(60)]
     assert first.count("10.0.0.2") > 45
 
 
 async def test_questions_of_a_client_that_wait_together_share_an_execution() -> None:
     world = World()
-    world.queries.put("q", make_instance(NEAR, "web"))
+    world.queries.put("q", make_instance(NEARBY, "web"))
     world.queries.answers.clear()
     async with asyncio.TaskGroup() as tasks:
         waiting = [tasks.create_task(world.ask("q.query.consul", qtype)) for qtype in ("A", "SRV", "A")]
@@ -198,7 +198,7 @@ async def test_a_failure_is_shared_too() -> None:
 
 async def test_a_client_that_gives_up_takes_no_answer_from_others() -> None:
     world = World()
-    world.queries.put("q", make_instance(NEAR, "web"))
+    world.queries.put("q", make_instance(NEARBY, "web"))
     world.queries.answers.clear()
     gone, patient = (asyncio.create_task(world.ask("q.query.consul")) for _ in range(2))
     await asyncio.sleep(0)
@@ -211,7 +211,7 @@ async def test_a_client_that_gives_up_takes_no_answer_from_others() -> None:
 async def test_a_query_is_as_fresh_as_the_leader_until_the_catalog_has_caught_up() -> None:
     """Otherwise an agent that starts from old data denies names that exist."""
     world = World(ready=False)
-    world.queries.put("q", make_instance(NEAR, "web"))
+    world.queries.put("q", make_instance(NEARBY, "web"))
     assert (await world.ask("q.query.consul")).answer
     assert (await world.ask("none.query.consul")).rcode() == dns.rcode.SERVFAIL
     world.catalog.ready, world.catalog.contact = True, Contact(known_leader=True, caught_up=True)
@@ -226,7 +226,7 @@ async def test_a_query_is_as_fresh_as_the_leader_until_the_catalog_has_caught_up
 )
 async def test_a_forwarder_names_its_client_with_a_whole_address_as_subnet(address: str, bits: int, client: str, scope: int) -> None:
     world = World()
-    world.queries.put("q", make_instance(NEAR, "web"), is_sorted=True)
+    world.queries.put("q", make_instance(NEARBY, "web"), is_sorted=True)
     for name, expected in (("q.query.consul", scope), ("web.service.consul", 0)):
         query = dns.message.make_query(name, "A", options=[dns.edns.ECSOption(address, bits)])
         response = dns.message.from_wire(await world.responder.respond(query.to_wire(), Transport.UDP, "10.9.9.9"))

@@ -7,7 +7,7 @@ import pytest
 from rostra.dns.rate_limit import MAX_NETWORKS, RateLimit, RateLimitAction, network_of
 
 
-def test_a_network_gets_its_answers_each_second_and_half_of_the_rest_is_told_to_use_tcp() -> None:
+def test_a_network_gets_its_answers_each_second_and_half_of_the_rest_is_directed_to_use_tcp() -> None:
     limit = RateLimit(2)
     rulings = [limit.decide("192.0.2.1", 10.0) for _ in range(6)]
     assert rulings == [

@@ -59,7 +59,7 @@ async def test_dns_errors_are_dns_answers_and_bytes_that_are_no_question_are_a_b
         await client.query(b"hello")
 
 
-async def test_it_is_told_for_how_long_an_answer_may_be_kept(client: DnsClient) -> None:
+async def test_it_reports_for_how_long_an_answer_may_be_kept(client: DnsClient) -> None:
     for name, ttl_s in (("web.service.consul", 30), ("nothing.service.consul", 5), ("www.example.com", 0)):
         assert (await client.query_for(dns.message.make_query(name, "A").to_wire(), "127.0.0.1")).ttl_s == ttl_s
 

@@ -1,4 +1,4 @@
-"""A third party that hangs takes only a share of the places for waiting questions."""
+"""A third party that hangs takes only a share of the slots for waiting questions."""
 
 import asyncio
 from contextlib import ExitStack, asynccontextmanager, closing, suppress
@@ -16,15 +16,15 @@ from .exchanges import LIMIT_S, Gate, ask, frame, read_frame, small_catalog
 from .support import lines, make_instance
 from .upstream import resolver
 
-PLACES = 8
+SLOTS = 8
 
 
 @asynccontextmanager
 async def flooded(agent, name):
-    """Asks for a name as often as there are places, and yields the first response."""
+    """Asks for a name as often as there are slots, and yields the first response."""
     reader, writer = await asyncio.open_connection(HOST, agent.port)
     with closing(writer):
-        writer.write(b"".join(frame(name, identity) for identity in range(PLACES)))
+        writer.write(b"".join(frame(name, identity) for identity in range(SLOTS)))
         yield await asyncio.wait_for(read_frame(reader), LIMIT_S)
 
 
@@ -33,11 +33,11 @@ def warned_of(caplog):
 
 
 @pytest.mark.parametrize("name", ["www.example.org", "ext.service.consul"])
-async def test_silent_recursors_leave_places_for_the_names_of_the_cluster(start, caplog, name):
+async def test_silent_recursors_leave_slots_for_the_names_of_the_cluster(start, caplog, name):
     catalog = small_catalog(subscribed=False)
     catalog.add(make_instance(catalog.nodes["n1"], "ext", address="www.example.org"))
     async with resolver(dead=True) as first, resolver(dead=True) as second:
-        agent = await start(catalog, recursors=(first.address, second.address), recursor_timeout_s=600.0, max_pending=PLACES)
+        agent = await start(catalog, recursors=(first.address, second.address), recursor_timeout_s=600.0, max_pending=SLOTS)
         async with flooded(agent, name) as response:
             assert response.rcode() == dns.rcode.SERVFAIL
             assert lines((await ask(agent, "web.service.consul")).answer) == ["web.service.consul. A 10.0.0.1"]
@@ -53,10 +53,10 @@ async def test_beyond_the_share_of_a_silent_recursor_the_next_one_is_asked_at_on
         assert lines(answered.result().answer) == ["www.example.org. A 192.0.2.7"]
 
 
-async def test_a_datacenter_that_hangs_leaves_places_for_the_others(caplog):
+async def test_a_datacenter_that_hangs_leaves_slots_for_the_others(caplog):
     others = {name: small_catalog(subscribed=False) for name in ("dc2", "dc3")}
     Gate(others["dc2"])
-    settings = DnsSettings(addresses=(HOST,), port=0, max_pending=PLACES)
+    settings = DnsSettings(addresses=(HOST,), port=0, max_pending=SLOTS)
     datacenters = SimpleNamespace(knows=others.__contains__, reach=others.get)
     async with (
         running(small_catalog(subscribed=False), settings, datacenters=datacenters) as agent,
@@ -70,7 +70,7 @@ async def test_a_datacenter_that_hangs_leaves_places_for_the_others(caplog):
     assert warned_of(caplog) == ["datacenter dc2"]
 
 
-def test_parties_that_hang_leave_as_many_places_as_each_holds_and_give_theirs_back():
+def test_parties_that_hang_leave_as_many_slots_as_each_holds_and_give_theirs_back():
     shares = Shares()
     for parties in ("a", "ab", "abcde", "a"):
         taken = 0

@@ -71,14 +71,14 @@ async def test_a_view_that_was_just_read_counts_though_it_is_empty(start: Start)
     catalog = small_catalog(subscribed=False)
     catalog.add(make_instance(catalog.nodes["n1"], "gone"))
     running = await start(catalog)
-    read, look = catalog.read, catalog.look
+    read, get_view = catalog.read, catalog.get_view
 
     async def read_empty(*arguments: object, **options: object) -> object:
         reading = await read(*arguments, **options)
         return Reading(tuple(View(view.topic) for view in reading.views), reading.contact, reading.consistency)
 
     catalog.read = read_empty
-    catalog.look = lambda topic: None if topic.kind is TopicKind.SERVICE else look(topic)
+    catalog.get_view = lambda topic: None if topic.kind is TopicKind.SERVICE else get_view(topic)
     assert (await ask(running, "gone.service.consul")).rcode() == dns.rcode.NXDOMAIN
 
 
@@ -86,12 +86,12 @@ async def test_without_a_leader_it_keeps_answering_unless_stale_answers_are_forb
     catalog = small_catalog()
     catalog.contact = Contact(known_leader=False, last_contact_ms=60_000, caught_up=True)
     running = await start(catalog)
-    for name, rcode, told in (
+    for name, rcode, explanation in (
         ("n1.node.consul", dns.rcode.NOERROR, "EDE 3 (Stale Answer): no leader is known"),
         ("n9.node.consul", dns.rcode.NXDOMAIN, "EDE 19 (Stale NXDOMAIN Answer): no such node; no leader is known"),
     ):
         response = await ask(running, name)
-        assert (response.rcode(), [option.to_text() for option in response.options]) == (rcode, [told])
+        assert (response.rcode(), [option.to_text() for option in response.options]) == (rcode, [explanation])
     for settings in ({"allow_stale": False}, {"max_stale_s": 5.0}):
         response = await ask(await start(catalog, **settings), "n1.node.consul")
         assert response.rcode() == dns.rcode.SERVFAIL
@@ -215,7 +215,7 @@ async def test_garbage_gets_formerr_or_nothing_and_the_next_question_its_answer(
         assert dns.message.from_wire(wire).answer
 
 
-async def test_a_fault_of_ours_is_servfail_and_told_once(start: Start, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_fault_of_ours_is_servfail_and_logged_once(start: Start, caplog: pytest.LogCaptureFixture) -> None:
     running = await start(small_catalog())
 
     def broken(*_: object, **__: object) -> object:
@@ -400,7 +400,7 @@ async def test_with_a_certificate_it_answers_over_tls_too(start: Start, contexts
     writer.close()
 
 
-async def test_several_processes_may_share_the_port_when_told_to(start: Start) -> None:
+async def test_several_processes_may_share_the_port_when_configured_to(start: Start) -> None:
     one = await start(small_catalog(), reuse_port=True)
     other = await start(small_catalog(), reuse_port=True, port=one.port)
     assert other.port == one.port
@@ -425,7 +425,7 @@ async def test_a_flood_from_one_network_is_limited_and_sent_to_tcp(start: Start)
         await loop.sock_connect(client, (HOST, running.port))
         for identity in range(20):
             client.send(frame("n1.node.consul", identity)[2:])
-        assert (await ask(running, "n1.node.consul", tcp=True)).answer, "by then all of them have been looked at"
+        assert (await ask(running, "n1.node.consul", tcp=True)).answer, "by then all of them have been checked"
         with contextlib.suppress(BlockingIOError):
             while True:
                 answers.append(dns.message.from_wire(client.recv(4096)))

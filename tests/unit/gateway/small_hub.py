@@ -61,7 +61,7 @@ class SmallHub:
         self.changes = 0
         self._contact = Contact()
         self.commands: list[Command] = []
-        self.told: list[Callable[[int], None]] | None = None
+        self.held_writes: list[Callable[[int], None]] | None = None
         """Set to a list: writes return their index when the test calls these."""
 
     @property
@@ -153,19 +153,19 @@ class SmallHub:
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
         done = asyncio.Event()
 
-        def look() -> None:
+        def check() -> None:
             reading = self.peek(topics)
             if reading is not None and changed(reading):
                 done.set()
 
-        self.listeners.add(look)
-        look()
+        self.listeners.add(check)
+        check()
         try:
             await asyncio.wait_for(done.wait(), timeout_s)
         except TimeoutError:
             pass
         finally:
-            self.listeners.discard(look)
+            self.listeners.discard(check)
         reading = self.peek(topics)
         assert reading is not None
         return reading
@@ -175,9 +175,9 @@ class SmallHub:
             raise self.failure
         if not self.leader:
             raise NoLeader
-        if self.told is not None:
+        if self.held_writes is not None:
             index = asyncio.get_running_loop().create_future()
-            self.told.append(index.set_result)
+            self.held_writes.append(index.set_result)
             return await index
         check_command(command)
         self.commands.append(command)
@@ -382,7 +382,7 @@ class SmallEvents:
 
 
 class SmallDns:
-    """Answers every question alike, and notes who asked."""
+    """Answers every DNS question alike, and notes who asked."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[bytes, str]] = []
@@ -463,7 +463,7 @@ class SmallDatacenters:
 
     def __init__(self, others: Sequence[str] = ("dc2",)) -> None:
         self.hubs = {name: SmallHub() for name in others}
-        self.places: Mapping[str, Coordinate] = {"far": Coordinate()}
+        self.node_coordinates: Mapping[str, Coordinate] = {"far": Coordinate()}
 
     def reach(self, datacenter: str) -> SmallHub:
         if datacenter not in self.hubs:
@@ -479,29 +479,29 @@ class SmallDatacenters:
 
     async def coordinates(self, datacenter: str) -> Mapping[str, Coordinate]:
         self.reach(datacenter)
-        return self.places
+        return self.node_coordinates
 
     async def list(self) -> Sequence[str]:
         return ["dc1", *self.hubs]
 
 
 class SmallCoordinates:
-    """What the catalog was told of nodes without an agent; ``registered`` are those that it knows."""
+    """The coordinates that the catalog stores for nodes without an agent; ``registered`` are those that it knows."""
 
     def __init__(self) -> None:
-        self.told: dict[str, Coordinate] = {}
+        self.stored: dict[str, Coordinate] = {}
         self.registered = {"ext"}
-        self.looks = 0
+        self.list_calls = 0
 
     async def list_node_coordinates(self, timeout_s: float, *, stored_only: bool) -> Mapping[str, Coordinate]:
-        self.looks += 1
-        return dict(self.told)
+        self.list_calls += 1
+        return dict(self.stored)
 
     async def update_coordinate(self, update: CoordinateUpdate, datacenter: str = "") -> int:
         if datacenter:
             raise NoPath
         if update.node in self.registered:
-            self.told[update.node] = update.coordinate
+            self.stored[update.node] = update.coordinate
         return 9
 
 

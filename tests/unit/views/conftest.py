@@ -23,7 +23,7 @@ from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster
 
 
 async def subscribed(hub: Hub, topic: Topic) -> View:
-    """Returns the view of a topic that is subscribed. A first read of a service or node would only be a question."""
+    """Returns the view of a topic that is subscribed. A first read of a service or node would only be a one-shot read."""
     return (await hub.wait([topic], lambda _: True, timeout_s=60.0)).views[0]
 
 
@@ -44,14 +44,16 @@ class World:
         self.upstreams.append(await catalog.start(self.transport))
         return catalog
 
-    async def add_hub(self, *, hold_s: float = 60.0, limits: HubLimits | None = None, near: CatalogWriter | None = None, hint=None) -> Hub:
+    async def add_hub(
+        self, *, hold_s: float = 60.0, limits: HubLimits | None = None, in_process_writer: CatalogWriter | None = None, hint=None
+    ) -> Hub:
         """A hub that is ready and has both lists, where there is a catalog to make it so."""
         hub = Hub(
             FixedUpstreams(self.upstreams),
             IDENTITY,
             hold_s=hold_s,
             limits=limits or HubLimits(),
-            in_process_writer=near,
+            in_process_writer=in_process_writer,
             rng=random.Random(1),
             hint=hint,
         )

@@ -123,7 +123,7 @@ class FakeCluster:
 
 class FakeCatalog(CatalogStreamServiceServicer):
     """One server. The levers are plain attributes; gates are open when set. ``is_old``: it speaks the protocol of version 0.2, which has
-    no batches, questions, places or messages for tokens."""
+    no batches, one-shot reads, log positions or messages for tokens."""
 
     def __init__(self, cluster: FakeCluster, name: str, *, is_old: bool = False) -> None:
         self.cluster = cluster
@@ -145,9 +145,9 @@ class FakeCatalog(CatalogStreamServiceServicer):
         """Whether it answers barriers beside the stream, where nothing is left to be sent."""
         self.ring_floor = 0
         self.lose_results = 0
-        self.tells_watches = True
+        self.notifies_watches = True
         """Whether it says by itself how far a watcher's topics have come with its writes."""
-        self.told_gate = _open_gate()
+        self.progress_gate = _open_gate()
         self.writes_begun = 0
         self.write_error: RostraError | None = None
         self.barrier_gate = _open_gate()
@@ -155,7 +155,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
         self.write_gate = _open_gate()
         self.batches: list[int] = []
         self.subscribes: list[pb.Subscribe] = []
-        """Questions too."""
+        """One-shot reads too."""
         self.unsubscribes: list[int] = []
         self.barriers: list[pb.Barrier] = []
         self.reached_at_once = 0
@@ -220,9 +220,9 @@ class FakeCatalog(CatalogStreamServiceServicer):
             for connection in self._connections:
                 connection.flush()
 
-    def tell_watch(self, watch_id: int, index: int) -> bool:
+    def notify_watch(self, watch_id: int, index: int) -> bool:
         watch = next((each for each in self._connections if watch_id and each.watch_id == watch_id), None)
-        if watch is None or not self.tells_watches or self.applied < index:
+        if watch is None or not self.notifies_watches or self.applied < index:
             return False
         watch.start(watch.progress(index))
         return True
@@ -286,8 +286,8 @@ class _Connection:
         self.watch_id = self.sent = self.snapshots = 0
         self.names_watch = 0
         self.has_asked = self.takes_batches = False
-        self.place: int | None = None
-        """The index that the hub named in its Hello; None if it gets no places."""
+        self.hello_index: int | None = None
+        """The index that the hub named in its Hello; None if it gets no log positions."""
         self.tokens: dict[int, tuple[Topic, int]] = {}
 
     @property
@@ -296,16 +296,16 @@ class _Connection:
         return bool(self.topics) or self.has_asked
 
     def with_others(self, first: Any) -> Any:
-        """Returns the message to send: ``first`` with the place of the catalog, in a batch with all that waits behind it."""
+        """Returns the message to send: ``first`` with the log position of the catalog, in a batch with all that waits behind it."""
         messages = [first, *(self.queue.take_messages() if self.takes_batches else ())]
         self.sent += len(messages)
-        if self.place is not None and self.place <= self.catalog.applied:
+        if self.hello_index is not None and self.hello_index <= self.catalog.applied:
             first.place.index = first.place.stamp = self.catalog.applied
         return first if len(messages) == 1 else pb.WatchResponse(batch=pb.WatchResponses(responses=messages))
 
     def flush(self) -> None:
         """Changes of the tokens, then deltas of the topics that are live here."""
-        self._tell_tokens()
+        self._send_tokens()
         for number, (topic, sent) in self.topics.items():
             for index, changed, entries in self.catalog.cluster.log:
                 if changed == topic and sent < index <= self.catalog.applied:
@@ -332,7 +332,7 @@ class _Connection:
             case "tokens" if not self.catalog.is_old:
                 self.tokens = {number: token for number, token in self.tokens.items() if number not in message.tokens.remove}
                 self.tokens |= {each.number: (token_topic(digest(each.secret)), 0) for each in message.tokens.add}
-                self._tell_tokens()
+                self._send_tokens()
             case "pace":
                 self.catalog.paces.append(message.pace.longest_ms)
             case "barrier":
@@ -346,24 +346,24 @@ class _Connection:
             welcome.batches = welcome.watches_tokens = True
             self.takes_batches = opening.batches
             if opening.HasField("place"):
-                self.place = opening.place.index
-                welcome.relation = pb.PLACE_RELATION_AHEAD if self.place > self.catalog.applied else pb.PLACE_RELATION_SAME
+                self.hello_index = opening.place.index
+                welcome.relation = pb.PLACE_RELATION_AHEAD if self.hello_index > self.catalog.applied else pb.PLACE_RELATION_SAME
         self.queue.put_nowait(welcome)
-        self._tell_contact()
+        self._send_contact()
         self.start(self._keep_contact())
 
-    def _tell_tokens(self) -> None:
-        cluster, told = self.catalog.cluster, pb.TokenStates(index=self.catalog.applied)
+    def _send_tokens(self) -> None:
+        cluster, token_states = self.catalog.cluster, pb.TokenStates(index=self.catalog.applied)
         for number, (topic, sent) in self.tokens.items():
-            if sent < (changed := cluster.last_change(topic, told.index)):
+            if sent < (changed := cluster.last_change(topic, token_states.index)):
                 self.tokens[number] = (topic, changed)
-                state = told.states.add(number=number)
-                for entry in cluster.contents(topic, told.index).values():
+                state = token_states.states.add(number=number)
+                for entry in cluster.contents(topic, token_states.index).values():
                     assert isinstance(entry.value, TokenGrants)
-                    told.grants.append(shared_grants(entry.value))
-                    state.grants, state.accessor_id = len(told.grants), entry.value.token.accessor_id
-        if told.states:
-            self.queue.put_nowait(pb.WatchResponse(tokens=told))
+                    token_states.grants.append(shared_grants(entry.value))
+                    state.grants, state.accessor_id = len(token_states.grants), entry.value.token.accessor_id
+        if token_states.states:
+            self.queue.put_nowait(pb.WatchResponse(tokens=token_states))
 
     async def write(self, requests: AsyncIterator[pb.WriteRequest]) -> None:
         async for message in requests:
@@ -397,7 +397,7 @@ class _Connection:
             index = catalog.cluster.apply(command.request_id, command_from_proto(command))
         except RostraError as error:
             return pb.WriteResult(sequence=write.sequence, error=detail_from_error(error))
-        return pb.WriteResult(sequence=write.sequence, index=index, watch_told=catalog.tell_watch(self.names_watch, index))
+        return pb.WriteResult(sequence=write.sequence, index=index, watch_told=catalog.notify_watch(self.names_watch, index))
 
     def _subscribe(self, request: pb.Subscribe) -> None:
         catalog, topic = self.catalog, topic_from_proto(request.topic)
@@ -458,15 +458,15 @@ class _Connection:
         self.queue.put_nowait(pb.WatchResponse(barrier_reached=reached))
 
     async def progress(self, index: int) -> None:
-        await self.catalog.told_gate.wait()
+        await self.catalog.progress_gate.wait()
         self.queue.put_nowait(pb.WatchResponse(barrier_reached=pb.BarrierReached(index=index)))
 
     async def _keep_contact(self) -> None:
         while True:
             await asyncio.sleep(CONTACT_S)
-            self._tell_contact()
+            self._send_contact()
 
-    def _tell_contact(self) -> None:
+    def _send_contact(self) -> None:
         if not self.catalog.silent:
             contact = pb.Contact(known_leader=self.catalog.sees_leader, applied_index=self.catalog.applied, leader="n1")
             contact.leader_address, contact.next_within_ms = self.catalog.cluster.leader_at, self.catalog.next_within_ms

@@ -67,7 +67,7 @@ class Script:
         return result.index
 
     @asynccontextmanager
-    async def _watch(self, place: LogPosition) -> AsyncIterator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
+    async def _watch(self, position: LogPosition) -> AsyncIterator[tuple[WatchStream, Callable[..., Awaitable[None]]]]:
         async def step(count: int, *requests: WatchRequest) -> None:
             await watch.send(*requests)
             while count:
@@ -75,7 +75,7 @@ class Script:
                     self.heard.append(_outline(message))
                     count -= 1
 
-        async with self._client.watch(place, receipts=True) as watch:
+        async with self._client.watch(position, receipts=True) as watch:
             first = await self._next(watch)
             self.heard.append((watch.access, watch.relation, watch.batches, watch.watches_tokens))
             self.heard.append((first.WhichOneof("content"), first.HasField("place")))

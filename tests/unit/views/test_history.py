@@ -1,4 +1,4 @@
-"""Whether a place is of the log of a server."""
+"""Whether a position belongs to the log of a server."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from rostra.views.subscriptions.table import Subscriptions
 
 
 @pytest.mark.parametrize(
-    ("place", "relation"),
+    ("position", "relation"),
     [
         (LogPosition(), Relation.SAME),
         (LogPosition(13, 130), Relation.SAME),
@@ -28,11 +28,11 @@ from rostra.views.subscriptions.table import Subscriptions
         (LogPosition(9, 101), Relation.OTHER),  # an earlier entry is never newer
     ],
 )
-def test_a_place_is_compared_with_the_entries_that_a_server_remembers(place: LogPosition, relation: Relation) -> None:
+def test_a_position_is_compared_with_the_entries_that_a_server_remembers(position: LogPosition, relation: Relation) -> None:
     timeline = Timeline()
     for stamp in (100, 110, 120):
         timeline.add(stamp)
-    assert timeline.relation(place, LogPosition(13, 130)) is relation
+    assert timeline.relation(position, LogPosition(13, 130)) is relation
 
 
 @pytest.fixture

@@ -47,7 +47,7 @@ def test_servers_that_cannot_be_reached_do_not_hide_that_the_others_have_no_lead
     assert str(causes.error(["b:8300"])).endswith("no catalog answers this agent: b:8300 cannot be reached: Connection refused")
 
 
-def test_no_client_is_told_the_path_of_a_socket() -> None:
+def test_no_client_sees_the_path_of_a_socket() -> None:
     causes, address = FailureCauses(), "unix:/var/lib/rostra/catalog.sock"
     causes.record(address, NotConnected(address, "Connection refused"))
     assert str(causes.error([address])).endswith(": the catalog role of this node cannot be reached: Connection refused")

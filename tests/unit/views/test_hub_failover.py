@@ -194,7 +194,7 @@ async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(w
 
 
 @pytest.mark.ci
-async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_wait(world: World) -> None:
+async def test_a_catalog_that_says_it_still_searches_for_a_leader_keeps_those_who_wait(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
     hub = await world.add_hub(limits=HubLimits(election_s=60.0))
@@ -320,7 +320,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
     world.cluster.register("n1", "web")
     knew: list[bool] = []
 
-    async def look_at(hub: Hub) -> None:
+    async def poll_contact(hub: Hub) -> None:
         while True:
             knew.append(hub.contact.known_leader)
             await asyncio.sleep(0)
@@ -328,7 +328,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
     async with hub_on(world, population=1) as hub:
         await until(lambda: hub.contact.known_leader)
         view = await subscribed(hub, WEB)
-        looking = asyncio.create_task(look_at(hub))
+        polling = asyncio.create_task(poll_contact(hub))
         for leader in (world.other(), *world.catalogs):
             world.cluster.leader_at = leader.name
             while not leader.watched:
@@ -336,7 +336,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
                 await asyncio.sleep(0)
             index = world.cluster.register("n1", "web")
             assert (await hub.read([WEB], DEFAULT)).views[0].index == index
-        looking.cancel()
+        polling.cancel()
     assert all(knew), "a move of its own is no loss of the leader"
     assert sum(catalog.snapshots for catalog in world.catalogs) == 1 + world.is_old, (
         "one of the service, with 0.2 one of the list, then resumed"
@@ -364,7 +364,7 @@ async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_die
 
 
 @pytest.mark.ci
-async def test_a_hub_that_finds_no_server_says_where_it_looked(world: World) -> None:
+async def test_a_hub_that_finds_no_server_says_where_it_searched(world: World) -> None:
     async with hub_on(world, hold_s=0.1) as hub:
         with pytest.raises(NoServers) as refused:
             await hub.read([NODES], DEFAULT)

@@ -171,7 +171,7 @@ async def test_the_server_that_is_left_brings_back_no_token_that_the_hub_saw_del
 
 
 @in_virtual_time
-async def test_of_a_server_that_tells_no_changes_only_the_last_answers_serve_in_an_outage() -> None:
+async def test_of_a_server_that_reports_no_changes_only_the_last_answers_serve_in_an_outage() -> None:
     async with running() as (world, hub, _):
         world.cluster.register("n2", "db")
         assert await stale(hub, DB) == ["n2"]

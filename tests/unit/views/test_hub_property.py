@@ -63,12 +63,12 @@ class Run:
             await asyncio.sleep(0)
 
     async def read_default(self) -> None:
-        topics = self.rng.sample(TOPICS, self.rng.choice((1, 2)))  # a single name may be a question
+        topics = self.rng.sample(TOPICS, self.rng.choice((1, 2)))  # a single name may be a one-shot read
         expected = [self.world.cluster.last_change(topic) for topic in topics]
         try:
             reading = await self.hub.read(topics, Consistency.DEFAULT)
         except Busy:
-            return  # an honest answer where all places are taken by reads under way
+            return  # an honest answer where all slots are taken by reads under way
         for topic, view, index in zip(topics, reading.views, expected, strict=True):
             assert view.index >= index, f"a default read of {topic} missed a change that was acknowledged before"
         self.read_count += 1
@@ -106,7 +106,7 @@ async def test_views_end_equal_to_the_catalog_and_no_read_goes_behind_an_acknowl
     for number in range(2):
         catalog = await world.add_catalog()
         catalog.knows_at_once = (seed + number) % 3 > 0  # within the process; over a socket nobody asks
-    # Four services in three places: one always gives way.
+    # Four services in three slots: one always gives way.
     hub = await world.add_hub(hold_s=30.0, limits=HubLimits(max_topics=3, election_s=0.05))
     run = Run(world, hub, random.Random(seed))
     for _ in range(STEPS):

@@ -187,7 +187,7 @@ async def test_a_reader_that_gives_up_does_not_disturb_those_of_its_batch(world:
 
 
 @only_today
-async def test_random_names_are_questions_and_leave_no_subscription(world: World) -> None:
+async def test_random_names_are_one_shot_reads_and_leave_no_subscription(world: World) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     for consistency in Consistency:
@@ -356,7 +356,7 @@ async def test_topics_are_bounded_and_the_least_recently_used_gives_way(world: W
     assert hub.stats()["views"]["topics"] == "4"
 
 
-async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_place(world: World) -> None:
+async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_slot(world: World) -> None:
     await world.add_catalog()
     for name in "abcd":
         world.cluster.register("n1", name)

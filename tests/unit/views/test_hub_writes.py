@@ -64,7 +64,7 @@ async def test_after_a_write_no_barrier_is_asked_for_where_the_catalog_says_by_i
         while world.transport == "socket" and len(catalog.barriers) != asked:  # until the Write stream knows the new Watch stream
             asked = len(catalog.barriers)
             await hub.write(registration("n1"))
-    catalog.tells_watches = False
+    catalog.notifies_watches = False
     asked = len(catalog.barriers)
     await hub.write(registration("n1"))
     assert len(catalog.barriers) == asked + 1, "an older catalog is asked"
@@ -77,16 +77,16 @@ async def test_a_write_waits_for_the_word_that_the_views_show_it_but_not_for_lon
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     await hub.write(registration("n1"))
-    catalog.told_gate.clear()
+    catalog.progress_gate.clear()
     begun = catalog.writes_begun
     write = asyncio.create_task(hub.write(registration("n2")))
     await until(lambda: catalog.writes_begun > begun and world.cluster.index > 11)
     await asyncio.sleep(0)
     assert not write.done()
-    catalog.told_gate.set()
+    catalog.progress_gate.set()
     index = await write
     assert await hub.caught_up(index, timeout_s=0.0)
-    catalog.told_gate.clear()
+    catalog.progress_gate.clear()
     monkeypatch.setattr(hub_module, "CATCH_UP_S", 0.05)
     index = await hub.write(registration("n3"))
     assert not await hub.caught_up(index + 1, timeout_s=0.0)
@@ -123,7 +123,7 @@ async def test_a_write_that_finds_no_leader_in_this_process_goes_over_the_stream
             raise NoLeader
 
     await world.add_catalog()
-    hub = await world.add_hub(near=Leaderless())
+    hub = await world.add_hub(in_process_writer=Leaderless())
     index = await hub.write(registration("n1"))
     assert await hub.write(registration("n1"), request_id=Leaderless.asked[0]) == index
 
@@ -259,7 +259,7 @@ async def test_a_write_over_the_message_limit_is_refused_here(world: World) -> N
     await hub.write(registration("n1"))
 
 
-async def test_a_hub_that_stops_tells_its_writers_what_is_known(world: World) -> None:
+async def test_a_hub_that_stops_reports_to_its_writers_what_is_known(world: World) -> None:
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     catalog.write_gate.clear()

@@ -202,7 +202,7 @@ async def test_what_is_not_safe_to_repeat_is_sent_once(call: Call) -> None:
     ("first", "call", "expected"),
     [(LOST, APPLIED_ONCE[0], UnknownOutcome), (LOST, READS[0], NoPath), (NotConnected("a", "refused"), APPLIED_ONCE[0], NoPath)],
 )
-async def test_a_client_is_not_told_to_repeat_what_may_have_been_done(first: RostraError, call: Call, expected: type) -> None:
+async def test_a_client_is_not_advised_to_repeat_what_may_have_been_done(first: RostraError, call: Call, expected: type) -> None:
     with pytest.raises(expected):
         await call(servers_of(Channel(first, NoPath())))
 
@@ -216,7 +216,7 @@ async def test_what_needs_no_leader_asks_each_server_once_and_is_not_held(call: 
 
 
 @pytest.mark.parametrize(("hold_s", "limit_s"), [(1000.0, 1003.0), (0.5, 10.0)])
-async def test_the_server_is_told_the_hold_time_and_the_call_may_take_longer(hold_s: float, limit_s: float) -> None:
+async def test_the_server_is_sent_the_hold_time_and_the_call_may_take_longer(hold_s: float, limit_s: float) -> None:
     channel = Channel()
     with pytest.raises(Reached):
         await CatalogClient(servers_of(channel, hold_s=hold_s)).get_servers(from_leader=False)

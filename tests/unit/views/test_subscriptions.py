@@ -229,7 +229,7 @@ def test_an_idle_topic_is_let_go_also_a_list(subscriptions: Subscriptions) -> No
 
 
 def answer(subscriptions: Subscriptions, topic: Topic, *keys: str, now: float = 0.0) -> bool:
-    """Asks, and lets the server answer. Returns whether it was a question."""
+    """Asks, and lets the server answer. Returns whether it was a one-shot read."""
     subscriptions.request_once(topic, now)
     request = sent(subscriptions)[-1]
     assert isinstance(request, Subscribe)
@@ -258,7 +258,7 @@ def test_random_names_that_are_asked_again_and_again_become_few_subscriptions(su
     assert asked.count(False) == MAX_MISSING
 
 
-def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscriptions) -> None:
+def test_only_a_one_shot_read_that_is_not_sent_yet_is_shared(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
     web = subscriptions.request_once(WEB, 0.0)
     subscriptions.request_once(WEB, 0.0)
@@ -270,7 +270,7 @@ def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscript
     assert web.response_seq > since
 
 
-def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_resumed_after_them(subscriptions: Subscriptions) -> None:
+def test_the_answer_of_a_server_that_reports_no_changes_counts_for_seconds_and_is_resumed_after_them(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
     answer(subscriptions, WEB, "a")
     subscriptions.confirmations.heard_at = RECENT_S
@@ -278,13 +278,13 @@ def test_the_answer_of_a_server_that_tells_no_changes_counts_for_seconds_and_is_
     subscriptions.confirmations.heard_at = RECENT_S + 1
     assert subscriptions.get_cached(WEB) is None
     web = subscriptions.request_once(WEB, RECENT_S + 1)
-    assert subscriptions.get_cached(WEB) is None, "a question without an answer does not renew it"
+    assert subscriptions.get_cached(WEB) is None, "a one-shot read without a response does not renew it"
     subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
     assert subscriptions.get_cached(WEB) is web
 
 
 def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> TopicSubscription:
-    """Opens a stream to a server that has not reached index 50, and sends a question at time 100."""
+    """Opens a stream to a server that has not reached index 50, and sends a one-shot read at time 100."""
     subscriptions.history.reached(LogPosition(50, 1))
     subscriptions.close()
     subscriptions.open(CLUSTER, Relation.AHEAD)
@@ -293,7 +293,7 @@ def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> 
     return asked
 
 
-def questions(subscriptions: Subscriptions) -> list[Topic]:
+def one_shot_reads(subscriptions: Subscriptions) -> list[Topic]:
     return [request.topic for request in sent(subscriptions) if isinstance(request, Subscribe) and request.once]
 
 
@@ -315,14 +315,14 @@ def test_the_answer_of_a_server_that_lags_is_kept_unless_the_one_that_is_here_is
 DENIALS: dict[str, Callable[[Subscriptions, int], TopicSubscription | None]] = {
     "empty": lambda table, number: table.snapshot(SnapshotPart(number, 11, (), visible_set="shop", once=True)),
     "empty subscription": lambda table, number: table.snapshot(SnapshotPart(number, 11, (), visible_set="shop")),
-    "other rights": lambda table, number: table.snapshot(SnapshotPart(number, 11, (entry("b", 11),), visible_set="more", once=True)),
+    "other permissions": lambda table, number: table.snapshot(SnapshotPart(number, 11, (entry("b", 11),), visible_set="more", once=True)),
     "unknown token": lambda table, number: table.ended(Ended(number, NoLeader())),
 }
 
 
 @pytest.mark.parametrize("visible_set", ["", "shop"], ids=["anonymous", "token"])
 @pytest.mark.parametrize("denial", DENIALS)
-def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_caught_up(
+def test_after_a_denial_of_a_server_that_lags_the_one_shot_read_waits_until_it_has_caught_up(
     subscriptions: Subscriptions, denial: str, visible_set: str
 ) -> None:
     topic = Topic(TopicKind.SERVICE, "web", visible_set)
@@ -331,21 +331,21 @@ def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_ca
     subscriptions.snapshot(SnapshotPart(sent(subscriptions)[-1].subscription, 10, (entry("a", 10),), visible_set="shop", once=True))
     web = ask_a_server_that_lags(subscriptions, topic)
     assert DENIALS[denial](subscriptions, web.number) is None
-    assert (questions(subscriptions), web.loaded, list(subscriptions.dropped)) == ([], False, [])
+    assert (one_shot_reads(subscriptions), web.loaded, list(subscriptions.dropped)) == ([], False, [])
     assert subscriptions.get_cached(topic) is web
     assert [each.key for each in web.view.entries()] == ([] if denial == "empty" else ["a"]), "a removed instance does not return"
     subscriptions.history.reached(LogPosition(50, 1))
-    assert questions(subscriptions) == [topic]
+    assert one_shot_reads(subscriptions) == [topic]
     assert subscriptions.snapshot(SnapshotPart(web.number, 11, (), visible_set="shop", once=True)) is web
 
 
-def test_a_server_that_has_caught_up_since_a_question_is_asked_again(subscriptions: Subscriptions) -> None:
+def test_a_server_that_has_caught_up_since_a_one_shot_read_is_asked_again(subscriptions: Subscriptions) -> None:
     """It may have made the response before that."""
     subscriptions.open(CLUSTER)
     web = ask_a_server_that_lags(subscriptions)
     subscriptions.history.reached(LogPosition(50, 1))
     assert subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("a", 10),), once=True)) is None
-    assert questions(subscriptions) == [WEB]
+    assert one_shot_reads(subscriptions) == [WEB]
 
 
 def test_a_large_service_is_subscribed_at_a_server_that_lags(subscriptions: Subscriptions) -> None:
@@ -442,7 +442,7 @@ def test_an_answer_of_a_former_cluster_does_not_serve_while_it_is_asked_again(su
     assert subscriptions.get_cached(WEB) is None
 
 
-def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_tells_no_changes(subscriptions: Subscriptions) -> None:
+def test_a_confirmed_answer_still_serves_after_a_move_to_a_server_that_reports_no_changes(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER, has_change_notices=True)
     answer(subscriptions, WEB, "a")
     subscriptions.confirmations.heard_at = 10 * RECENT_S
@@ -492,12 +492,13 @@ def test_the_entries_of_snapshots_and_deltas_are_translated(subscriptions: Subsc
     assert [each.key for each in web.view.entries()] == ["A", "B"]
 
 
-def test_direct_reads_follow_the_catalog_and_record_its_place_for_the_next_server(subscriptions: Subscriptions) -> None:
-    near = SimpleNamespace(
-        version=lambda _: (near.position.index,), read=lambda *_: SnapshotPart(0, near.position.index, (entry("a", near.position.index),))
+def test_direct_reads_follow_the_catalog_and_record_its_position_for_the_next_server(subscriptions: Subscriptions) -> None:
+    in_process = SimpleNamespace(
+        version=lambda _: (in_process.position.index,),
+        read=lambda *_: SnapshotPart(0, in_process.position.index, (entry("a", in_process.position.index),)),
     )
     subscriptions.open(CLUSTER)
     for index in (10, 10, 11, 11):
-        near.position = LogPosition(index, 500)
-        assert subscriptions.read_in_process(WEB, near, 0.0).get("a") == entry("a", index)
-        assert subscriptions.history.position == near.position
+        in_process.position = LogPosition(index, 500)
+        assert subscriptions.read_in_process(WEB, in_process, 0.0).get("a") == entry("a", index)
+        assert subscriptions.history.position == in_process.position

@@ -66,7 +66,7 @@ class Views:
 
 
 class Client:
-    """Keeps what it is told."""
+    """Keeps what it is sent."""
 
     def __init__(self) -> None:
         self.lists: asyncio.Queue[list[str]] = asyncio.Queue()
@@ -77,7 +77,7 @@ class Client:
             self.lists.put_nowait([f"refused: {endpoints.refusal}"])
             return
         found = ClusterLoadAssignment.FromString(endpoints.resource.value).endpoints
-        self.lists.put_nowait([each.endpoint.address.socket_address.address for place in found for each in place.lb_endpoints])
+        self.lists.put_nowait([each.endpoint.address.socket_address.address for group in found for each in group.lb_endpoints])
 
     def fail(self, error: Exception) -> None:
         self.failure.set_result(error)

@@ -69,7 +69,7 @@ def test_an_instance_in_the_warning_state_has_its_weight_for_that_or_is_left_out
 def test_each_zone_and_weight_is_a_locality_since_round_robin_knows_no_other_weights() -> None:
     heavy = Weights(passing=5)
     found = endpoints(entry("10.0.0.1"), entry("10.0.0.2"), entry("10.0.0.3", weights=heavy), entry("10.0.0.4", zone="a"))
-    weights = {(place.locality.zone, place.locality.sub_zone): place.load_balancing_weight.value for place in found.endpoints}
+    weights = {(group.locality.zone, group.locality.sub_zone): group.load_balancing_weight.value for group in found.endpoints}
     assert weights == {("", "1"): 2, ("", "5"): 5, ("a", "1"): 1}
 
 
@@ -101,11 +101,11 @@ def test_of_two_instances_with_one_address_the_healthy_one_counts() -> None:
 
 
 def test_the_zone_of_the_client_comes_first_while_half_of_it_is_healthy() -> None:
-    near = [entry("10.0.0.1", zone="a"), entry("10.0.0.2", zone="a", up=CRITICAL)]
+    same_zone = [entry("10.0.0.1", zone="a"), entry("10.0.0.2", zone="a", up=CRITICAL)]
     far = entry("10.0.0.3", zone="b")
-    assert [hosts(endpoints(*near, far, zone="a"), priority=number) for number in (0, 1)] == [["10.0.0.1"], ["10.0.0.3"]]
+    assert [hosts(endpoints(*same_zone, far, zone="a"), priority=number) for number in (0, 1)] == [["10.0.0.1"], ["10.0.0.3"]]
     fewer = entry("10.0.0.4", zone="a", up=CRITICAL)
-    assert hosts(endpoints(*near, fewer, far, zone="a"), priority=0) == ["10.0.0.1", "10.0.0.3"]
+    assert hosts(endpoints(*same_zone, fewer, far, zone="a"), priority=0) == ["10.0.0.1", "10.0.0.3"]
     assert hosts(endpoints(far, zone="a"), priority=0) == ["10.0.0.3"]
 
 
@@ -124,16 +124,16 @@ ENTRIES = st.builds(
 def test_whatever_is_registered_no_client_refuses_the_list(entries: Sequence[Entry], zone: str) -> None:
     """The rules of C-core, Go and Java."""
     found = endpoints(*entries, zone=zone).endpoints
-    sockets = [endpoint.endpoint.address.socket_address for place in found for endpoint in place.lb_endpoints]
+    sockets = [endpoint.endpoint.address.socket_address for group in found for endpoint in group.lb_endpoints]
     assert len({(ip_address(socket.address), socket.port_value) for socket in sockets}) == len(sockets)
     assert all(0 < socket.port_value < 2**16 for socket in sockets)
-    assert all(endpoint.load_balancing_weight.value for place in found for endpoint in place.lb_endpoints)
-    assert all(place.load_balancing_weight.value for place in found)
-    assert len({(place.locality.zone, place.locality.sub_zone) for place in found}) == len(found)
-    priorities = {place.priority for place in found}
+    assert all(endpoint.load_balancing_weight.value for group in found for endpoint in group.lb_endpoints)
+    assert all(group.load_balancing_weight.value for group in found)
+    assert len({(group.locality.zone, group.locality.sub_zone) for group in found}) == len(found)
+    priorities = {group.priority for group in found}
     assert priorities == set(range(len(priorities)))
     for priority in priorities:
-        assert sum(place.load_balancing_weight.value for place in found if place.priority == priority) < 2**32
+        assert sum(group.load_balancing_weight.value for group in found if group.priority == priority) < 2**32
 
 
 def test_instances_above_the_limit_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -187,7 +187,7 @@ def test_srv_brings_addresses_and_metadata_of_its_targets(asker: Asker) -> None:
     ]
 
 
-def test_an_address_brings_the_nodes_metadata_unless_told_not_to(catalog: Catalog) -> None:
+def test_an_address_brings_the_nodes_metadata_unless_disabled(catalog: Catalog) -> None:
     assert len(Asker(catalog).ask("n1.node.consul", "A").additional) == 1
     plain = Asker(catalog, DnsSettings(enable_additional_node_meta_txt=False))
     assert plain.ask("n1.node.consul", "A").additional == []

@@ -48,20 +48,20 @@ def test_a_node_that_changes_is_answered_anew_and_another_node_is_not() -> None:
     assert asker.records("n1.node.consul") == ["n1.node.consul. A 10.0.0.9"]
 
 
-def test_within_an_epoch_what_stands_is_not_looked_at_again() -> None:
+def test_within_an_epoch_what_stands_is_not_read_again() -> None:
     catalog = Catalog()
     catalog.node("n1")
     core = Core(DnsSettings(), random.Random(1))
-    looks: list[Topic] = []
+    lookups: list[Topic] = []
 
-    def look(topic: Topic) -> object:
-        looks.append(topic)
-        return catalog.look(topic)
+    def get_view(topic: Topic) -> object:
+        lookups.append(topic)
+        return catalog.get_view(topic)
 
     message = dns.message.make_query("n1.node.consul", "A").to_wire()
     for epoch in (0, 7, 7, 7, 8):
-        core.respond(message, Transport.UDP, look, epoch=epoch)
-    assert len(looks) == 3
+        core.respond(message, Transport.UDP, get_view, epoch=epoch)
+    assert len(lookups) == 3
 
 
 def test_the_same_question_over_tcp_is_not_answered_from_what_was_cut_for_udp() -> None:
@@ -81,7 +81,7 @@ def test_every_instance_comes_first_about_as_often_alone_and_in_a_crowd(alone: b
     message = dns.message.make_query("web.service.consul", "A").to_wire()
     first: Counter[str] = Counter()
     for _ in range(2000):
-        outcome = core.respond(message, Transport.UDP, catalog.look, epoch=5, reshuffle=alone)
+        outcome = core.respond(message, Transport.UDP, catalog.get_view, epoch=5, reshuffle=alone)
         assert isinstance(outcome, bytes)
         first[lines(dns.message.from_wire(outcome).answer)[0]] += 1
     assert len(first) == 5
@@ -110,7 +110,7 @@ def test_what_is_kept_is_bounded_whatever_is_asked() -> None:
     core = Core(DnsSettings(max_cached_bytes=10_000), random.Random(1))
     for number in range(2000):
         message = dns.message.make_query(f"x{number}.node.consul", "A").to_wire()
-        core.respond(message, Transport.UDP, catalog.look)
+        core.respond(message, Transport.UDP, catalog.get_view)
     store = core._cache
     assert sum(finished.size for half in (store._young, store._old) for finished in half.values()) <= 11_000
 
@@ -122,11 +122,11 @@ def test_a_storm_of_names_that_do_not_exist_takes_no_more_memory_than_that() -> 
     limit = 128 << 10
     core = Core(DnsSettings(max_cached_bytes=limit), random.Random(1))
     messages = [dns.message.make_query(f"x{number}.service.consul", "A").to_wire() for number in range(1000)]
-    core.respond(messages[0], Transport.UDP, catalog.look)
+    core.respond(messages[0], Transport.UDP, catalog.get_view)
     tracemalloc.start()
     try:
         for message in messages:
-            core.respond(message, Transport.UDP, catalog.look)
+            core.respond(message, Transport.UDP, catalog.get_view)
         gc.collect()
         assert tracemalloc.get_traced_memory()[0] < 1.5 * limit
     finally:
@@ -137,7 +137,7 @@ def test_a_finished_answer_holds_no_view_that_was_let_go() -> None:
     catalog = Catalog()
     catalog.add(make_instance(catalog.node("n1"), "web"))
     core = Core(DnsSettings(), random.Random(1))
-    assert isinstance(core.respond(dns.message.make_query("web.service.consul", "A").to_wire(), Transport.UDP, catalog.look), bytes)
+    assert isinstance(core.respond(dns.message.make_query("web.service.consul", "A").to_wire(), Transport.UDP, catalog.get_view), bytes)
     view = weakref.ref(catalog._views.pop(Topic(TopicKind.SERVICE, "web")))
     assert view() is None
 
@@ -148,7 +148,7 @@ def test_a_view_that_is_not_here_is_asked_for_by_its_topic() -> None:
     core = Core(DnsSettings(), random.Random(1))
 
     def lacking(name: str, qtype: str) -> tuple[Topic, ...]:
-        outcome = core.respond(dns.message.make_query(name, qtype).to_wire(), Transport.UDP, catalog.look)
+        outcome = core.respond(dns.message.make_query(name, qtype).to_wire(), Transport.UDP, catalog.get_view)
         assert isinstance(outcome, MissingView), outcome
         return outcome.topics
 
@@ -166,14 +166,14 @@ def test_what_asks_nothing_gets_nothing() -> None:
     response = dns.message.make_query("n1.node.consul", "A")
     response.flags |= dns.flags.QR
     for message in (b"", b"\0" * 11, response.to_wire()):
-        assert core.respond(message, Transport.UDP, Catalog().look) is None
+        assert core.respond(message, Transport.UDP, Catalog().get_view) is None
 
 
 def test_other_opcodes_are_not_implemented() -> None:
     query = dns.message.make_query("n1.node.consul", "A")
     for opcode in (dns.opcode.IQUERY, dns.opcode.STATUS, dns.opcode.NOTIFY, dns.opcode.UPDATE, 15):
         query.flags = dns.opcode.to_flags(opcode)
-        wire = Core(DnsSettings(), random.Random(1)).respond(query.to_wire(), Transport.UDP, Catalog().look)
+        wire = Core(DnsSettings(), random.Random(1)).respond(query.to_wire(), Transport.UDP, Catalog().get_view)
         assert isinstance(wire, bytes)
         assert wire[3] & 0xF == dns.rcode.NOTIMP
         assert (wire[2] >> 3) & 0xF == opcode
@@ -207,7 +207,7 @@ OPT = b"\0\0\x29\x10\0\0\0\0\0"
          "an OPT with an owner"],
 )  # fmt: skip
 def test_a_malformed_question_gets_formerr(message: bytes) -> None:
-    outcome = Core(DnsSettings(), random.Random(1)).respond(message, Transport.UDP, Catalog().look)
+    outcome = Core(DnsSettings(), random.Random(1)).respond(message, Transport.UDP, Catalog().get_view)
     assert isinstance(outcome, bytes)
     assert outcome[:2] == message[:2]
     assert outcome[3] & 0xF == dns.rcode.FORMERR
@@ -228,7 +228,7 @@ def test_what_is_refused_with_opt_is_answered_with_opt(message: bytes, rcode: dn
     """RFC 6891 section 6.1.1."""
     core = Core(DnsSettings(), random.Random(1))
     for asked, has_opt in ((message, True), (message[:10] + b"\0\0" + message[12:].partition(OPT[:3])[0], False)):
-        outcome = core.respond(asked, Transport.UDP, Catalog().look)
+        outcome = core.respond(asked, Transport.UDP, Catalog().get_view)
         assert isinstance(outcome, bytes)
         response = dns.message.from_wire(outcome)
         assert (response.edns == 0) is has_opt
@@ -250,7 +250,7 @@ def test_a_name_of_255_bytes_is_read() -> None:
     labels = (b"\x3f" + b"a" * 63) * 3 + b"\x2d" + b"a" * 45
     message = HEADER + b"\0\0" + labels + b"\x04node\x06consul\0" + b"\0\x01\0\x01"
     assert len(labels) + 13 == 251
-    outcome = Core(DnsSettings(), random.Random(1)).respond(message, Transport.UDP, Catalog().look)
+    outcome = Core(DnsSettings(), random.Random(1)).respond(message, Transport.UDP, Catalog().get_view)
     assert isinstance(outcome, bytes)
     assert outcome[3] & 0xF == dns.rcode.NXDOMAIN
 
@@ -260,7 +260,7 @@ def test_no_bytes_after_a_udp_query_select_the_cached_tcp_response():
     catalog.add(*(make_instance(catalog.node(f"n{number}"), "web") for number in range(20)))
     asker, query = Asker(catalog), dns.message.make_query("web.service.consul", "SRV")
     assert len(asker.wire(query, Transport.TCP)) > 512
-    assert len(asker.core.respond(query.to_wire() + b"100", Transport.UDP, catalog.look)) <= 512
+    assert len(asker.core.respond(query.to_wire() + b"100", Transport.UDP, catalog.get_view)) <= 512
 
 
 @pytest.mark.parametrize("datacenter", ["sg", "dc", "service", "port"])
@@ -277,7 +277,7 @@ def test_a_cached_answer_keeps_getting_new_orders(qtype: str) -> None:
     catalog = Catalog()
     catalog.add(*(make_instance(catalog.node(f"n{i}", f"10.0.0.{i}"), "web") for i in range(6)))
     core, query = Asker(catalog).core, dns.message.make_query("web.service.consul", qtype).to_wire()
-    assert len({core.respond(query, Transport.TCP, catalog.look) for _ in range(2 * CACHED_ORDERS)}) > CACHED_ORDERS
+    assert len({core.respond(query, Transport.TCP, catalog.get_view) for _ in range(2 * CACHED_ORDERS)}) > CACHED_ORDERS
 
 
 def test_all_orders_of_an_answer_count_towards_the_limit_of_the_cache() -> None:
@@ -309,4 +309,4 @@ def test_an_alias_is_chosen_by_weight() -> None:
     for name, weight in (("a", 2), ("b", 1)):
         catalog.add(make_instance(catalog.node(name, f"{name}.example"), "web", weights=Weights(weight, 1)))
     core, query = Asker(catalog).core, dns.message.make_query("web.service.consul", "A").to_wire()
-    assert 180 < sum(b"\x01a\x07example" in core.respond(query, Transport.UDP, catalog.look) for _ in range(300)) < 220
+    assert 180 < sum(b"\x01a\x07example" in core.respond(query, Transport.UDP, catalog.get_view) for _ in range(300)) < 220

@@ -42,7 +42,7 @@ def calls_of(work: Callable[[], object]) -> int:
 
 
 def test_the_first_answer_and_each_further_order_take_few_calls() -> None:
-    views = {WEB: catalog_with(["10.0.0.1", "10.0.0.2", "10.0.0.3"]).look(WEB)}
+    views = {WEB: catalog_with(["10.0.0.1", "10.0.0.2", "10.0.0.3"]).get_view(WEB)}
     core = Core(DnsSettings(), random.Random(1))
     assert calls_of(lambda: core.respond(QUESTION, Transport.UDP, views.get, epoch=1)) < 110
     assert calls_of(lambda: core.respond(QUESTION, Transport.UDP, views.get, epoch=1)) < 10
@@ -50,7 +50,7 @@ def test_the_first_answer_and_each_further_order_take_few_calls() -> None:
 
 def test_a_known_question_without_its_view_is_not_parsed_again() -> None:
     core = Core(DnsSettings(), random.Random(1))
-    core.respond(QUESTION, Transport.UDP, catalog_with(["10.0.0.1"]).look)
+    core.respond(QUESTION, Transport.UDP, catalog_with(["10.0.0.1"]).get_view)
     outcomes: list[Outcome] = []
     assert calls_of(lambda: outcomes.append(core.respond(QUESTION, Transport.UDP, lambda _: None))) < 10
     assert isinstance(outcomes[0], MissingView)
@@ -82,11 +82,11 @@ def test_a_further_order_is_the_response_that_a_new_core_gives(qtype: str, edns:
     settings, source = DnsSettings(disable_compression=disable_compression), random.Random(1)
     message = dns.message.make_query("wEb.service.consul", qtype, use_edns=False if edns is None else 0, payload=edns).to_wire()
     core = Core(settings, source)
-    first = core.respond(message, Transport.UDP, catalog.look)
+    first = core.respond(message, Transport.UDP, catalog.get_view)
     for seed in (2, 3):
         source.seed(seed)
-        further = core.respond(message, Transport.UDP, catalog.look)
-        assert first != further == Core(settings, random.Random(seed)).respond(message, Transport.UDP, catalog.look)
+        further = core.respond(message, Transport.UDP, catalog.get_view)
+        assert first != further == Core(settings, random.Random(seed)).respond(message, Transport.UDP, catalog.get_view)
 
 
 def test_an_srv_question_after_an_address_question_has_all_its_records() -> None:

@@ -139,7 +139,7 @@ def test_beyond_64_kib_tcp_is_cut_too_and_says_so() -> None:
     assert is_truncated(dns.message.from_wire(wire))
 
 
-def test_a_cut_is_not_told_where_truncation_is_disabled(sixty: Catalog) -> None:
+def test_a_cut_is_not_flagged_where_truncation_is_disabled(sixty: Catalog) -> None:
     for enable_truncate in (True, False):
         response = Asker(sixty, DnsSettings(enable_truncate=enable_truncate)).ask("web.service.consul", "SRV", edns=512)
         assert is_truncated(response) is enable_truncate

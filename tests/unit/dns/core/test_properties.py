@@ -47,7 +47,7 @@ TYPES = st.sampled_from([1, 2, 5, 6, 12, 15, 16, 28, 33, 41, 65, 249, 251, 252, 
 
 
 def check_answer(message: bytes, transport: Transport, core: Core) -> None:
-    outcome = core.respond(message, transport, CATALOG.look)
+    outcome = core.respond(message, transport, CATALOG.get_view)
     assert outcome is None or isinstance(outcome, bytes)
     if outcome is None:
         assert len(message) < 12 or message[2] & 0x80
@@ -82,16 +82,16 @@ def test_questions_with_bytes_changed_cut_and_added_give_valid_answers_or_none()
     for _ in range(3000):
         message = bytearray(chance.choice(seeds))
         for _ in range(chance.randint(1, 6)):
-            place = chance.randrange(len(message))
+            offset = chance.randrange(len(message))
             match chance.randrange(4):
                 case 0:
-                    message[place] = chance.randrange(256)
+                    message[offset] = chance.randrange(256)
                 case 1:
-                    message[place] ^= 1 << chance.randrange(8)
+                    message[offset] ^= 1 << chance.randrange(8)
                 case 2:
-                    del message[place : place + chance.randint(1, 4)]
+                    del message[offset : offset + chance.randint(1, 4)]
                 case _:
-                    message[place:place] = chance.randbytes(chance.randint(1, 4))
+                    message[offset:offset] = chance.randbytes(chance.randint(1, 4))
             if not message:
                 break
         check_answer(bytes(message), chance.choice(tuple(Transport)), core)

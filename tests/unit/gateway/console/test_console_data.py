@@ -111,7 +111,7 @@ async def test_the_next_part_of_the_locks_begins_after_any_key(world):
     assert world.console.asked[-1].after == key
 
 
-async def test_the_other_questions_are_passed_on(world):
+async def test_the_other_requests_are_passed_on(world):
     world.console.show(console.FindResponse(meta=META, hits=[console.Hit(kind="node", name="n1")]))
     assert (await world.get("/v1/console/find?q=n&limit=3")).json["hits"][0]["name"] == "n1"
     assert (await world.get("/v1/console/impact?node=n1")).json["services"] == []

@@ -40,8 +40,8 @@ from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 )
 def test_each_page_begins_with_one_list(address: str, asked: str | None) -> None:
     path, _, query = address.partition("?")
-    question = initial_request(path, query, "dc1")
-    assert (f"{question.list}?{question.query}" if question.list else None) == asked
+    initial = initial_request(path, query, "dc1")
+    assert (f"{initial.list}?{initial.query}" if initial.list else None) == asked
 
 
 async def page_with(ask: Callable[[str, str], Awaitable[HttpResponse | None]]) -> str:
@@ -52,7 +52,7 @@ async def page_with(ask: Callable[[str, str], Awaitable[HttpResponse | None]]) -
     return b"".join([part async for part in response.chunks]).decode()
 
 
-async def test_the_page_contains_question_and_answer() -> None:
+async def test_the_page_contains_request_and_response() -> None:
     async def ask(path: str, query: str) -> HttpResponse:
         return json_response(json.dumps({"path": path, "query": query, "name": "</script><script>"}).encode())
 

@@ -37,12 +37,12 @@ def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name)
     assert (there[kind.subject].text == f"far: {kind.text}") == kind.is_gossiped
 
 
-def test_only_a_refusal_of_the_node_is_told_without_permissions_and_only_in_fixed_words():
-    def told(*own):
+def test_only_a_refusal_of_the_node_is_reported_without_permissions_and_only_in_fixed_words():
+    def reported(*own):
         return rejection_verdict([NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)])
 
-    assert told(Trouble("name_taken")) is None
-    assert told(Trouble("no_member", details="The folder is /secret.")).text == KINDS["no_member"].text
+    assert reported(Trouble("name_taken")) is None
+    assert reported(Trouble("no_member", details="The folder is /secret.")).text == KINDS["no_member"].text
 
 
 def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console():
@@ -62,7 +62,7 @@ def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
     assert "web" not in found.text
 
 
-def test_a_kind_is_told_once_for_all_nodes_that_report_it():
+def test_a_kind_is_reported_once_for_all_nodes_that_report_it():
     text = judged(Trouble("namesake", "web", "Both answer."), members=[with_tags("web", trouble="namesake:web")])["identity"].text
     assert text == f"here, web: {KINDS['namesake'].text} It concerns web. Both answer."
 
@@ -95,13 +95,13 @@ def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():
 
 
 def test_the_tag_stays_short_and_loses_warnings_first():
-    def told(names):
+    def in_tag(names):
         tag = trouble_tag(Trouble(name, "n" * 200) for name in names)
         assert len(tag) <= MAX_TAG_CHARACTERS
         return [each.kind for each in troubles_in({"trouble": tag})]
 
     gossiped = {name: kind for name, kind in KINDS.items() if kind.is_gossiped}
     some = sorted(gossiped)[:8]
-    assert sorted(told(some)) == some
-    kept = [KINDS[name].is_critical for name in told(KINDS)]
+    assert sorted(in_tag(some)) == some
+    kept = [KINDS[name].is_critical for name in in_tag(KINDS)]
     assert kept == sorted((kind.is_critical for kind in gossiped.values()), reverse=True)[: len(kept)]

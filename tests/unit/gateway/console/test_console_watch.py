@@ -26,7 +26,7 @@ from ..conftest import World
 
 
 class Servers:
-    """A list of services. A question with an index waits for a change."""
+    """A list of services. A request with an index waits for a change."""
 
     def __init__(self, *names):
         self.index = 1
@@ -110,7 +110,7 @@ def test_time_that_passes_is_no_change():
     run(main())
 
 
-def test_equal_questions_are_asked_once_for_all_readers():
+def test_equal_requests_are_sent_once_for_all_readers():
     async def main():
         servers, watches = Servers("a"), Watches()
         readers = [await watches.stream("services", "all", servers.ask, EVERYBODY) for _ in range(20)]
@@ -378,7 +378,7 @@ async def test_a_quiet_stream_is_not_idle_and_ends_with_the_gateway():
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("target", "text"), [("", "parameter list is"), ("?list=find", "list"), ("?list=services&limit=x", "limit")])
-async def test_a_bad_question_is_refused_before_the_stream_begins(world, target, text):
+async def test_a_bad_request_is_refused_before_the_stream_begins(world, target, text):
     response = await world.get(f"/v1/console/watch{target}")
     assert response.status == 400
     assert text in response.text

@@ -127,7 +127,7 @@ async def test_a_leader_learns_from_the_other_server_that_its_lock_is_lost(holde
     assert catalog.now == pytest.approx(ended_at, abs=0.3)
 
 
-@pytest.mark.parametrize("first", [LEADS, WAITS], ids=["told", "waiting"])
+@pytest.mark.parametrize("first", [LEADS, WAITS], ids=["notified", "waiting"])
 @in_virtual_time
 async def test_a_candidate_that_knows_that_it_does_not_lead_keeps_its_stream(first):
     catalog, other = Catalog(response=first), Catalog()

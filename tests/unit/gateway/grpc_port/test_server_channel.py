@@ -141,7 +141,7 @@ async def test_a_stream_ends_with_its_server_and_the_next_one_gets_another(fault
     assert await say(agent.programs.RegisterProgram(), 2) == 2
 
 
-async def test_a_renewal_is_forwarded_while_other_calls_take_all_places(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_renewal_is_forwarded_while_other_calls_take_all_slots(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server_channel, "MAX_CALLS", 0)
     agent = Agent()
     assert isinstance(await outcome(agent.keys.PutKey(PutKeyRequest())), Busy)

@@ -93,7 +93,7 @@ async def test_listed_pages_may_ask_and_a_reload_lists_others() -> None:
     await world.stop()
 
 
-async def test_a_program_that_sends_accept_language_may_write_and_is_told_how_to_read(world: World) -> None:
+async def test_a_program_that_sends_accept_language_may_write_and_gets_a_hint_how_to_read(world: World) -> None:
     assert await ask(world, "PUT", "/v1/catalog/register", REBOUND, b'{"Node":"x","Address":"192.0.2.1"}') == 200
     assert await ask(world, "DELETE", "/v1/kv/a", REBOUND) == 200
     assert await ask(world, "DELETE", "/v1/kv/a", {**REBOUND, "Sec-Fetch-Site": "cross-site"}) == 403

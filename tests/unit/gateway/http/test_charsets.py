@@ -77,7 +77,7 @@ def test_the_limit_of_items_holds_in_every_encoding() -> None:
     assert caught.value.status == 413
 
 
-def test_a_syntax_error_keeps_its_place() -> None:
+def test_a_syntax_error_keeps_its_position() -> None:
     assert refusal(rb'{"Output":"\\\ud800" x}', TtlBody).endswith("(byte 21)")
     assert refusal(b'{"Output":"\xe9', TtlBody) == "unexpected EOF"
 

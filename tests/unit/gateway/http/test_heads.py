@@ -61,7 +61,7 @@ async def test_it_is_refused_by_name_after_the_requests_before_it_were_answered(
     assert not world.hub.commands
 
 
-async def test_a_write_before_garbage_is_done_once_and_told_so(world: World) -> None:
+async def test_a_write_before_garbage_is_done_once_and_acknowledged(world: World) -> None:
     connection = await world.connect()
     connection.writer.write(PUT + LENGTH + b"\r\n" + BODY + b"garbage\r\n\r\n")
     assert (await connection.receive()).text == "true"
@@ -90,7 +90,7 @@ async def test_garbage_behind_a_query_that_blocks_ends_both(world: World) -> Non
 
 @pytest.mark.ci
 @pytest.mark.parametrize("path", ["/v1/catalog/register", "/v1/nope", "/v1/snapshot"])
-async def test_who_waits_to_send_a_body_is_told_to_after_earlier_answers(world: World, path: str) -> None:
+async def test_who_waits_to_send_a_body_gets_100_continue_after_earlier_answers(world: World, path: str) -> None:
     connection = await world.connect()
     connection.send("GET", "/v1/status/leader")
     connection.send("PUT", path, headers={"Content-Length": str(len(BODY)), "Expect": "100-continue"})

@@ -103,7 +103,7 @@ async def test_one_that_times_out_answers_after_wait_and_at_most_a_sixteenth_mor
     assert (response.status, response.index) == (200, index)
 
 
-async def test_an_index_of_the_future_waits_and_then_tells_the_real_one(world: World) -> None:
+async def test_an_index_of_the_future_waits_and_then_returns_the_real_one(world: World) -> None:
     index = world.hub.register("n1")
     assert (await world.get("/v1/catalog/nodes?index=99999&wait=50ms")).index == index
 
@@ -116,7 +116,7 @@ async def test_one_that_times_out_takes_a_barrier_first(world: World) -> None:
     assert (response.status, response.text) == (500, "No cluster leader")
 
 
-async def test_a_client_that_vanishes_gives_its_place_back(world: World) -> None:
+async def test_a_client_that_vanishes_gives_its_slot_back(world: World) -> None:
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}")
     waiting.writer.transport.abort()
@@ -172,7 +172,7 @@ async def test_a_query_that_was_woken_is_not_ended_a_second_time_when_its_time_i
 async def test_who_waits_and_goes_leaves_nothing_for_the_garbage_collector(
     world: World, level: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """What lives for some seconds before it goes is in the oldest generation, which is seldom looked at."""
+    """What lives for some seconds before it goes is in the oldest generation, which is seldom scanned."""
     caplog.set_level(level, "rostra.gateway.http")
     gc.collect()
     gc.disable()

@@ -14,7 +14,7 @@ from tests.support.waiting import until
 from ..conftest import World
 
 
-async def test_headers_tell_index_leader_contact_and_the_consistency_that_was_asked(world: World) -> None:
+async def test_headers_report_index_leader_contact_and_the_consistency_that_was_asked(world: World) -> None:
     index = world.hub.register("n1")
     for query, word in (("", "leader"), ("?leader", "leader"), ("?consistent", "consistent"), ("?stale", "stale")):
         headers = (await world.get(f"/v1/catalog/nodes{query}")).headers
@@ -121,7 +121,7 @@ async def test_gzip_is_given_to_who_accepts_it_where_it_is_worth_it(world: World
         assert refused.body == plain.body
 
 
-async def test_views_without_a_place_for_one_more_topic_are_429_on_every_way(world: World) -> None:
+async def test_views_without_a_slot_for_one_more_topic_are_429_on_every_way(world: World) -> None:
     def full(*_: object) -> None:
         raise Busy("too many topics")
 

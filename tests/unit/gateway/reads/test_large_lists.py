@@ -72,9 +72,9 @@ async def coordinates():
 
 
 class Gateway:
-    def __init__(self, catalog, hub, near=None):
+    def __init__(self, catalog, hub, in_process=None):
         self.hub = hub
-        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True), in_process=near)
+        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True), in_process=in_process)
         self.reads = Reads(hub, self.lists, coordinates, GatewaySettings())
         self.endpoints = CatalogReads(self.reads, GatewaySettings())
 
@@ -130,7 +130,7 @@ async def tight(catalog, add_hub):
 
 
 @pytest.fixture
-async def near(catalog, add_hub):
+async def on_server(catalog, add_hub):
     return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP), catalog.role.in_process_lists)
 
 
@@ -170,14 +170,14 @@ async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkey
     ("path", "query"),
     [(path, "") for path in LISTS if not path.endswith(("warning", "odd"))] + [("services/", "node-meta=zone:1")],
 )
-async def test_the_first_read_at_a_server_needs_no_view(near, monkeypatch, path, query):
+async def test_the_first_read_at_a_server_needs_no_view(on_server, monkeypatch, path, query):
     selected, select = [], Selector.pages
     monkeypatch.setattr(Selector, "pages", lambda *arguments: selected.append(arguments) or select(*arguments))
     monkeypatch.setattr(large, "LARGE_THRESHOLD", 5)
-    first = await near.get(path, query)
-    assert near.hub.stats()["views"]["topics"] == "0"
+    first = await on_server.get(path, query)
+    assert on_server.hub.stats()["views"]["topics"] == "0"
     assert len(selected) == 1
-    assert await near.get(path, query) == first
+    assert await on_server.get(path, query) == first
     assert len(selected) == 1
 
 
@@ -197,24 +197,24 @@ async def warmed_up(gateway):
 
 
 @pytest.mark.parametrize("path", [path for path in LISTS if not path.endswith(("warning", "odd"))])
-async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, near, very_large, monkeypatch, path):
-    secret, may_load, read = await token(catalog, SOME), asyncio.Event(), near.hub.read
+async def test_no_read_of_a_very_large_list_waits_for_its_view(catalog, on_server, very_large, monkeypatch, path):
+    secret, may_load, read = await token(catalog, SOME), asyncio.Event(), on_server.hub.read
 
     async def slow_read(*arguments):
         await may_load.wait()
         return await read(*arguments)
 
-    monkeypatch.setattr(near.hub, "read", slow_read)
+    monkeypatch.setattr(on_server.hub, "read", slow_read)
     async with asyncio.timeout(60):
-        first = await near.get(path, "", secret)
-        await near.get(path, "node-meta=zone:1", secret)
-        assert await near.get(path, "", secret) == first
-        assert near.hub.stats()["views"]["topics"] == "0"
+        first = await on_server.get(path, "", secret)
+        await on_server.get(path, "node-meta=zone:1", secret)
+        assert await on_server.get(path, "", secret) == first
+        assert on_server.hub.stats()["views"]["topics"] == "0"
         for _ in range(view_warmup.READS_PER_VIEW):
-            assert await near.get(path, "", secret) == first
+            assert await on_server.get(path, "", secret) == first
     may_load.set()
-    await warmed_up(near)
-    assert await near.get(path, "", secret) == first
+    await warmed_up(on_server)
+    assert await on_server.get(path, "", secret) == first
     assert len(very_large) == 3 + view_warmup.READS_PER_VIEW
 
 
@@ -234,9 +234,9 @@ async def test_a_very_large_list_is_served_if_its_view_cannot_be_built(tight, ve
 
 
 @pytest.mark.ci
-async def test_a_burst_of_reads_of_a_very_large_list_shares_the_view(near, very_large):
-    first = await near.get("nodes/")
-    assert await asyncio.gather(*(near.get("nodes/") for _ in range(50))) == [first] * 50
+async def test_a_burst_of_reads_of_a_very_large_list_shares_the_view(on_server, very_large):
+    first = await on_server.get("nodes/")
+    assert await asyncio.gather(*(on_server.get("nodes/") for _ in range(50))) == [first] * 50
     assert len(very_large) <= 1 + view_warmup.READS_PER_VIEW
 
 
@@ -253,12 +253,12 @@ async def test_a_list_is_that_of_one_moment(catalog, topic, monkeypatch):
 
 
 @pytest.mark.ci
-async def test_a_page_has_a_limit_in_bytes(catalog, near, monkeypatch):
+async def test_a_page_has_a_limit_in_bytes(catalog, on_server, monkeypatch):
     monkeypatch.setattr(pages, "PAGE_BYTES", 5000)
     checks = tuple(Check("n3", f"long{each}", "long", output="x" * 3000) for each in range(9))
     await catalog.role.writes.write(replace(instance(3), checks=checks))
     TOKEN.set(MANAGEMENT)
-    found = await near.lists.list(Selection(ANY_CHECKS), ReadOptions())
+    found = await on_server.lists.list(Selection(ANY_CHECKS), ReadOptions())
     sizes = [sum(len(check.output) for check in page) async for page in found.pages]
     assert (sum(sizes), max(sizes)) == (27_000, 3000)
 

@@ -127,16 +127,16 @@ def test_a_client_that_wanders_between_gateways_never_misses_a_change(seed: int)
         name = rng.choice(["a1", "a2", "b1", "b2"])
         log.append((index, Entry(name, index, None) if rng.random() < 0.3 else node(name, index)))
     views = [view_at(1), view_at(1)]
-    places = [0, 0]
+    positions = [0, 0]
     results = [results_of(view).refresh((view,)) for view in views]
     held = (results[0].index, results[0].body)
     for _ in range(400):
         which = rng.randrange(2)
         for _ in range(rng.randrange(3)):
-            if places[which] < len(log):
-                index, entry = log[places[which]]
+            if positions[which] < len(log):
+                index, entry = log[positions[which]]
                 views[which].apply(index, [entry])
-                places[which] += 1
+                positions[which] += 1
         if rng.random() < 0.05:
             results[which] = results_of(views[which])
         if rng.random() < 0.6:

@@ -34,7 +34,7 @@ def names(text: str) -> list[str]:
     return [part.split('"', 1)[0] for part in text.split('"Node":"')[1:]]
 
 
-async def test_the_loop_turns_while_a_filter_looks_at_thousands(large: World) -> None:
+async def test_the_loop_turns_while_a_filter_scans_thousands(large: World) -> None:
     turns, ended = 0, asyncio.Event()
 
     async def count() -> None:
@@ -74,7 +74,7 @@ async def test_answers_in_slices_are_those_of_one_go(large: World, knows: bool, 
 
 
 async def test_answers_are_whole_where_others_push_their_bytes_out(large: World) -> None:
-    """No place for two: what one has made is gone by the time that another is done, or while it waits to be compressed."""
+    """No room for two: what one has made is gone by the time that another is done, or while it waits to be compressed."""
     large.role.reload(Limits(response_bytes=0), (), read_only=False)
     targets = [f"/v1/catalog/nodes?filter=Meta.rack{sign}{rack}" for rack in range(7) for sign in ("==", "!=")]
     responses = await asyncio.gather(*(large.get(target, {"Accept-Encoding": coding}) for target in targets for coding in ("", "", "gzip")))

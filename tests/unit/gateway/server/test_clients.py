@@ -52,7 +52,7 @@ async def test_a_watch_above_its_limit_is_refused_until_another_one_ends(world: 
     assert await status(await world.connect(), WATCH) == 200
 
 
-async def test_a_connection_that_begins_to_watch_frees_its_place(world: World) -> None:
+async def test_a_connection_that_begins_to_watch_frees_its_slot(world: World) -> None:
     first, second = await world.connect(), await world.connect()
     assert [await status(first, OTHER), await status(first, WATCH), await status(second, OTHER)] == [200] * 3
 

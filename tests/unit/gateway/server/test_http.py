@@ -358,7 +358,7 @@ async def test_http_1_0_and_connection_close_are_answered_and_closed(world: Worl
 
 
 @pytest.mark.ci
-async def test_who_asks_on_a_kept_connection_while_the_listener_closes_is_answered_and_told_to_come_no_more() -> None:
+async def test_who_asks_on_a_kept_connection_while_the_listener_closes_is_answered_with_connection_close() -> None:
     world = World()
     world.drain_s = 60.0
     await world.start()
@@ -381,30 +381,30 @@ async def test_who_asks_on_a_kept_connection_while_the_listener_closes_is_answer
 
 @pytest.mark.ci
 async def test_a_write_under_way_is_answered_before_the_listener_shuts(world: World) -> None:
-    world.hub.told = []
+    world.hub.held_writes = []
     connection = await world.connect()
     connection.send("PUT", "/v1/kv/k", b"v")
-    await until(lambda: bool(world.hub.told))
+    await until(lambda: bool(world.hub.held_writes))
     stopping = asyncio.create_task(world.role.stop())
     await until(lambda: world.role.listener.is_closing)
     for _ in range(10):
         await asyncio.sleep(0)
-    (tell,) = world.hub.told
-    tell(7)
+    (finish,) = world.hub.held_writes
+    finish(7)
     response = await connection.receive()
     assert (response.status, response.text, response.headers["connection"]) == (200, "true", "close")
     await stopping
 
 
 @pytest.mark.ci
-async def test_a_write_that_outlasts_the_listener_is_told_that_its_outcome_is_unknown(
+async def test_a_write_that_outlasts_the_listener_is_notified_that_its_outcome_is_unknown(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("rostra.gateway.server.listener.STOP_S", 0.0)
-    world.hub.told = []
+    world.hub.held_writes = []
     connection = await world.connect()
     connection.send("PUT", "/v1/kv/k", b"v")
-    await until(lambda: bool(world.hub.told))
+    await until(lambda: bool(world.hub.held_writes))
     await world.role.stop()
     response = await connection.receive()
     assert (response.status, "may or may not have been applied" in response.text) == (500, True)

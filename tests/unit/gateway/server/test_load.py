@@ -200,7 +200,7 @@ async def test_what_a_server_answers_above_its_rates(world: World) -> None:
     assert (await world.put("/v1/session/renew/00000000-0000-0000-0000-000000000000")).status == 404
 
 
-async def test_a_refused_client_that_waits_to_send_its_body_is_told_and_closed(world: World) -> None:
+async def test_a_refused_client_that_waits_to_send_its_body_is_notified_and_closed(world: World) -> None:
     limit(world, rpc_rate=1e-6, rpc_max_burst=1)
     await world.get("/v1/kv/a")
     connection = await world.connect()

@@ -14,7 +14,7 @@ async def test_only_writes_are_refused_and_clients_can_retry_them(world: World) 
     await world.put("/v1/kv/a", "old")
     await world.put("/v1/txn", "invalid")
     async with saturated(world.role.listener.rates.writes, refuses=True) as room:
-        assert room == MIN_WINDOW, "earlier writes have freed their places"
+        assert room == MIN_WINDOW, "earlier writes have freed their slots"
         for path in ("kv/a", "txn", "catalog/register", "catalog/deregister", "session/create"):
             refused = await world.put(f"/v1/{path}", "{}")
             assert (refused.status, refused.text, refused.headers["retry-after"]) == (500, OVERLOADED, "1")

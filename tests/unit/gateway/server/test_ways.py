@@ -1,4 +1,4 @@
-"""The shortcuts cannot be told from the steps that they shorten: with or without the memo and a task, a request gets the same bytes,
+"""The shortcuts behave exactly like the steps that they shorten: with or without the memo and a task, a request gets the same bytes,
 however it arrives."""
 
 from __future__ import annotations
@@ -111,11 +111,11 @@ async def test_requests_answer_the_same_one_by_one_pipelined_or_in_pieces(world:
     torn = await world.connect()
 
     async def tear() -> None:
-        place = 0
-        while place < len(stream):
+        offset = 0
+        while offset < len(stream):
             size = rng.choice([1, 2, 7, 40, 200])
-            torn.writer.write(stream[place : place + size])
-            place += size
+            torn.writer.write(stream[offset : offset + size])
+            offset += size
             await asyncio.sleep(0)
 
     torn.writer.transport.get_extra_info("socket").setsockopt(6, 1, 1)  # TCP_NODELAY

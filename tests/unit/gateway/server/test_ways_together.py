@@ -124,11 +124,11 @@ class Client:
                 self._writer.transport.abort()
 
     async def _tear(self, stream: bytes) -> None:
-        place = 0
-        while place < len(stream):
+        offset = 0
+        while offset < len(stream):
             size = self._rng.choice([1, 3, 20, 90, 400])
-            self._writer.write(stream[place : place + size])
-            place += size
+            self._writer.write(stream[offset : offset + size])
+            offset += size
             await asyncio.sleep(0)
 
 

@@ -135,7 +135,7 @@ async def test_a_server_that_lags_brings_back_no_right() -> None:
     assert rules_of(task) is None
 
 
-async def test_a_log_that_was_put_back_is_believed_also_by_a_look_up_in_progress() -> None:
+async def test_a_log_that_was_put_back_is_believed_also_by_a_lookup_in_progress() -> None:
     server = Server()
     for secret in ("a", "b"):
         await server.learn(secret)
@@ -185,7 +185,7 @@ async def test_a_flood_of_unknown_tokens_is_bounded_and_displaces_none(monkeypat
 
 @pytest.mark.parametrize(("has_server", "holds", "waits_s"), [(True, True, (100, 100)), (True, False, (30,)), (False, True, (100, 30))])
 @in_virtual_time
-async def test_a_look_up_waits_the_hold_time_unless_a_server_is_long_missing(has_server: bool, holds: bool, waits_s: tuple[int]) -> None:
+async def test_a_lookup_waits_the_hold_time_unless_a_server_is_long_missing(has_server: bool, holds: bool, waits_s: tuple[int]) -> None:
     server = Server()
     for _ in range(2):
         server.reconnect()

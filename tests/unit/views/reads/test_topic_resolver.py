@@ -80,6 +80,6 @@ def test_checks_are_subscribed_on_demand(subscriptions: Subscriptions) -> None:
 
 
 @pytest.mark.parametrize(("asked", "name"), [("WEB", "web"), ("", NO_NAME), ("\udcff", NO_NAME), ("x" * 70_000, NO_NAME)], ids=range(4))
-def test_a_server_that_takes_questions_gets_any_name_that_can_be_sent(subscriptions: Subscriptions, asked: str, name: str) -> None:
+def test_a_server_that_supports_one_shot_reads_gets_any_name_that_can_be_sent(subscriptions: Subscriptions, asked: str, name: str) -> None:
     subscriptions.supports_one_shot_reads = True
     assert TopicResolver(subscriptions).find(Topic(TopicKind.SERVICE, asked), 0.0)[1].topic.name == name

@@ -50,7 +50,7 @@ def test_overload_is_final_and_promises_nothing_about_an_earlier_attempt(writes:
     assert isinstance(decided.error, error)
 
 
-def test_a_result_is_told_to_its_writer_whatever_the_order(writes: Writes[str, str]) -> None:
+def test_a_result_is_delivered_to_its_writer_whatever_the_order(writes: Writes[str, str]) -> None:
     writes.add("a", 1, "A", 0.0, 7.0)
     writes.add("b", 1, "B", 0.0, 7.0)
     a, b = writes.take(0.0)
@@ -87,7 +87,7 @@ def test_the_fate_of_a_write_is_unknown_once_it_was_handed_on_and_no_leader_befo
     assert isinstance(write.timeout_error(), UnknownOutcome), "an earlier attempt may have succeeded"
 
 
-def test_busy_is_told_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
+def test_busy_is_reported_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
     write = writes.add("a", 1, "A", 0.0, 7.0)
     writes.take(0.0)
     writes.on_stream_lost()
@@ -98,7 +98,7 @@ def test_busy_is_told_unless_an_earlier_attempt_may_have_succeeded(writes: Write
     assert isinstance(writes.on_result(WriteResult(fresh.sequence, 0, Busy("full"))), FinalResult)
 
 
-def test_a_refusal_of_the_log_is_told_at_once_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
+def test_a_refusal_of_the_log_is_reported_immediately_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
     full = error_from_detail(detail_from_error(Refused("etcd refuses: database space exceeded")))
     old = writes.add("a", 1, "A", 0.0, 7.0)
     writes.take(0.0)

@@ -107,7 +107,7 @@ def test_times_are_exact_to_the_nanosecond() -> None:
         ("", {}, ""),
     ],
 )
-def test_the_token_of_a_request_has_three_places(query: str, headers: dict[str, str], token: str) -> None:
+def test_the_token_of_a_request_has_three_sources(query: str, headers: dict[str, str], token: str) -> None:
     assert token_in(Parameters(query), headers) == token
 
 
@@ -125,9 +125,9 @@ async def test_the_read_only_policy_is_there_before_and_after_its_first_use(guar
         ):
             assert (refused.status, "builtin/" in refused.text) == (500, True)
         token = await made(guarded, "token", '{"Policies":[{"Name":"builtin/global-read-only"}]}')
-    questions = [{"Resource": resource, "Access": access} for access in ("read", "write") for resource in ("key", "acl", "operator")]
+    checks = [{"Resource": resource, "Access": access} for access in ("read", "write") for resource in ("key", "acl", "operator")]
     responses: Any = (
-        await guarded.ask("POST", "/v1/internal/acl/authorize", json.dumps(questions), {"X-Consul-Token": token["SecretID"]})
+        await guarded.ask("POST", "/v1/internal/acl/authorize", json.dumps(checks), {"X-Consul-Token": token["SecretID"]})
     ).json
     assert [response["Allow"] for response in responses] == [True] * 3 + [False] * 3
     assert (await made(guarded, "policy", '{"Name":"team/web"}'))["Name"] == "team/web"
@@ -138,8 +138,8 @@ async def test_a_token_can_ask_whether_it_may_write_any_key_below_a_prefix(guard
     await made(guarded, "policy", json.dumps({"Name": "some", "Rules": rules}))
     token = await made(guarded, "token", '{"Policies":[{"Name":"some"}]}')
     expected = {"": True, "a/": True, "a/b/x/": True, "a/b/c/": False, "a/c": False, "d/": True, "d/e/": False, "e": False}
-    questions = json.dumps([{"Resource": "key", "Access": "write-any", "Segment": prefix} for prefix in expected])
-    responses: Any = (await guarded.ask("POST", "/v1/internal/acl/authorize", questions, {"X-Consul-Token": token["SecretID"]})).json
+    checks = json.dumps([{"Resource": "key", "Access": "write-any", "Segment": prefix} for prefix in expected])
+    responses: Any = (await guarded.ask("POST", "/v1/internal/acl/authorize", checks, {"X-Consul-Token": token["SecretID"]})).json
     assert {response.get("Segment", ""): response["Allow"] for response in responses} == expected
 
 

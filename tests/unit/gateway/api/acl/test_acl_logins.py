@@ -151,8 +151,8 @@ async def test_a_login_gets_a_name_and_built_in_permissions(guarded: World) -> N
         await ask(guarded, "PUT", "acl/binding-rule", {"AuthMethod": "sso", "BindType": kind, "BindName": name})
     token = await log_in(guarded, team="Ops")
     assert (token["Name"], token["Policies"][0]["Name"]) == ("jwt-sso-Ops", "builtin/global-read-only")
-    questions = [{"Resource": resource, "Segment": "x", "Access": "write"} for resource in ("service", "key")]
-    assert [response["Allow"] for response in await ask(guarded, "POST", "internal/acl/authorize", questions, token["SecretID"])] == [
+    checks = [{"Resource": resource, "Segment": "x", "Access": "write"} for resource in ("service", "key")]
+    assert [response["Allow"] for response in await ask(guarded, "POST", "internal/acl/authorize", checks, token["SecretID"])] == [
         True,
         False,
     ]

@@ -242,7 +242,7 @@ async def test_a_service_of_this_node_is_shown_with_a_hash_that_blocks_until_it_
     assert (missing.status, missing.text) == (404, "unknown service ID: nope")
 
 
-async def test_queries_that_block_by_hash_wake_when_the_service_changes_and_take_a_place_each(world: World) -> None:
+async def test_queries_that_block_by_hash_wake_when_the_service_changes_and_take_a_slot_each(world: World) -> None:
     await world.put("/v1/agent/service/register", '{"Name":"web","Port":1}')
     await world.put("/v1/agent/service/register", '{"Name":"other","Port":1}')
     known = (await world.get("/v1/agent/service/web")).headers["x-consul-contenthash"]
@@ -274,7 +274,7 @@ async def test_queries_that_block_by_hash_wake_when_the_service_changes_and_take
         ({"_node_maintenance": HealthStatus.CRITICAL}, 503, "maintenance"),
     ],
 )
-async def test_the_health_of_a_service_is_told_by_the_status_code(
+async def test_the_health_of_a_service_is_reported_by_the_status_code(
     world: World, checks: dict[str, HealthStatus], code: int, word: str
 ) -> None:
     world.agent.services["web"] = Service("web", "web")
@@ -334,7 +334,7 @@ async def test_a_client_that_leaves_a_stream_ends_it(world: World) -> None:
 
 
 @pytest.mark.ci
-async def test_the_version_is_told(world: World) -> None:
+async def test_the_version_is_reported(world: World) -> None:
     versions = {"HumanVersion": f"1.22.0+rostra.{VERSION}", "RostraVersion": VERSION}
     assert (await world.get("/v1/agent/version")).json == {"SHA": "", "BuildDate": "0001-01-01T00:00:00Z", "FIPS": "", **versions}
 

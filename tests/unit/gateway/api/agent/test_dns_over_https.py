@@ -44,7 +44,7 @@ async def test_both_methods_hand_the_message_on_and_say_for_how_long_the_answer_
         ("PUT", "/dns-query", b"x", MEDIA, 405, "PUT"),
     ],
 )
-async def test_what_is_no_question_is_refused_by_name(
+async def test_what_is_no_dns_question_is_refused_by_name(
     world: World, method: str, target: str, body: bytes, headers: dict[str, str], status: int, word: str
 ) -> None:
     response = await world.ask(method, target, body, headers)

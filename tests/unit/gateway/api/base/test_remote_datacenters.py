@@ -63,7 +63,7 @@ async def test_near_orders_by_where_the_nodes_there_are_and_never_from_here(ther
     there.datacenters.hubs["dc2"].register("n1")
     there.datacenters.hubs["dc2"].register("n3")
     there.gossip.coordinates = {name: at(far) for name, far in (("n1", 0.0), ("n2", 0.2), ("n3", 0.1))}
-    there.datacenters.places = {name: at(far) for name, far in (("n1", 0.3), ("n2", 0.1), ("n3", 0.2))}
+    there.datacenters.node_coordinates = {name: at(far) for name, far in (("n1", 0.3), ("n2", 0.1), ("n3", 0.2))}
     for near, order in (
         ("n2", ["n2", "n3", "n1"]),
         ("n1", ["n1", "n3", "n2"]),

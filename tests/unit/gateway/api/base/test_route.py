@@ -16,7 +16,7 @@ from rostra.gateway.settings import GatewaySettings
 TABLE, _ = build_table(MagicMock(), GatewaySettings())
 
 
-def questions(method: str, path: str, **names: str) -> list[Any]:
+def authorization_checks(method: str, path: str, **names: str) -> list[Any]:
     return [asked.check for asked in permissions_of(TABLE, method, path, "n1", names)]
 
 
@@ -62,15 +62,15 @@ def test_a_route_says_how_a_request_counts_for_the_rate_limits(method, path, que
 
 
 def test_the_name_is_taken_from_the_path():
-    assert questions("PUT", "/v1/kv/app/a%20b?cas=0") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/a b")]
-    assert questions("PUT", "/v1/kv/каша?cas=%31ж") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "каша")]
-    assert questions("GET", "/v1/acl/token/self") == []
-    assert questions("GET", "/v1/agent/self") == [AuthorizationCheck(Resource.AGENT, Level.READ, "n1")]
-    assert questions("PUT", "/v1/agent/force-leave/n2") == [AuthorizationCheck(Resource.OPERATOR, Level.WRITE)]
+    assert authorization_checks("PUT", "/v1/kv/app/a%20b?cas=0") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/a b")]
+    assert authorization_checks("PUT", "/v1/kv/каша?cas=%31ж") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "каша")]
+    assert authorization_checks("GET", "/v1/acl/token/self") == []
+    assert authorization_checks("GET", "/v1/agent/self") == [AuthorizationCheck(Resource.AGENT, Level.READ, "n1")]
+    assert authorization_checks("PUT", "/v1/agent/force-leave/n2") == [AuthorizationCheck(Resource.OPERATOR, Level.WRITE)]
 
 
 def test_a_recursive_deletion_needs_the_right_on_every_name():
-    assert questions("DELETE", "/v1/kv/app/?recurse") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/", is_prefix=True)]
+    assert authorization_checks("DELETE", "/v1/kv/app/?recurse") == [AuthorizationCheck(Resource.KEY, Level.WRITE, "app/", is_prefix=True)]
 
 
 def test_a_read_of_several_entries_hides_those_without_the_right():
@@ -80,8 +80,8 @@ def test_a_read_of_several_entries_hides_those_without_the_right():
 
 def test_names_that_are_not_in_the_path_can_be_given():
     every = AuthorizationCheck(Resource.SERVICE, Level.WRITE, "", is_prefix=True)
-    assert questions("PUT", "/v1/agent/service/register") == [every]
-    assert questions("PUT", "/v1/catalog/register", service="web") == [AuthorizationCheck(Resource.SERVICE, Level.WRITE, "web")]
+    assert authorization_checks("PUT", "/v1/agent/service/register") == [every]
+    assert authorization_checks("PUT", "/v1/catalog/register", service="web") == [AuthorizationCheck(Resource.SERVICE, Level.WRITE, "web")]
 
 
 def test_a_service_may_be_removed_with_the_right_on_its_node_or_on_itself():
@@ -95,4 +95,4 @@ def test_a_service_may_be_removed_with_the_right_on_its_node_or_on_itself():
 @pytest.mark.parametrize(("method", "path"), [("PUT", "/v1/agent/self"), ("GET", "/v1/catalog/nodes/x"), ("GET", ""), ("GET", "/v2/x")])
 def test_an_unknown_endpoint_is_refused(method, path):
     with pytest.raises(HttpError, match="there is no endpoint"):
-        questions(method, path)
+        authorization_checks(method, path)

@@ -145,8 +145,8 @@ async def test_near_orders_by_round_trip_and_leaves_the_order_without_coordinate
     for name in ("n1", "n2", "n3"):
         world.hub.register(name)
     assert names((await world.get("/v1/catalog/nodes?near=_agent")).json) == ["n1", "n2", "n3"]
-    for name, place in (("n1", 0.0), ("n2", 0.9), ("n3", 0.1)):
-        world.gossip.coordinates[name] = Coordinate(vector=(place, *[0.0] * 7))
+    for name, position in (("n1", 0.0), ("n2", 0.9), ("n3", 0.1)):
+        world.gossip.coordinates[name] = Coordinate(vector=(position, *[0.0] * 7))
     assert names((await world.get("/v1/catalog/nodes?near=_agent")).json) == ["n1", "n3", "n2"]
     assert names((await world.get("/v1/catalog/nodes?near=n2")).json) == ["n2", "n3", "n1"]
     assert names((await world.get("/v1/catalog/nodes?near=stranger")).json) == ["n1", "n2", "n3"]

@@ -1,4 +1,4 @@
-"""``/v1/catalog/services``: a filter looks at instances, and the tags listed are those of the instances it leaves."""
+"""``/v1/catalog/services``: a filter applies to instances, and the tags listed are those of the instances it leaves."""
 
 from __future__ import annotations
 

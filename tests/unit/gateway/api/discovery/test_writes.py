@@ -181,7 +181,7 @@ async def test_another_datacenter_in_the_body_is_500(world: World) -> None:
     assert (response.status, response.text) == (500, "No path to datacenter")
 
 
-async def test_failures_of_writes_are_told_as_what_they_are(world: World) -> None:
+async def test_failures_of_writes_are_reported_as_what_they_are(world: World) -> None:
     body = '{"Node":"n1","Address":"1.1.1.1"}'
     world.hub.leader = False
     assert (await world.put(REGISTER, body)).text == "No cluster leader"

@@ -377,7 +377,7 @@ async def test_without_a_leader_only_stale_reads_are_answered(world: World) -> N
 # Blocking queries
 
 
-async def test_a_parked_query_is_told_that_there_is_no_room_for_its_view(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_parked_query_is_notified_that_there_is_no_room_for_its_view(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise Busy("no room")
 

@@ -108,7 +108,7 @@ async def test_a_bad_body_is_refused_with_its_fault(world: World, body: bytes, s
         ({"Value": "eA==", "Namespace": "one"}, None),
     ],
 )
-async def test_a_value_has_the_forms_that_consul_takes_and_its_place_is_not_dropped(world: World, fields, stored) -> None:
+async def test_a_value_has_the_forms_that_consul_takes_and_its_scope_is_not_dropped(world: World, fields, stored) -> None:
     response = await world.put("/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "k", **fields}}]))
     record = world.hub.state.store.keys.get(b"k")
     assert (response.status, record and record.value) == (200 if stored else 400, stored)

@@ -1,4 +1,4 @@
-"""Coordinates: told for nodes without an agent, and watched."""
+"""Coordinates: stored for nodes without an agent, and watched."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from ...conftest import World
 from ...reads.blocking import block
 
 
-def at(place: float) -> Coordinate:
-    return Coordinate((place, *[0.0] * 7), 0.5, 0.0, 0.0001)
+def at(position: float) -> Coordinate:
+    return Coordinate((position, *[0.0] * 7), 0.5, 0.0, 0.0001)
 
 
-def body(place: float, **more: Any) -> str:
+def body(position: float, **more: Any) -> str:
     return json.dumps(
-        {"Node": "ext", "Segment": "", "Coord": {"Vec": [place, *[0] * 7], "Error": 0.5, "Adjustment": 0, "Height": 0.0001}, **more}
+        {"Node": "ext", "Segment": "", "Coord": {"Vec": [position, *[0] * 7], "Error": 0.5, "Adjustment": 0, "Height": 0.0001}, **more}
     )
 
 
-async def test_a_coordinate_that_is_told_is_listed_and_used_by_near(world: World) -> None:
+async def test_a_coordinate_that_is_stored_is_listed_and_used_by_near(world: World) -> None:
     world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.05)}
     for node in ("ext", "n1", "n2"):
         world.hub.register(node)
@@ -37,8 +37,8 @@ async def test_a_coordinate_that_is_told_is_listed_and_used_by_near(world: World
     shown = (await world.get("/v1/coordinate/node/EXT")).json[0]
     assert shown == {"Node": "ext", "Segment": "", "Coord": json.loads(body(0.01))["Coord"]}
     assert [each["Node"] for each in (await world.get("/v1/coordinate/nodes")).json] == ["ext", "n1", "n2"]
-    near = (await world.get("/v1/catalog/nodes?near=n1")).json
-    assert [each["Node"] for each in near] == ["n1", "ext", "n2"]
+    by_distance = (await world.get("/v1/catalog/nodes?near=n1")).json
+    assert [each["Node"] for each in by_distance] == ["n1", "ext", "n2"]
 
 
 async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> None:
@@ -62,7 +62,7 @@ async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> Non
 async def test_what_is_no_coordinate_is_refused_and_changes_nothing(world: World, sent: str, status: int, text: str) -> None:
     response = await world.put("/v1/coordinate/update", sent)
     assert (response.status, text in response.text) == (status, True), response.text
-    assert not world.coordinates.told
+    assert not world.coordinates.stored
 
 
 @pytest.mark.parametrize("path", ["/v1/coordinate/nodes", "/v1/coordinate/node/n1"])

@@ -105,7 +105,7 @@ async def test_a_client_that_goes_in_the_middle_restores_nothing(world: World) -
     assert world.snapshots.restored == b""
 
 
-async def test_a_refusal_is_told_and_the_other_limits_stand(world: World) -> None:
+async def test_a_refusal_is_reported_and_the_other_limits_stand(world: World) -> None:
     world.snapshots.error = BadSnapshot("the snapshot is damaged: it cannot be decompressed")
     response = await world.put("/v1/snapshot", b"hello")
     assert (response.status, response.text) == (400, "the snapshot is damaged: it cannot be decompressed")
