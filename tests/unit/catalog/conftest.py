@@ -118,7 +118,7 @@ class World:
 
     async def show_issuer(self) -> None:
         """Gossip shows that this server admits, and it has stored its own token."""
-        self.gossip.change(member(IDENTITY.name, server=True, id=IDENTITY.id, check_target="8303:"))
+        self.gossip.change(member(IDENTITY.name, server=True, id=IDENTITY.id, admit="8303:"))
         await self.until(lambda: IDENTITY.name in self.role.members.members and self.role.access.is_secret(ADMISSION.own_secret))
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 20.0) -> None:
