@@ -56,7 +56,7 @@ async def log_runs_on(world: World, time_ns: int) -> None:
 @in_virtual_time
 async def test_gossip_alone_brings_no_node_and_is_a_trouble_after_a_while() -> None:
     async with cluster() as world:
-        world.gossip.change(member("a", server=True, id=ID_2, check_target="9999:"))
+        world.gossip.change(member("a", server=True, id=ID_2, admit="9999:"))
         await asyncio.sleep(SOON_S)
         assert strangers() == []
         world.role.members._current_since -= REJOIN_S  # this clock is not virtual

@@ -32,7 +32,7 @@ GIVEN: Mapping[str, object] = {
     "Token.accessor_id": NODE_ID, "Token.expiration_time_ns": 2**62 + 1, "AuthMethod.config": '{"b": 1.0, "a": [100000000000000000000]}',
     "BindingRule.id": NODE_ID, "PreparedQuery.id": NODE_ID, "PreparedQuery.session": SESSION_ID, "QueryTemplate.type": "name_prefix_match",
     "PastChange.key": sort_key_of(b"k", 5), "PastChange.before": KeyValue(b"", b"old", 3, modify_index=4), "PastChange.create_index": 0,
-    "Stamp.author_kind": 3, "HistoryPrefix.keep": 7,
+    "VersionStamp.author_kind": 3, "HistoryPrefix.keep": 7,
 }  # fmt: skip
 """The values that cannot be just any. A stored link has no name, and a past change stores only a part of the key."""
 

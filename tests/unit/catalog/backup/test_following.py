@@ -159,7 +159,7 @@ async def test_changes_are_collected_for_ten_times_the_duration_of_a_save(server
             raise EOFError
         return True
 
-    for name, value in (("time", clock), ("LOOK_S", 0.0), ("_verify", verify_slowly)):
+    for name, value in (("time", clock), ("TICK_INTERVAL_S", 0.0), ("_verify", verify_slowly)):
         monkeypatch.setattr(schedule, name, value)
     server.restart()
     with pytest.raises(EOFError):

@@ -140,7 +140,7 @@ class Elsewhere:
     async def list(self):
         return [Datacenter(name) for name in (self.own, *self._others)]
 
-    async def ask_soon(self, method, request, datacenter, within_s):
+    async def forward_hedged(self, method, request, datacenter, within_s):
         self.asked.append((datacenter, within_s))
         other = self._others[datacenter]
         if isinstance(other, Exception):

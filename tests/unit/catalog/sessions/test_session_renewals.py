@@ -23,7 +23,7 @@ class Leader:
         self.ended: set[str] = set()
         self.error: Exception | None = None
 
-    async def ask(self, here: Callable[[], Awaitable[set[str]]], there: Any) -> set[str]:
+    async def run_on_leader(self, here: Callable[[], Awaitable[set[str]]], there: Any) -> set[str]:
         return await here()
 
     async def renew_all(self, session_ids: list[str]) -> set[str]:

@@ -117,7 +117,7 @@ async def test_an_answer_does_not_outlast_the_permissions_that_it_was_given_for(
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("limit", ["MAX_OF_STREAM", "MAX_OF_SERVER"])
+@pytest.mark.parametrize("limit", ["MAX_PER_STREAM", "MAX_PER_SERVER"])
 @in_virtual_time
 async def test_a_server_says_what_it_forgets_and_random_names_displace_nothing(monkeypatch, limit):
     monkeypatch.setattr(kept_responses, limit, 1)
