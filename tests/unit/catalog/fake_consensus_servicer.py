@@ -26,8 +26,8 @@ IDENTITY = Identity("n1", "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f11", "dc1", "10.0.0
 
 class FakeConsensus(Partial):
     """``term`` 0: nobody leads. ``deaf``: proposals and rounds are taken and not answered. ``forgetful``: proposals are
-    committed and answered with ``UnknownOutcome``. ``down``: every call fails. ``silent``: who leads is not told. ``servers`` answers what
-    is asked of the membership."""
+    committed and answered with ``UnknownOutcome``. ``down``: every call fails. ``silent``: the leader is not announced. ``servers`` serves
+    the membership requests."""
 
     def __init__(self) -> None:
         self.servers: Any = None
@@ -75,7 +75,7 @@ class FakeConsensus(Partial):
     def commit(self, data: bytes = b"", kind: raft_pb2.EntryKind.ValueType = raft_pb2.ENTRY_KIND_COMMAND) -> int:
         index = self.last_index + 1
         self.log.append(raft_pb2.LogEntry(index=index, term=self.term, kind=kind, time_ns=self.date_ns(), data=data))
-        self.tell()
+        self.notify()
         return index
 
     def do(self, command: Command, request_id: bytes = b"") -> int:
@@ -88,15 +88,15 @@ class FakeConsensus(Partial):
 
     def want_snapshot(self) -> None:
         self.wanted = self.last_index
-        self.tell()
+        self.notify()
 
     def lead(self, term: int, *, here: bool = False) -> None:
         self.term, self.is_leader = term, here and term > 0
         if term and not self.deaf:
             self.answer_rounds()
-        self.tell()
+        self.notify()
 
-    def tell(self) -> None:
+    def notify(self) -> None:
         changed, self.changed = self.changed, asyncio.Event()
         changed.set()
 
@@ -104,7 +104,7 @@ class FakeConsensus(Partial):
         """Every open stream fails."""
         for stream in tuple(self._streams):
             stream.set()
-        self.tell()
+        self.notify()
 
     def answer_rounds(self) -> None:
         """Answers the rounds that were taken while it was deaf or had no leader."""
@@ -116,14 +116,14 @@ class FakeConsensus(Partial):
 
     async def Attach(self, request_iterator: Any, context: Any) -> AsyncIterator[pb.AttachResponse]:
         await anext(request_iterator)
-        place = (await anext(request_iterator)).open
-        self.attachments.append(place)
-        if place.cluster_id not in ("", self.cluster_id):
+        position = (await anext(request_iterator)).open
+        self.attachments.append(position)
+        if position.cluster_id not in ("", self.cluster_id):
             raise Unavailable(f"this is cluster {self.cluster_id}")
         async with self._stream() as broken, StreamTasks() as stream_tasks:
             yield pb.AttachResponse(hello=self._hello())
             stream_tasks.start(self._take_reports(request_iterator), "reports")
-            sent = place.applied_index
+            sent = position.applied_index
             if sent + 1 < self.first_index or sent > self.last_index:
                 for part in self._snapshot_parts():
                     yield pb.AttachResponse(snapshot=part)
@@ -155,7 +155,7 @@ class FakeConsensus(Partial):
                 data += chunk.data
                 if chunk.last:
                     self.handed_over = bytes(data)
-            self.tell()
+            self.notify()
 
     def _snapshot_parts(self) -> list[pb.SnapshotPart]:
         last = self.first_index - 1
@@ -230,7 +230,7 @@ class FakeConsensus(Partial):
             async for request in requests:
                 for response in take(request):
                     responses.put_nowait(response)
-                self.tell()
+                self.notify()
         finally:
             responses.put_nowait(None)
 

@@ -48,11 +48,11 @@ class FakeGossip(Partial):
 
     def change(self, member: Member) -> None:
         self.members[member.name] = member
-        self._tell(pb.MemberChange(kind=KINDS[member.status], member=member_to_proto(member)))
+        self._notify(pb.MemberChange(kind=KINDS[member.status], member=member_to_proto(member)))
 
     def reap(self, name: str) -> None:
         gone = self.members.pop(name)
-        self._tell(pb.MemberChange(kind=pb.MEMBER_CHANGE_KIND_REAPED, member=member_to_proto(gone)))
+        self._notify(pb.MemberChange(kind=pb.MEMBER_CHANGE_KIND_REAPED, member=member_to_proto(gone)))
 
     def settle(self) -> None:
         self.settled = True
@@ -66,7 +66,7 @@ class FakeGossip(Partial):
         for watcher in self._watchers:
             watcher.put_nowait(None)
 
-    def _tell(self, change: pb.MemberChange) -> None:
+    def _notify(self, change: pb.MemberChange) -> None:
         for watcher in self._watchers:
             watcher.put_nowait(pb.WatchMembersResponse(change=change))
 

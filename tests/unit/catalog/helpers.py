@@ -44,7 +44,7 @@ class Book:
         assert applied.outcome.error is not None
         assert not applied.touched
         assert not applied.keys
-        assert without_place(save(self.state)) == without_place(before), "a refusal changed something"
+        assert without_position(save(self.state)) == without_position(before), "a refusal changed something"
         return applied.outcome.error
 
     def register(self, node: str, address: str = "10.0.0.1", **more: Any) -> ApplyResult:
@@ -134,7 +134,7 @@ def load(data: bytes, *, step: int = 1000) -> CatalogState:
     return loader.finish()
 
 
-def without_place(data: bytes) -> bytes:
+def without_position(data: bytes) -> bytes:
     """The bytes of a state but for the entry it stands at."""
     state = load(data)
     state.applied_index = state.applied_term = state.time_ns = 0

@@ -198,7 +198,7 @@ async def test_the_stream_has_all_records_and_then_the_changes(source: World) ->
 @pytest.mark.parametrize(
     ("secret", "tokens", "message"), [(S1, True, "acl:write"), ("", False, "acl:read"), ("nobody", False, "not found")]
 )
-async def test_the_stream_needs_a_right(source: World, secret: str, tokens: bool, message: str) -> None:
+async def test_the_stream_needs_a_permission(source: World, secret: str, tokens: bool, message: str) -> None:
     with acting_for(secret):
         call = AclReplicationServiceStub(source.channel).WatchAclRecords(acl_replication_pb2.WatchAclRecordsRequest(tokens=tokens))
         with pytest.raises(aio.AioRpcError, match=message):

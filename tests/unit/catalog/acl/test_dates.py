@@ -83,7 +83,7 @@ async def test_a_valid_invitation_admits_and_needs_level_4_only_if_the_log_is_pa
 
 @pytest.mark.parametrize("log_ns", [0, DAY_NS, DAY_NS + 12 * HOUR_NS, 3 * DAY_NS])
 def test_a_clock_that_is_ahead_for_a_while_confirms_no_later_date(log_ns: int) -> None:
-    for begins_s in range(0, 1800, 60):  # also from the first look on, as on a machine that has just started
+    for begins_s in range(0, 1800, 60):  # also from the first poll on, as on a machine that has just started
         date = RemovalDate()
         for now in range(0, 3600, 60):
             true_ns = DAY_NS + now * 10**9

@@ -57,7 +57,7 @@ async def test_any_leader_completes_them_and_none_makes_them_again(made_before: 
     await stop(world.task)
 
 
-async def test_a_configured_management_token_does_not_take_their_place() -> None:
+async def test_a_configured_management_token_does_not_replace_them() -> None:
     world = await start(SETTINGS)
     await next_leader(world, initial_management="root")._step()
     assert None not in found(world)

@@ -95,7 +95,7 @@ async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart()
 @pytest.mark.ci
 @pytest.mark.parametrize(("age_s", "is_stale"), [(1, False), (60, True)])
 @in_virtual_time
-async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> None:
+async def test_a_leader_of_version_0_4_sends_only_the_date(age_s, is_stale) -> None:
     async with two_datacenters(east=1, west=2) as both:
         both.west[0].hang()
         replica = both.west[1].role.replica

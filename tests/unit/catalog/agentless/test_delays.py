@@ -40,7 +40,7 @@ async def abandon(heartbeat):
         await asyncio.wait_for(heartbeat, 0.1)
 
 
-async def verdict(world):
+async def agentless_status(world):
     return agentless_verdict((await world.console.count_unrun_checks(ReadOptions())).agentless)
 
 
@@ -197,7 +197,7 @@ async def test_an_odd_heartbeat_does_not_fail_its_report():
             )
         await world.replica.client.report(ReportReplicaRequest(replica={"name": "r"}, keeps_pace=True, delay_ms=2**64 - 1))
         await asyncio.sleep(5)
-        assert (await verdict(world)).state is State.WARNING
+        assert (await agentless_status(world)).state is State.WARNING
 
 
 @pytest.mark.parametrize("report", [AsyncMock(return_value=ReportReplicaResponse()), AsyncMock(side_effect=PermissionDenied("no"))])
@@ -278,16 +278,16 @@ async def test_a_dead_instance_expires_by_the_bound(fault, expected_s):
 async def test_status_warns_of_a_late_replica_and_only_counts_expiries():
     async with leading() as world:
         await register(world, *map(str, range(20)))
-        assert (await verdict(world)).state is State.PASSING
+        assert (await agentless_status(world)).state is State.PASSING
         world.replica.link.flows.clear()
         await asyncio.sleep(5)
-        assert "Requests from replica are 5.0 s late" in (await verdict(world)).text
+        assert "Requests from replica are 5.0 s late" in (await agentless_status(world)).text
         world.replica.link.flows.set()
         await asyncio.sleep(20)
-        assert (await verdict(world)).state is State.PASSING
-        assert "TTL expiries in the last five minutes: 20." in (await verdict(world)).text
+        assert (await agentless_status(world)).state is State.PASSING
+        assert "TTL expiries in the last five minutes: 20." in (await agentless_status(world)).text
         await asyncio.sleep(300)
-        assert "expiries" not in (await verdict(world)).text
+        assert "expiries" not in (await agentless_status(world)).text
 
 
 @in_virtual_time

@@ -37,7 +37,7 @@ def passing(leader):
     return sorted(each.service.id for each in leader.store.instances("web") if each.status.value == "passing")
 
 
-async def verdict(leader):
+async def agentless_status(leader):
     return agentless_verdict((await leader.console.count_unrun_checks(ReadOptions())).agentless)
 
 
@@ -81,15 +81,15 @@ async def test_without_a_gateway_replica_checks_expire_and_status_warns_but_noth
     async with leading() as leader:
         for name in ("dead", "live"):
             await leader.register(name, ttl(20, **MINUTE))
-        assert (await verdict(leader)).state is State.PASSING
+        assert (await agentless_status(leader)).state is State.PASSING
         leader.replica.cancel()
         leader.start_replica(is_gateway=False)
         await leader.elect()
-        assert (await verdict(leader)).state is State.UNKNOWN
+        assert (await agentless_status(leader)).state is State.UNKNOWN
         await asyncio.sleep(300)
         assert leader.statuses() == ["critical", "critical"]
         assert LEADER in [each.author for each in leader.role.driver.state.changes.of_check("agentless", "service:dead", 0)]
-        assert (await verdict(leader)).state is State.WARNING
+        assert (await agentless_status(leader)).state is State.WARNING
         assert (await leader.console.list_instances(ListInstancesRequest(node="agentless", id="dead"))).gateways == GATEWAY_PRESENCE_MISSING
         leader.replica.cancel()
         leader.start_replica()
@@ -104,9 +104,9 @@ async def test_without_a_gateway_replica_checks_expire_and_status_warns_but_noth
 async def test_status_warns_at_a_limit(setting):
     async with leading(**{setting: 2}) as leader:
         await leader.register("a", client="10.0.0.1")
-        assert (await verdict(leader)).state is State.PASSING
+        assert (await agentless_status(leader)).state is State.PASSING
         await leader.register("a", client="10.0.0.2")
-        found = await verdict(leader)
+        found = await agentless_status(leader)
         assert (found.state, f"agentless.{setting} (2)" in found.text) == (State.WARNING, True)
 
 
@@ -191,7 +191,7 @@ async def test_a_loopback_check_names_the_mistake_and_does_not_fail_the_status(t
         await leader.register("a", active(**target))
         assert ["network address" in check.output for check in leader.store.checks] == [True]
         counted = await leader.console.count_unrun_checks(ReadOptions())
-        assert (counted.count, counted.agentless.refused_checks, (await verdict(leader)).state) == (0, 1, State.PASSING)
+        assert (counted.count, counted.agentless.refused_checks, (await agentless_status(leader)).state) == (0, 1, State.PASSING)
 
 
 @in_virtual_time
@@ -206,8 +206,8 @@ async def test_an_instance_that_only_the_backup_has_waits_for_a_confirmation():
             await leader.call("deregister_service", service_id=name)
         assert "only in the backup: 5." in (await leader.restore(file)).warnings[0]
         assert (ids(leader), passing(leader)) == ([*gone, "stays"], ["stays"])
-        assert "until confirmed: 5." in (await verdict(leader)).text
-        assert (await verdict(leader)).state is State.WARNING
+        assert "until confirmed: 5." in (await agentless_status(leader)).text
+        assert (await agentless_status(leader)).state is State.WARNING
         await leader.beat("beats")
         await leader.beat("resting")
         await leader.register("registers", ttl(600))

@@ -165,7 +165,7 @@ WAYS = [
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_the_right_on_a_node_covers_status_and_output_of_its_checks(store, way):
+def test_the_permission_on_a_node_covers_status_and_output_of_its_checks(store, way):
     for check in (FAILED, replace(FAILED, status=HealthStatus.PASSING)):
         for rules in (node_write("n1"), service_write("web")):
             assert check_command(way(check), caller(rules), store)
@@ -199,7 +199,7 @@ OTHER_VALUES = {
 @pytest.mark.ci
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("field", OTHER_VALUES)
-def test_the_right_on_a_node_covers_nothing_else_of_a_check_of_a_service(store, way, field):
+def test_the_permission_on_a_node_covers_nothing_else_of_a_check_of_a_service(store, way, field):
     set_by_catalog = {"node", "service_name", "service_tags", "create_index", "modify_index", "status_since_ns"}
     assert {*OTHER_VALUES, *set_by_catalog, "status", "output"} == set(Check.__struct_fields__), "a new field needs a decision"
     with pytest.raises(PermissionDenied, match="service:write"):
@@ -214,7 +214,7 @@ def test_a_prefix_of_keys_is_only_deleted_if_no_narrower_rule_forbids_it(store):
             check_command(op("delete-tree", prefix), caller(rules), store)
 
 
-def test_each_operation_without_its_right_is_named(store):
+def test_each_operation_without_its_permission_is_named(store):
     transaction = Transaction((op("set", b"a"), op("set", b"b"), op("get", b"c"), NodeOperation(SET, CHANGED)))
     refused = find_refusals(transaction, caller('key "b" { policy = "write" }'), store)
     assert [error.operation for error in refused] == [0, 3]
@@ -239,7 +239,7 @@ def test_nobody_may_propose_what_only_servers_propose(store, command):
             check_command(command, each, store)
 
 
-def test_a_proxy_needs_the_right_on_its_destination(store):
+def test_a_proxy_needs_the_permission_on_its_destination(store):
     proxy = Service("p", "p", kind="connect-proxy", proxy='{"DestinationServiceName":"db"}')
     command = Registration(Node("n1", ""), skip_node_update=True, service=proxy)
     assert check_command(command, caller(service_write("p", "db")), store)

@@ -59,8 +59,8 @@ def test_the_agent_api_and_explanations_follow_the_same_rule():
     denied = caller(EVERYTHING + rule('service "db"') + rule('key "db"'))
     with pytest.raises(PermissionDenied):
         Guard(denied).register_service(NodeView(Book().state.store, Node("a", "")), service("DB"), ())
-    verdict = parse_authorization_check("service", "write", "DB").evaluate(denied.permissions)
-    assert (verdict.allowed, verdict.rule) == (False, rule('service "db"').strip())
+    decision = parse_authorization_check("service", "write", "DB").evaluate(denied.permissions)
+    assert (decision.allowed, decision.rule) == (False, rule('service "db"').strip())
     assert parse_authorization_check("key", "write", "DB").evaluate(denied.permissions).allowed
 
 

@@ -79,7 +79,7 @@ OPEN = {
     "ExecuteQuery": "as in Consul, a query may be used by everybody; it finds only instances that the token may see",
     "ResolveAclToken": "who has the secret of a token may know what it allows",
 }
-"""The methods that need no right, and why."""
+"""The methods that need no permission, and why."""
 
 ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
 """What they do is seen neither in the response nor in the log."""
@@ -171,6 +171,6 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
     assert shows(response) or world.role.driver.state.applied_index > before or method in ELSEWHERE
 
 
-def test_methods_without_a_right_are_few_and_exist() -> None:
+def test_methods_without_a_permission_are_few_and_exist() -> None:
     assert OPEN.keys() <= METHODS.keys()
     assert not OPEN.keys() & REQUESTS.keys()

@@ -105,11 +105,11 @@ async def test_keys_with_tokens_of_their_own_are_judged_by_these_and_not_by_that
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("is_near", [False, True])
+@pytest.mark.parametrize("is_in_process", [False, True])
 async def test_a_short_list_is_only_for_a_token_that_may_see_all_of_it(
-    world: World, monkeypatch: pytest.MonkeyPatch, is_near: bool
+    world: World, monkeypatch: pytest.MonkeyPatch, is_in_process: bool
 ) -> None:
-    keys = KeyValueClient(world.channel, in_process=world.role.small_reads if is_near else None)
+    keys = KeyValueClient(world.channel, in_process=world.role.small_reads if is_in_process else None)
     rules = (APP, APP + ' key "app/not-there" { policy = "deny" }', 'key_prefix "app/" { policy = "read" }', APP)
     app, partly, reader, deleted = [await token(world, each) for each in rules]
     await delete_token(world, deleted)
@@ -152,7 +152,7 @@ async def test_an_older_server_answers_only_for_the_token_of_the_call(world: Wor
         assert [each is not None for each in found.keys] == answered
 
 
-async def test_a_follower_leaves_a_renewal_to_the_leader_only_if_it_knows_the_right(world: World) -> None:
+async def test_a_follower_leaves_a_renewal_to_the_leader_only_if_it_knows_the_permission(world: World) -> None:
     permits_now = world.role.sessions_servicer._writes.permits_now
     with acting_for(await token(world, 'session "n1" { policy = "write" }')):
         assert (permits_now(DestroySession(SESSION)), permits_now(DestroySession("unknown"))) == (True, False)
@@ -179,7 +179,7 @@ async def test_lists_of_keys_leave_out_what_is_hidden(world: World) -> None:
         assert await listed(world, b"a/") == []
 
 
-async def test_with_the_key_list_policy_a_list_needs_its_own_right(tmp_path: Path) -> None:
+async def test_with_the_key_list_policy_a_list_needs_its_own_permission(tmp_path: Path) -> None:
     world = await start(settings(tmp_path, key_list_policy=True))
     with acting_for(await token(world, 'key_prefix "app/" { policy = "read" }')), pytest.raises(PermissionDenied, match="key:list"):
         await listed(world, b"app/")
@@ -205,7 +205,7 @@ async def test_a_transaction_names_the_writes_and_leaves_out_the_reads_that_are_
         assert world.role.driver.state.applied_index == before
 
 
-async def test_a_repeated_write_needs_no_right_on_what_it_removed(world: World) -> None:
+async def test_a_repeated_write_needs_no_permission_on_what_it_removed(world: World) -> None:
     with acting_for(await token(world, 'service "web" { policy = "write" }')):
         index = await world.client.deregister(Deregistration("n1", "web"), request_id=b"1" * 16)
         assert await world.client.deregister(Deregistration("n1", "web"), request_id=b"1" * 16) == index

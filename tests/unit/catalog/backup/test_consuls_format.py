@@ -191,7 +191,7 @@ def test_free_locks_and_deleted_keys_are_delayed_on_every_server(longest_s: int,
     assert isinstance(Book().refusal(replace(first, lock_delay_ns=0)), Conflict), "a server of level 2 does not know the frames"
 
 
-def test_a_free_lock_cannot_be_taken_right_after_a_restore() -> None:
+def test_a_free_lock_cannot_be_taken_immediately_after_a_restore() -> None:
     book = Book()
     for part in parts_of(consuls_file((0, NODE), session(ID_1), key("free", LockIndex=1))):
         book.ok(part)

@@ -1,4 +1,4 @@
-"""Backups follow the members, the secrets and the backup key. The catalog, the schedule and the verdict are the real ones."""
+"""Backups follow the members, the secrets and the backup key. The catalog, the schedule and the status are the real ones."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class SecureServer(Server):
         super().__init__(catalog, directory)
         self.world, self.secrets = catalog, SecretsClient(catalog.channel)
 
-    async def verdict(self):
+    async def backup_status(self):
         shown = member(IDENTITY.name, server=True, backup=self.schedule.report.tag_value)
         return backups_verdict([shown], self.now, await self.secrets.recovery_mark())
 
@@ -51,7 +51,7 @@ async def server(world, tmp_path):  # noqa: F811
     server.web_secret = await admitted(world, "web")
     server.invitation = (await world.access.invite(Invitation()))[0].accessor_id
     await server.after(0)
-    assert (await server.verdict()).state == "passing"
+    assert (await server.backup_status()).state == "passing"
     return server
 
 
@@ -73,11 +73,11 @@ CHANGES = {
 
 @pytest.mark.ci
 @pytest.mark.parametrize("change", CHANGES)
-async def test_the_verdict_warns_from_a_change_until_the_newest_file_has_it(server, change):
+async def test_the_status_warns_from_a_change_until_the_newest_file_has_it(server, change):
     await CHANGES[change](server)
-    assert (await server.verdict()).state == "warning", "the server has not noticed the change yet"
+    assert (await server.backup_status()).state == "warning", "the server has not noticed the change yet"
     await server.after(0)  # in the second of the first backup
-    assert (await server.verdict()).state == "passing"
+    assert (await server.backup_status()).state == "passing"
     assert server.newest() == server.present()
 
 
@@ -85,14 +85,14 @@ async def test_a_report_and_an_ordinary_token_cause_no_backup(server):
     await reports(server.world).accept("web", server.web_secret, Membership(address="10.0.0.9", epoch=1, fetches_keys=True), is_signed=True)
     await server.parts.writes.write(new_token())
     assert not server.schedule.is_due()
-    assert (await server.verdict()).state == "passing"
+    assert (await server.backup_status()).state == "passing"
 
 
 @pytest.mark.ci
 async def test_a_server_that_starts_does_not_vouch_for_its_files(server):
     await CHANGES["removal"](server)
     server.restart()
-    assert (await server.verdict()).state != "passing"
+    assert (await server.backup_status()).state != "passing"
     await server.after(1)
     assert server.newest() == server.present()
 
@@ -107,9 +107,9 @@ async def test_a_change_during_a_save_causes_another(server, monkeypatch):
 
     monkeypatch.setattr(schedule, "_verify", verify_after_a_removal)
     await server.after(HOUR)
-    assert (await server.verdict()).state == "warning"
+    assert (await server.backup_status()).state == "warning"
     await server.after(0)
-    assert (server.newest(), (await server.verdict()).state) == (server.present(), "passing")
+    assert (server.newest(), (await server.backup_status()).state) == (server.present(), "passing")
 
 
 @pytest.mark.ci
@@ -151,7 +151,7 @@ async def test_changes_are_collected_for_ten_times_the_duration_of_a_save(server
         saves.append(clock.now_s)
         clock.now_s += 3
 
-    def look():
+    def on_tick():
         clock.now_s += 1
         server.parts.driver.state.store.access.tokens.credentials_digest += 1
         lags.append(REGISTRY.get_sample_value("rostra_backup_lag_seconds", {"destination": "folder"}))
@@ -163,7 +163,7 @@ async def test_changes_are_collected_for_ten_times_the_duration_of_a_save(server
         monkeypatch.setattr(schedule, name, value)
     server.restart()
     with pytest.raises(EOFError):
-        await server.schedule.run(look)
+        await server.schedule.run(on_tick)
     assert all(33 <= round(later - earlier) <= 34 for earlier, later in zip(saves, saves[1:], strict=False))  # noqa: RUF007
     assert 25 <= max(lags) <= 34
 
@@ -174,8 +174,8 @@ async def test_a_failed_save_names_the_key_of_the_file_that_exists(server, monke
     await server.secrets.change_backup_key(new_key()[1])
     damage(monkeypatch, server)
     await server.after(1)
-    verdict = await server.verdict()
-    assert (verdict.state, f"It is sealed to {RECIPIENT}." in verdict.text) == ("warning", True)
+    backup_status = await server.backup_status()
+    assert (backup_status.state, f"It is sealed to {RECIPIENT}." in backup_status.text) == ("warning", True)
     assert len(os.listdir(server.directory)) == 2
 
 

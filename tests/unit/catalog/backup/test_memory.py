@@ -55,7 +55,7 @@ def test_the_lowest_limit_decides(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         require_memory(keys(3_000_000, 30 * MIB), tmp_path)
 
 
-def test_a_system_that_tells_no_limit_refuses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_system_that_reports_no_limit_refuses_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     limit_data(monkeypatch, resource.RLIM_INFINITY)
     require_memory(keys(1000, 1 << 40), tmp_path)
 

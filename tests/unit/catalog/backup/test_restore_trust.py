@@ -95,7 +95,7 @@ async def test_only_ordinary_tokens_are_revived() -> None:
 @pytest.mark.ci
 @pytest.mark.parametrize("revives", [False, True])
 @pytest.mark.parametrize("taking", TAKINGS)
-async def test_a_token_regains_no_right(taking: str, revives: bool) -> None:
+async def test_a_token_regains_no_permission(taking: str, revives: bool) -> None:
     cluster = Cluster("a")
     cluster.policy("p")
     cluster.role("r", "p")
@@ -112,7 +112,7 @@ async def test_a_token_regains_no_right(taking: str, revives: bool) -> None:
     assert "p" in cluster.access.policies
 
 
-async def test_a_secret_regains_no_right_under_its_old_accessor() -> None:
+async def test_a_secret_regains_no_permission_under_its_old_accessor() -> None:
     cluster = Cluster("a")
     cluster.policy("p")
     cluster.token("old", "p", secret_id="same")

@@ -96,7 +96,7 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, se
     assert server.schedule.report == BackupReport(HOUR, server.now, mark="", sealed_to=seal_to)
 
 
-async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_one(server):
+async def test_a_sealed_backup_has_the_secrets_and_replaces_a_plain_one(server):
     server.restart(keep=1)
     await server.after(0)
     server.parts = replace(server.parts, cluster_secrets=lambda: replace(CLUSTER_SECRETS, seal_to=RECIPIENT))

@@ -14,7 +14,7 @@ def overdue_at(
     has_leader: Callable[[int], bool] = lambda _: True,
     has_gossip: Callable[[int], bool] = lambda _: True,
 ) -> int | None:
-    """The first second at which the node is overdue, with one look a second."""
+    """The first second at which the node is overdue, with one poll a second."""
     absences, gossip_since = Absences(), 0
     for now in range(600):
         if not has_gossip(now):

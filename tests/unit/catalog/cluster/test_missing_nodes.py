@@ -189,7 +189,7 @@ async def test_autopilot_and_its_metrics_claim_nothing_without_gossip_or_leaders
     await near.until(lambda: all(map(math.isnan, metrics())))
 
 
-async def test_the_pulse_tells_consensus_while_gossip_does_not_answer(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_pulse_notifies_consensus_while_gossip_does_not_answer(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await near.until(lambda: near.consensus.lacks_gossip is False)
     await hang(near, monkeypatch)
     await near.until(lambda: near.consensus.lacks_gossip is True)

@@ -37,7 +37,7 @@ def test_strangers_and_other_datacenters_are_none_of_ours() -> None:
     assert not decide(Book(), member("a", role="consul"), member("b", dc="dc2"), replace(member("c"), tags={}))
 
 
-def test_what_the_agent_told_of_its_node_stays() -> None:
+def test_what_the_agent_reported_of_its_node_stays() -> None:
     book = settled_book(member("a"))
     book.register("a", node_id=ID_1, meta={"rack": "1"})
     assert not decide(book, member("a"))
@@ -47,7 +47,7 @@ def test_what_the_agent_told_of_its_node_stays() -> None:
     assert book.node("a").meta == {"rack": "1"}
 
 
-def test_what_the_agent_tells_of_its_node_while_the_leader_decides_stays() -> None:
+def test_what_the_agent_reports_of_its_node_while_the_leader_decides_stays() -> None:
     book = Book()
     (change,) = decide(book, member("a"))
     book.register("a", node_id=ID_1, meta={"rack": "1"})

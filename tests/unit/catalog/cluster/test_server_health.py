@@ -20,13 +20,13 @@ def report(members=THREE, servers=ALL, *, health: ServerHealth | None = None, at
     return (health or ServerHealth()).report(seen, SETTINGS)
 
 
-def verdict(state: AutopilotState) -> tuple[bool, int, list[str]]:
+def summary(state: AutopilotState) -> tuple[bool, int, list[str]]:
     assert all(each.healthy != bool(each.reason) for each in state.servers)
     return state.healthy, state.failure_tolerance, [each.reason for each in state.servers]
 
 
 def test_three_healthy_servers_may_lose_one() -> None:
-    assert verdict(report()) == (True, 1, ["", "", ""])
+    assert summary(report()) == (True, 1, ["", "", ""])
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_three_healthy_servers_may_lose_one() -> None:
 )
 def test_a_server_that_raft_cannot_count_on_is_not_healthy(third, reason: str) -> None:
     state = report([*THREE[:2], third])
-    assert verdict(state) == (False, 0, ["", "", reason])
+    assert summary(state) == (False, 0, ["", "", reason])
     assert autopilot_state_from_proto(autopilot_state_to_proto(state)) == state
 
 
@@ -51,32 +51,32 @@ def test_a_new_leader_claims_no_contact_and_no_term_for_a_server_that_has_not_an
 
 
 def test_the_leaders_own_full_disk_counts() -> None:
-    assert verdict(report([replace(THREE[0], cannot_write=True), *THREE[1:]])) == (False, 0, ["its disk is full", "", ""])
+    assert summary(report([replace(THREE[0], cannot_write=True), *THREE[1:]])) == (False, 0, ["its disk is full", "", ""])
 
 
 def test_a_server_that_gossip_does_not_vouch_for_is_not_healthy() -> None:
-    assert verdict(report(servers=ALL[:2])) == (False, 0, ["", "", "gossip does not know it"])
-    assert verdict(report(servers=[*ALL[:2], server("3", MemberStatus.FAILED)])) == (False, 0, ["", "", "gossip has lost it"])
-    assert verdict(report(servers=None)) == (False, 0, ["the leader's gossip does not answer"] * 3)
+    assert summary(report(servers=ALL[:2])) == (False, 0, ["", "", "gossip does not know it"])
+    assert summary(report(servers=[*ALL[:2], server("3", MemberStatus.FAILED)])) == (False, 0, ["", "", "gossip has lost it"])
+    assert summary(report(servers=None)) == (False, 0, ["the leader's gossip does not answer"] * 3)
 
 
 def test_a_server_without_its_catalog_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "down": "catalog"})
-    assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its catalog does not run"])
+    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its catalog does not run"])
 
 
 def test_a_server_that_reports_that_it_does_not_apply_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "trouble": "clock_off,not_applying"})
-    assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it does not store or apply entries"])
+    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it does not store or apply entries"])
 
 
 def test_a_server_whose_consensus_votes_but_is_cut_off_from_its_gossip_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "down": "consensus"})
-    assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its consensus does not run, or does not reach its gossip"])
+    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its consensus does not run, or does not reach its gossip"])
 
 
 def test_no_servers_are_not_healthy() -> None:
-    assert verdict(report([], [])) == (False, 0, [])
+    assert summary(report([], [])) == (False, 0, [])
 
 
 def test_a_server_that_answers_but_stores_nothing_is_not_healthy_until_it_stores_again() -> None:
@@ -87,5 +87,5 @@ def test_a_server_that_answers_but_stores_nothing_is_not_healthy_until_it_stores
 
     assert at(0, 100, 100).healthy
     assert at(60, 100, 101).healthy, "it was not behind while nothing was written"
-    assert verdict(at(64, 100, 101)) == (False, 0, ["", "", "it answers, but stores no new entries"])
+    assert summary(at(64, 100, 101)) == (False, 0, ["", "", "it answers, but stores no new entries"])
     assert all(at(65 + second, 101 + second, 110 + second).healthy for second in range(10)), "behind, but it keeps up"

@@ -1,4 +1,4 @@
-"""What status, explain and the console are told about virtual nodes."""
+"""What status, explain and the console receive about virtual nodes."""
 
 from __future__ import annotations
 

@@ -259,7 +259,7 @@ async def test_what_a_token_may_not_see_is_not_counted(guarded: World) -> None:
         assert len(overview.changes) == len(changes)
 
 
-async def test_queries_and_services_that_are_gone_need_the_right_to_read_them(guarded: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_queries_and_services_that_are_gone_need_the_permission_to_read_them(guarded: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(console_servicer, "now_ms", lambda: 1000)  # the time of the log here
     write = guarded.role.writes.write
     for number, name in enumerate(("open", "secret")):
@@ -274,7 +274,7 @@ async def test_queries_and_services_that_are_gone_need_the_right_to_read_them(gu
     assert ([(each.service, each.node) for each in overview.gone], overview.gone_count, overview.well_since_ms) == ([("open", "n9")], 1, 0)
 
 
-async def test_a_lock_without_the_right_to_its_session_shows_only_the_key(guarded: World) -> None:
+async def test_a_lock_without_the_permission_to_its_session_shows_only_the_key(guarded: World) -> None:
     with acting_for(await token(guarded, 'key_prefix "app/" { policy = "read" }')):
         (lock,) = (await guarded.console.list_locks(console_pb2.ListLocksRequest())).rows
         assert (lock.key, lock.node, lock.ttl_ms) == (b"app/lock", "", 0)

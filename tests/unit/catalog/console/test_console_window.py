@@ -70,7 +70,7 @@ def test_the_parts_of_a_list_are_the_list(keys: list[str], made: list[tuple[Stat
     assert joined == whole
 
 
-def test_the_next_part_begins_at_the_same_place_though_the_last_row_is_gone_or_has_changed() -> None:
+def test_the_next_part_starts_at_the_same_position_though_the_last_row_is_gone_or_has_changed() -> None:
     first, after = select(ROWS, limit=2)
     assert first == ["c", "b"]
     assert select(ROWS[:1] + ROWS[2:], after=after)[0] == ["e", "d", "a"]

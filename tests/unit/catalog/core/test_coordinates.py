@@ -19,7 +19,7 @@ from ..helpers import Book, load, registration, save, service
 HERE = Coordinate((0.25, *[0.0] * 7), 0.5, 0.0, 0.001)
 
 
-def told(book: Book, name: str = "ext") -> Coordinate | None:
+def stored_coordinate(book: Book, name: str = "ext") -> Coordinate | None:
     node = book.node(name)
     assert node is not None
     return node.coordinate
@@ -35,10 +35,10 @@ def with_one() -> Book:
 def test_it_stays_while_the_node_is_registered_anew_and_goes_with_it() -> None:
     book = with_one()
     book.register("ext", "10.0.0.9", meta={"a": "b"})
-    assert told(book) == HERE
+    assert stored_coordinate(book) == HERE
     book.deregister("ext")
     book.register("ext")
-    assert told(book) is None
+    assert stored_coordinate(book) is None
 
 
 def test_a_node_that_is_not_there_is_passed_over_and_a_registration_brings_none() -> None:
@@ -46,10 +46,10 @@ def test_a_node_that_is_not_there_is_passed_over_and_a_registration_brings_none(
     assert not book.ok(CoordinateUpdate("ghost", HERE)).touched
     given = registration("ext")
     book.ok(replace(given, node=replace(given.node, coordinate=HERE)))
-    assert told(book) is None
+    assert stored_coordinate(book) is None
 
 
-def test_nobody_who_watches_is_told() -> None:
+def test_nobody_who_watches_is_notified() -> None:
     book = with_one()
     assert not book.ok(CoordinateUpdate("ext", Coordinate(height=0.5))).touched
     shown = [*book.topic(TopicKind.NODES).values(), *book.topic(TopicKind.NODE, "ext").values()]
@@ -60,9 +60,9 @@ def test_nobody_who_watches_is_told() -> None:
 
 def test_snapshots_and_backups_have_it() -> None:
     book, other = with_one(), Book()
-    assert told(Book(load(save(book.state)))) == HERE
+    assert stored_coordinate(Book(load(save(book.state)))) == HERE
     restore(other, file_of(book.state))
-    assert told(other) == HERE
+    assert stored_coordinate(other) == HERE
 
 
 def test_a_restore_that_every_version_understands_brings_none() -> None:
@@ -73,7 +73,7 @@ def test_a_restore_that_every_version_understands_brings_none() -> None:
         old = replace(part, has_coordinates=False)
         assert level_of(command_to_proto(old)) == 1
         other.ok(old)
-    assert told(other) is None
+    assert stored_coordinate(other) is None
 
 
 def test_the_command_survives_its_message_and_needs_level_2() -> None:

@@ -139,7 +139,7 @@ def _compare(commands: list[tuple[Any, bool]], *, is_exact: bool) -> None:
         index = applied.outcome.index
         if is_saved:
             other = Book(load(save(other.state)))
-        assert _told(other.do(command).outcome.error) == _told(applied.outcome.error)
+        assert _error_summary(other.do(command).outcome.error) == _error_summary(applied.outcome.error)
         model.do(command, index)
         assert {record.key: record for part in list_keys(book.state, b"").parts() for record in part} == model.keys
         touched = watched.touched(applied.keys)
@@ -164,5 +164,5 @@ def _compare_indexes(book: Book, model: Model, *, is_exact: bool) -> None:
         assert prefix_index(book.state, b"") == max(1, model.last_change(b""))
 
 
-def _told(error: RostraError | None) -> tuple[str, str]:
+def _error_summary(error: RostraError | None) -> tuple[str, str]:
     return type(error).__name__, str(error)

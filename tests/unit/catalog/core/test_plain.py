@@ -42,7 +42,7 @@ def test_what_is_plain_or_means_nothing_plain_stays_as_it_is(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("address", "port", "place"),
+    ("address", "port", "endpoint"),
     [
         ("192.0.2.3:80", 0, ("192.0.2.3", 80)),
         ("192.0.2.3:80", 81, ("192.0.2.3", 81)),
@@ -53,9 +53,9 @@ def test_what_is_plain_or_means_nothing_plain_stays_as_it_is(text: str) -> None:
         ("", 0, ("192.0.2.9", 0)),
     ],
 )
-def test_agent_and_client_library_find_the_same_place(address: str, port: int, place: tuple[str, int]) -> None:
+def test_agent_and_client_library_find_the_same_endpoint(address: str, port: int, endpoint: tuple[str, int]) -> None:
     node = "http://192.0.2.9:1"
-    assert endpoint_of(ServiceInstance(Node("n", node), Service("web", "web", address=address, port=port), ())) == place
+    assert endpoint_of(ServiceInstance(Node("n", node), Service("web", "web", address=address, port=port), ())) == endpoint
     service = {"Service": "web", "ID": "web", "Address": address, "Port": port, "Tags": None, "Meta": None}
     found = Instance.from_json({"Node": {"Node": "n", "Address": node}, "Service": service, "Checks": None})
-    assert (found.address, found.port) == place
+    assert (found.address, found.port) == endpoint

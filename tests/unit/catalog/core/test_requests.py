@@ -198,7 +198,7 @@ async def test_lists_are_narrowed_by_a_filter_expression_over_the_fields_of_thei
     assert (node.node.name, list(node.services)) == ("a", [])
 
 
-async def test_a_filter_that_cannot_be_read_is_refused_with_its_place(near: World) -> None:
+async def test_a_filter_that_cannot_be_read_is_refused_with_its_position(near: World) -> None:
     with pytest.raises(BadRequest, match=r'1:1 \(0\): Selector "Rack" is not valid') as refused:
         await near.client.list_nodes(ReadOptions(filter="Rack == 1"))
     assert refused.value.field == "filter"

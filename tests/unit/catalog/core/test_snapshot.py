@@ -34,9 +34,9 @@ pytestmark = pytest.mark.ci
 @settings(max_examples=150, deadline=None)
 def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(requests: list[Any], data: st.DataObject) -> None:
     straight, restored = Book(), Book()
-    place = data.draw(st.integers(0, len(requests)))
+    snapshot_at = data.draw(st.integers(0, len(requests)))
     for number, (command, request_id) in enumerate(requests):
-        if number == place:
+        if number == snapshot_at:
             restored = Book(load(save(restored.state), step=data.draw(st.integers(1, 400))))
         assert straight.do(command, request_id).outcome.index == restored.do(command, request_id).outcome.index
     assert save(straight.state) == save(restored.state)

@@ -28,7 +28,7 @@ NODES = st.builds(
     catalog_pb2.Node, id=TEXTS, name=TEXTS, address=TEXTS, tagged_addresses=MAPS, meta=MAPS, create_index=LONG, modify_index=LONG
 )
 WEIGHTS = st.none() | st.builds(catalog_pb2.Weights, passing=WHOLES, warning=WHOLES)
-PLACES = st.dictionaries(TEXTS, st.builds(catalog_pb2.ServiceAddress, address=TEXTS, port=WHOLES), max_size=2)
+ADDRESSES = st.dictionaries(TEXTS, st.builds(catalog_pb2.ServiceAddress, address=TEXTS, port=WHOLES), max_size=2)
 SERVICES = st.builds(
     catalog_pb2.Service,
     id=TEXTS,
@@ -36,7 +36,7 @@ SERVICES = st.builds(
     kind=TEXTS,
     tags=st.lists(TEXTS, max_size=2),
     address=TEXTS,
-    tagged_addresses=PLACES,
+    tagged_addresses=ADDRESSES,
     meta=MAPS,
     port=WHOLES,
     socket_path=TEXTS,
@@ -123,11 +123,11 @@ def check(encoded: EncodedCommand) -> None:
 
 
 async def test_a_pending_write_is_found_by_its_bytes(near: World) -> None:
-    writes, told = near.role.writes, list[CommandOutcome]()
+    writes, outcomes = near.role.writes, list[CommandOutcome]()
     encoded = encode_command(helpers.registration("a"), b"a")
-    waiter = writes.start(encoded.command, told.append, request_id=b"a")
+    waiter = writes.start(encoded.command, outcomes.append, request_id=b"a")
     assert writes.command_of(encoded.data) == (b"a", encoded.command, encoded.author)
     assert waiter is not None
     writes.leave(waiter)
     assert writes.command_of(encoded.data) is None
-    assert told == []
+    assert outcomes == []

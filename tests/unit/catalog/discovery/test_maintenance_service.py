@@ -62,7 +62,7 @@ async def report(world: World, found: MaintenanceOrder, refusal: str = "", node:
 
 @pytest.mark.ci
 @pytest.mark.parametrize(("rules", "service"), [(NODE_WRITE, ""), (WEB_WRITE, "web")])
-async def test_an_order_needs_only_the_right_that_it_needs_on_the_node(world: World, rules: str, service: str) -> None:
+async def test_an_order_needs_only_the_permission_that_it_needs_on_the_node(world: World, rules: str, service: str) -> None:
     asked = order(world, await token(world, rules), "N1", service)
     found = await fetch(world)
     assert found == MaintenanceOrder(found.id, service, service, True, "why")

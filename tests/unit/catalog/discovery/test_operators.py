@@ -14,7 +14,7 @@ from ..helpers import member
 from .membership import ADDRESS, Servers
 
 
-async def test_the_servers_are_told_as_consensus_has_them(world: World) -> None:
+async def test_the_servers_are_listed_as_consensus_has_them(world: World) -> None:
     servers = Servers(world, "a", "b")
     found = await world.client.get_servers()
     assert (found.index, found.cluster_id, found.leader_id) == (7, "cluster", "id-a")

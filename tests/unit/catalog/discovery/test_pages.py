@@ -91,7 +91,7 @@ async def whole_list(call):
 @pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
 @pytest.mark.parametrize("at_once", [1, 1000])
-async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world, monkeypatch, at_once):
+async def test_the_pages_are_the_whole_list_and_reveal_nothing_of_hidden_entries(world, monkeypatch, at_once):
     monkeypatch.setattr(topic_walks, "ENTRY_BATCH_SIZE", at_once)
     limited = await token(world, RULES)
     for secret in (MANAGEMENT, limited):
@@ -172,7 +172,7 @@ async def test_a_whole_list_is_that_of_one_moment(world, monkeypatch, at_once):
 
 @pytest.mark.ci
 @pytest.mark.usefixtures("one_entry_a_page")
-async def test_a_wrong_place_is_refused_by_name(world):
+async def test_a_wrong_cursor_is_refused_by_name(world):
     of_another = (await ask(world, "ListServiceInstances", service="hidden", paged=True)).next
     for name, fields in LISTS:
         own = (await ask(world, name, paged=True, **fields)).next
@@ -187,9 +187,9 @@ async def test_a_wrong_place_is_refused_by_name(world):
 @pytest.mark.usefixtures("one_entry_a_page")
 async def test_each_page_needs_the_permissions_of_its_own_token(world):
     blind, deleted = await token(world, ""), await token(world, RULES)
-    places = [(await ask(world, name, deleted, paged=True, **fields)).next for name, fields in LISTS]
+    cursors = [(await ask(world, name, deleted, paged=True, **fields)).next for name, fields in LISTS]
     await delete_token(world, deleted)
-    for (name, fields), after in zip(LISTS, places, strict=True):
+    for (name, fields), after in zip(LISTS, cursors, strict=True):
         page = await ask(world, name, blind, paged=True, after=after, **fields)
         assert (entries(page), page.next) == ([], ""), name
         with pytest.raises(aio.AioRpcError, match="PERMISSION_DENIED"):
@@ -276,10 +276,12 @@ async def test_the_work_for_a_page_does_not_grow_with_the_list(world, monkeypatc
 
     async def work():
         """Of the most expensive page of each list. A timer of the catalog may run during one of the two tries."""
-        return [max([min([await lines(*each, after) for _ in "12"]) for after in afters]) for each, afters in zip(big, places, strict=True)]
+        return [
+            max([min([await lines(*each, after) for _ in "12"]) for after in afters]) for each, afters in zip(big, cursors, strict=True)
+        ]
 
     await offer_many(world, range(70))  # more than a chunk, and than a small group of keys
-    places = [[page.next for page in await pages_of(world, name, **fields)][:24:2] for name, fields in big]
+    cursors = [[page.next for page in await pages_of(world, name, **fields)][:24:2] for name, fields in big]
     few = await work()
     await offer_many(world, range(70, 1070))
     assert [each for each, before, after in zip(big, few, await work(), strict=True) if after > before + 700] == []

@@ -108,11 +108,11 @@ async def test_a_program_that_leaves_is_gone_at_once(ready: World) -> None:
 
 
 async def test_the_leader_removes_a_program_that_is_silent(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It registers at the worst moment: the new leader has looked at the sessions, and does not watch them yet."""
-    has_looked, has_registered, watch = asyncio.Event(), asyncio.Event(), SessionExpiry._watch_sessions
+    """It registers at the worst moment: the new leader has scanned the sessions, and does not watch them yet."""
+    has_scanned, has_registered, watch = asyncio.Event(), asyncio.Event(), SessionExpiry._watch_sessions
 
     async def watch_late(*arguments: Any) -> None:
-        has_looked.set()
+        has_scanned.set()
         await has_registered.wait()
         await watch(*arguments)
 
@@ -120,7 +120,7 @@ async def test_the_leader_removes_a_program_that_is_silent(world: World, monkeyp
     monkeypatch.setattr("rostra.catalog.sessions.timers.parse_duration", lambda text: {"13.333s": 0.05}[text])
     before = metrics.PROGRAMS_LOST._value.get()
     world.consensus.lead(1, here=True)
-    await world.until(has_looked.is_set)
+    await world.until(has_scanned.is_set)
     await Program(world).say(program())
     has_registered.set()
     await world.until(lambda: on_record(world) == [] and metrics.PROGRAMS_LOST._value.get() == before + 1)

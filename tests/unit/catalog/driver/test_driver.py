@@ -44,11 +44,16 @@ async def test_after_a_break_it_goes_on_where_it_was(world: World) -> None:
     world.consensus.break_streams()
     world.consensus.do(registration("b"))
     await world.until(lambda: world.role.driver.state.applied_index == 2)
-    place = world.consensus.attachments[-1]
-    assert (place.cluster_id, place.applied_index, place.applied_term, place.primary) == (world.consensus.cluster_id, 1, 1, True)
+    position = world.consensus.attachments[-1]
+    assert (position.cluster_id, position.applied_index, position.applied_term, position.primary) == (
+        world.consensus.cluster_id,
+        1,
+        1,
+        True,
+    )
 
 
-async def test_a_place_that_is_gone_from_the_log_is_made_up_by_a_snapshot(world: World) -> None:
+async def test_a_position_that_is_gone_from_the_log_is_made_up_by_a_snapshot(world: World) -> None:
     world.consensus.do(registration("old"))
     await world.until(lambda: world.role.driver.state.applied_index == 1)
     world.consensus.down = True

@@ -37,7 +37,7 @@ def holding(status: HealthStatus | None) -> Book:
     return book
 
 
-def verdict(book: Book, members: list[Member] | None, command: Command, sender: Sender = USER) -> str:
+def decision(book: Book, members: list[Member] | None, command: Command, sender: Sender = USER) -> str:
     """``members`` is None if gossip cannot be asked."""
 
     def named(name: str) -> list[Member]:
@@ -74,7 +74,7 @@ def test_an_id_stays_with_the_node_that_gossip_shows_alive_unless_it_is_the_same
     skipping = replace(second, skip_node_update=True, service=service())  # it makes the node all the same where there is none
     for command in (second, CommandGroup((registration("x"), second)), skipping):
         for sender in (USER, Sender("second", ID_1, is_sync=True)):
-            assert verdict(holding(status), members, command, sender) == expected
+            assert decision(holding(status), members, command, sender) == expected
 
 
 @pytest.mark.ci
@@ -96,7 +96,7 @@ def test_an_id_stays_with_the_node_that_gossip_shows_alive_unless_it_is_the_same
         (None, [], TAKEN),
     ],
 )
-def test_every_write_of_a_namesake_has_the_same_verdict(
+def test_every_write_of_a_namesake_has_the_same_decision(
     name: str, status: HealthStatus | None, members: list[Member] | None, expected: str, *, is_sync: bool
 ) -> None:
     node = registration(name, ELSEWHERE, node_id=ID_2)
@@ -108,7 +108,7 @@ def test_every_write_of_a_namesake_has_the_same_verdict(
         Deregistration(name, check_id="any"),
     )
     for command in (*writes, *(CommandGroup((each,)) for each in writes)):
-        assert verdict(holding(status), members, command, Sender(name, ID_2, is_sync)) == expected
+        assert decision(holding(status), members, command, Sender(name, ID_2, is_sync)) == expected
 
 
 @pytest.mark.parametrize("name", ["first", "FIRST"])
@@ -118,14 +118,14 @@ def test_every_write_of_a_namesake_has_the_same_verdict(
 def test_a_copy_at_another_address_gets_the_entry_only_when_the_first_is_not_alive(name: str, members: list[Member], expected: str) -> None:
     for skip in (True, False):
         command = registration(name, ELSEWHERE, node_id=ID_1, skip=skip, service=service())
-        assert verdict(holding(PASSING), members, command, Sender(name, ID_1, is_sync=True)) == expected
+        assert decision(holding(PASSING), members, command, Sender(name, ID_1, is_sync=True)) == expected
 
 
 def test_the_node_itself_may_write_whatever_else_gossip_shows_and_however_its_address_is_spelled() -> None:
     sender = Sender("first", ID_1, is_sync=True)
     for address, members in ((ELSEWHERE, [at("first", HERE, node_id=ID_2)]), ("FD00:0::1", [at("first", "fd00::1")])):
         for command in (registration("first", address, node_id=ID_1), Deregistration("first", service_id="web")):
-            assert verdict(holding(PASSING), members, command, sender) == TAKEN
+            assert decision(holding(PASSING), members, command, sender) == TAKEN
 
 
 def test_users_may_write_any_node_also_through_a_namesake() -> None:
@@ -138,8 +138,8 @@ def test_users_may_write_any_node_also_through_a_namesake() -> None:
         Deregistration("first"),
     ):
         for sender in (USER, Sender("first", ID_2)):
-            assert verdict(holding(PASSING), [at("first", HERE)], command, sender) == TAKEN
-    assert verdict(holding(PASSING), [at("first", HERE)], Deregistration("first", service_id="web"), Sender("other", ID_2)) == TAKEN
+            assert decision(holding(PASSING), [at("first", HERE)], command, sender) == TAKEN
+    assert decision(holding(PASSING), [at("first", HERE)], Deregistration("first", service_id="web"), Sender("other", ID_2)) == TAKEN
 
 
 @pytest.mark.parametrize("name", ["second", "FIRST"])
@@ -149,10 +149,10 @@ def test_users_may_write_any_node_also_through_a_namesake() -> None:
 def test_only_its_agent_renames_a_live_node_at_the_same_address(name: str, members: list[Member] | None, expected: str) -> None:
     book, renamed = holding(PASSING), registration(name, HERE, node_id=ID_1)
     for user in (USER, Sender("first", ID_1)):
-        assert verdict(book, members, renamed, user) == expected
+        assert decision(book, members, renamed, user) == expected
     for agent in (Sender(is_sync=True), Sender(name, ID_1)):
-        assert verdict(book, members, renamed, agent) == TAKEN
-    assert verdict(holding(None), None, renamed) == TAKEN
+        assert decision(book, members, renamed, agent) == TAKEN
+    assert decision(holding(None), None, renamed) == TAKEN
 
 
 async def test_the_agent_of_a_server_is_bound_to_its_id_too(near: World) -> None:

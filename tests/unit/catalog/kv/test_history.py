@@ -165,8 +165,8 @@ def test_a_restore_brings_versions_of_another_log(in_consuls_format: bool) -> No
 
 
 def test_a_backup_with_a_number_that_could_overflow_is_refused() -> None:
-    book, place = enabled(), sort_key_of(b"c/a", 2**64 - 1)
-    book.state.store.history.put(PastChange(place, None, VersionStamp(1), 1))
+    book, sort_key = enabled(), sort_key_of(b"c/a", 2**64 - 1)
+    book.state.store.history.put(PastChange(sort_key, None, VersionStamp(1), 1))
     with pytest.raises(BadSnapshot, match="its place is invalid"):
         parts_of(file_of(book.state))
 
@@ -264,7 +264,7 @@ async def test_metrics_show_how_full_the_history_is(tmp_path: Path) -> None:
     try:
         for command in (HistoryChange(ENABLE, b"", 20), op("set", b"a", bytes(5000)), op("set", b"a", b"")):
             await world.role.writes.write(command)
-        versions = CollectorRegistry()  # to collect all metrics at each look takes seconds
+        versions = CollectorRegistry()  # to collect all metrics at each poll takes seconds
         versions.register(KEY_VERSIONS)
         await world.until(lambda: versions.get_sample_value("rostra_catalog_key_versions_count") == 2)
         assert 5000 < REGISTRY.get_sample_value("rostra_catalog_key_history_bytes") < 10_000

@@ -57,6 +57,6 @@ def test_distances_count_from_a_node_the_agent_or_the_clients_node():
 
 def test_the_node_itself_is_first_and_unknown_distances_keep_their_order():
     found = [instance(node=name) for name in ("x", "far", "near", "y", "me")]
-    places = {name: Coordinate(vector=(place, *[0.0] * 7), height=0.0) for name, place in {"me": 0, "near": 0.1, "far": 0.2}.items()}
-    assert [each.node.name for each in sorted(found, key=by_distance("me", places))] == ["me", "near", "far", "x", "y"]
+    coordinates = {name: Coordinate(vector=(offset, *[0.0] * 7), height=0.0) for name, offset in {"me": 0, "near": 0.1, "far": 0.2}.items()}
+    assert [each.node.name for each in sorted(found, key=by_distance("me", coordinates))] == ["me", "near", "far", "x", "y"]
     assert [each.node.name for each in sorted(found, key=by_distance("me", {}))] == ["me", "x", "far", "near", "y"]

@@ -51,9 +51,9 @@ def test_a_list_is_in_order_of_bytes_and_shows_one_moment() -> None:
 def test_names_are_cut_behind_the_separator(prefix, separator, found) -> None:
     book = filled(b"p/a", b"p/b", b"p/c", b"p/c/1", b"p/c/2", b"q")
     assert names(book, prefix, names_only=True, separator=separator) == found
-    for place, last in enumerate(found):
-        assert names(book, prefix, names_only=True, separator=separator, after=last) == found[place + 1 :]
-        assert names(book, prefix, names_only=True, separator=separator, limit=place + 1) == found[: place + 1]
+    for position, last in enumerate(found):
+        assert names(book, prefix, names_only=True, separator=separator, after=last) == found[position + 1 :]
+        assert names(book, prefix, names_only=True, separator=separator, limit=position + 1) == found[: position + 1]
 
 
 def test_names_have_no_values_and_the_end_of_the_key_space_is_no_trap() -> None:

@@ -56,7 +56,7 @@ async def call(world: World, method: str, request_id: bytes = R, **fields):
     return await response_of(getattr(AclServiceStub(world.channel), method)(request))
 
 
-async def test_a_repeated_write_is_applied_once_and_needs_its_right_again(world: World, write) -> None:
+async def test_a_repeated_write_is_applied_once_and_needs_its_permission_again(world: World, write) -> None:
     with acting_for(await token(world, APP)):
         index = await write(op("set", b"app/x", b"1"), request_id=R)
         assert await write(op("set", b"app/x", b"1"), request_id=R) == index
@@ -119,7 +119,7 @@ async def test_a_repeated_removal_of_a_query_has_its_first_answer(world: World, 
         assert await write(RemoveQuery(QUERY), request_id=R) == await write(RemoveQuery(QUERY), request_id=R)
 
 
-async def test_a_session_is_found_again_only_with_the_right_on_its_node(world: World) -> None:
+async def test_a_session_is_found_again_only_with_the_permission_on_its_node(world: World) -> None:
     """A server binds a session without a node to itself, so the node may differ between two attempts."""
     await world.role.writes.write(Registration(Node("n2", "10.0.0.2")))
     with acting_for(await token(world, 'session_prefix "n" { policy = "write" }')):
@@ -180,7 +180,7 @@ async def test_a_repeated_bootstrap_returns_its_token_for_a_short_time(world: Wo
         await call(world, "BootstrapAcl")
 
 
-async def test_an_outcome_from_an_old_snapshot_is_neither_told_nor_applied_again(world: World, write) -> None:
+async def test_an_outcome_from_an_old_snapshot_is_neither_returned_nor_applied_again(world: World, write) -> None:
     with acting_for(MANAGEMENT):
         index = await write(op("set", b"a"), request_id=R)
         results = world.role.driver.state.results

@@ -32,6 +32,6 @@ def test_the_check_of_a_node_is_as_visible_as_the_node():
     assert visible_result(result, reader_of('node "n2"'), store).results == ()
 
 
-def test_only_a_limited_token_is_told_that_results_may_be_hidden():
+def test_only_a_limited_token_is_informed_that_results_may_be_hidden():
     assert may_hide_results(reader_of('service "web"'), GET_SERVICE)
     assert not may_hide_results(unrestricted(), GET_SERVICE)

@@ -20,7 +20,7 @@ TTL_S, HOLD_S = 15, 7
 
 
 class Cluster:
-    """One key, one session and its candidate. ``told`` has each change of ``leads`` with its time."""
+    """One key, one session and its candidate. ``reported`` has each change of ``leads`` with its time."""
 
     def __init__(self, holder: str = "", *, created_before_s: float = 0.0, lock_s: float = WAY_S) -> None:
         self.record = KeyValue(b"k", b"", 0, holder, 1, 1, 1)
@@ -28,7 +28,7 @@ class Cluster:
         self.ends_at = now() - created_before_s + TTL_S
         self.is_delayed = False
         self.outage = Outage()
-        self.told: list[tuple[bool, float]] = []
+        self.reported: list[tuple[bool, float]] = []
         self._lock_s = lock_s
         self._changed = asyncio.Event()
         self._writes: list[asyncio.Task[None]] = []
@@ -47,8 +47,8 @@ class Cluster:
 
     async def _listen(self) -> None:
         async for standing in self.candidate.run():
-            if standing.leads != (bool(self.told) and self.told[-1][0]):
-                self.told.append((standing.leads, now()))
+            if standing.leads != (bool(self.reported) and self.reported[-1][0]):
+                self.reported.append((standing.leads, now()))
 
     async def _reach(self, seconds: float) -> None:
         try:
@@ -96,9 +96,9 @@ def test_no_hand_over_ends_the_lead() -> None:
         await asyncio.sleep(phase)
         cluster.set_holder("")
         await asyncio.sleep(20)
-        return [leads for leads, _ in cluster.told]
+        return [leads for leads, _ in cluster.reported]
 
-    assert sum(told != [True] for told in sweep(hand_over, 5, 200)) == 0
+    assert sum(reported != [True] for reported in sweep(hand_over, 5, 200)) == 0
 
 
 @pytest.mark.parametrize("outage", OUTAGES)
@@ -108,30 +108,30 @@ def test_the_lead_survives_an_outage_of_nine_seconds(outage: str) -> None:
         await asyncio.sleep(1 + phase)
         cluster.outage.begin(outage, 9)
         await asyncio.sleep(25)
-        return len(cluster.told)
+        return len(cluster.reported)
 
     assert sum(count != 1 for count in sweep(changes, 5, 100)) == 0
 
 
-def test_the_leader_is_told_in_time_while_its_new_value_cannot_be_written() -> None:
+def test_the_leader_is_notified_in_time_while_its_new_value_cannot_be_written() -> None:
     async def is_late(phase: float) -> bool:
         cluster = Cluster()
         await asyncio.sleep(1 + phase)
         cluster.outage.begin("frozen", 60)
         cluster.candidate.set_value(b"new")
         await asyncio.sleep(30)
-        return cluster.told[1][1] > cluster.ends_at
+        return cluster.reported[1][1] > cluster.ends_at
 
     assert sum(sweep(is_late, 5, 100)) == 0
 
 
-def test_the_leader_is_told_in_time_if_its_server_heard_late_of_the_session() -> None:
+def test_the_leader_is_notified_in_time_if_its_server_heard_late_of_the_session() -> None:
     async def is_late(phase: float) -> bool:
         cluster = Cluster(created_before_s=phase)
         await asyncio.sleep(1)
         cluster.outage.begin("refusing", 60)
         await asyncio.sleep(30)
-        return cluster.told[1][1] > cluster.ends_at
+        return cluster.reported[1][1] > cluster.ends_at
 
     assert sum(sweep(is_late, HOLD_S, 20)) == 0
 
@@ -149,6 +149,6 @@ def test_only_a_broken_stream_of_a_leader_delays_the_lock(lock_s: float, is_brok
         await asyncio.wait([cluster.stream])
         await cluster.candidate.end()
         await asyncio.sleep(1)
-        return bool(cluster.sessions) or cluster.is_delayed != (is_broken and bool(cluster.told))
+        return bool(cluster.sessions) or cluster.is_delayed != (is_broken and bool(cluster.reported))
 
     assert sum(sweep(is_wrong, 0.005 + lock_s, 100)) == 0

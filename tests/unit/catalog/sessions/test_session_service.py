@@ -118,7 +118,7 @@ async def test_the_sessions_of_one_renewal_share_their_read_rounds(tmp_path: Pat
         await stop(world.task)
 
 
-async def test_a_renewal_tells_when_the_session_ends(ready: World) -> None:
+async def test_a_renewal_reports_when_the_session_ends(ready: World) -> None:
     made, _ = await ready.sessions.create(session(ttl=TTL))
     renewed, ends_in_s = await ready.sessions.renew(made)
     assert (renewed.id, ends_in_s) == (made, 20.0)

@@ -15,7 +15,7 @@ def session(number: int, ttl: str = "10s") -> Session:
 
 
 class CountingTable(SessionTable):
-    """Counts the sessions that are looked at."""
+    """Counts the sessions that are read."""
 
     read = 0
 
@@ -124,7 +124,7 @@ def test_a_former_leader_collects_no_changes_and_sees_them_when_it_leads_again()
     assert timers.due(60.0) == [session(1).id, session(2).id]
 
 
-def test_an_expired_session_that_is_created_again_before_the_next_look_gets_a_timer() -> None:
+def test_an_expired_session_that_is_created_again_before_the_next_scan_gets_a_timer() -> None:
     """A program without an agent keeps its session ID."""
     timers, one = SessionTimers(), session(1)
     sessions = table(one)

@@ -116,7 +116,7 @@ def through_the_release(book):
     return Book(load(subprocess.check_output(command, input=save(book.state), env=program.environment)))
 
 
-async def look_after(follower, books):
+async def run_time_keeper(follower, books):
     """Runs the keeper of a follower for some seconds. Its commands reach all books."""
 
     async def write(command, **_):
@@ -135,7 +135,7 @@ def test_servers_agree_again_after_one_has_loaded_a_snapshot_of_the_release():
     before, last = indexes(upgraded, topics), book.state.applied_index
     assert before != indexes(book, topics)
     assert all(theirs >= ours for theirs, ours in zip(before, indexes(book, topics), strict=True))
-    run(look_after(upgraded, (book, upgraded)))
+    run(run_time_keeper(upgraded, (book, upgraded)))
     assert book.state.applied_index == last + 1
     for each in (book, upgraded):
         assert indexes(each, topics) == before

@@ -96,5 +96,5 @@ async def test_discarded_records_are_freed_in_the_next_turns_of_the_event_loop()
     Discarded().add(tables)
     assert sum(map(len, tables)) == 1000
     async with asyncio.timeout(60):
-        while any(map(len, tables)):  # noqa: ASYNC110 (nothing tells of it)
+        while any(map(len, tables)):  # noqa: ASYNC110 (no event signals it)
             await asyncio.sleep(0)

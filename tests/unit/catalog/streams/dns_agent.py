@@ -32,23 +32,23 @@ from ..two_datacenters import Datacenters, two_datacenters
 
 POLICY, ACCESSOR, SECRET = (f"cccccccc-0000-4000-8000-00000000000{number}" for number in range(3))
 WEB = Topic(TopicKind.SERVICE, "web")
-PLACES = ("server", "client", "other datacenter")
+LOCATIONS = ("server", "client", "other datacenter")
 
 
 class Agent:
     """Reads the catalog of east with the token ``SECRET``."""
 
-    def __init__(self, both: Datacenters, place: str) -> None:
-        self.server = both.west[0] if place == "other datacenter" else both.east[0]
+    def __init__(self, both: Datacenters, location: str) -> None:
+        self.server = both.west[0] if location == "other datacenter" else both.east[0]
         self.upstreams = [Upstream(self.server.address, InProcessChannel(self.server.listener))]
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
         self.hub = Hub(
             upstreams,
             self.server.identity,
-            datacenter="east" if place == "other datacenter" else "",
+            datacenter="east" if location == "other datacenter" else "",
             down_policy=DownPolicy.KEEP,
-            in_process_topics=self.server.role.stream_servicer.one_shot_reads if place == "server" else None,
+            in_process_topics=self.server.role.stream_servicer.one_shot_reads if location == "server" else None,
             rng=random.Random(1),
         )
         self.reader = LimitedReader(self.hub, self.hub.callers, lambda: SECRET)
@@ -75,10 +75,10 @@ class Agent:
     async def read(self, topic: Topic, consistency: Consistency = Consistency.DEFAULT) -> Reading:
         """Reads as the gateway does."""
         barrier = None if consistency is Consistency.STALE else await self.hub.barrier(consistency)
-        topics, told = (await self.hub.callers.permissions(SECRET)).scope_topics((topic,)), asyncio.get_running_loop().create_future()
+        topics, result = (await self.hub.callers.permissions(SECRET)).scope_topics((topic,)), asyncio.get_running_loop().create_future()
         if reading := self.hub.peek(topics, barrier):
             return reading
-        return await (told if self.hub.read_once(topics[0], told.set_result, consistency) else self.hub.read(topics, consistency))
+        return await (result if self.hub.read_once(topics[0], result.set_result, consistency) else self.hub.read(topics, consistency))
 
     async def health(self, service: str, tags: tuple[str, ...], passing: bool, consistency: Consistency) -> tuple[object, ...]:
         lookup = lookups.health_service(Fragments("east"), service, tags, (), passing=passing)
@@ -87,8 +87,8 @@ class Agent:
 
 
 @asynccontextmanager
-async def agent_at(both: Datacenters, place: str) -> AsyncIterator[Agent]:
-    agent = Agent(both, place)
+async def agent_at(both: Datacenters, location: str) -> AsyncIterator[Agent]:
+    agent = Agent(both, location)
     async with agent.tasks:
         task = agent.tasks.create_task(agent.hub.run())
         await agent.catch_up()

@@ -72,6 +72,6 @@ class DnsClient:
 
 
 @asynccontextmanager
-async def dns_client(place="client", recursion=None, **settings):
-    async with catalogs() as both, agent_at(both, place) as agent:
+async def dns_client(location="client", recursion=None, **settings):
+    async with catalogs() as both, agent_at(both, location) as agent:
         yield DnsClient(both.east[0].role, agent, recursion or NoRecursion(), settings)

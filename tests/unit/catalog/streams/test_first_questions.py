@@ -1,4 +1,4 @@
-"""A first question needs no view and no task, and gets the response that a view gives. The catalogs, hubs and DNS responders are real."""
+"""A first read needs no view and no task, and gets the response that a view gives. The catalogs, hubs and DNS responders are real."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.sizes import sized
 from tests.support.virtual_time import in_virtual_time, run
 from tests.support.waiting import until
 
-from .dns_agent import PLACES, WEB, agent_at, catalogs, hide, result_of
+from .dns_agent import LOCATIONS, WEB, agent_at, catalogs, hide, result_of
 from .dns_client import dns_client
 
 NODES, SERVICES = ("a", "B", "c"), ("web", "Db")
@@ -49,19 +49,19 @@ READS = st.tuples(st.sampled_from(("web", "DB")), st.sampled_from(((), ("v2",)))
 
 
 @pytest.mark.small_tables
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("location", LOCATIONS)
 @settings(max_examples=sized(20, full=500))
 @given(st.lists(registrations(), min_size=3, max_size=8), st.lists(st.tuples(CHANGES, QUESTIONS, READS), min_size=3, max_size=6))
-def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[Registration], steps: list[tuple]) -> None:
+def test_answers_with_and_without_a_view_are_the_same(location: str, stored: list[Registration], steps: list[tuple]) -> None:
     """After each change, new agents ask for the first time. One that stays goes from first answers to views."""
 
     async def compare() -> None:
-        async with catalogs() as both, agent_at(both, "client") as watching, agent_at(both, place) as staying:
+        async with catalogs() as both, agent_at(both, "client") as watching, agent_at(both, location) as staying:
             write = both.east[0].role.writes.write
             for command in stored:
                 await write(command)
             for change, question, read in steps:
-                async with agent_at(both, place) as for_dns, agent_at(both, place) as for_health:
+                async with agent_at(both, location) as for_dns, agent_at(both, location) as for_health:
                     await write(change)
                     if isinstance(change, SetAccess) or read[-1] is Consistency.STALE:
                         await asyncio.gather(for_dns.catch_up(), for_health.catch_up(), staying.catch_up())
@@ -76,10 +76,10 @@ def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[R
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("location", LOCATIONS)
 @in_virtual_time
-async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
-    async with catalogs() as both, agent_at(both, place) as agent:
+async def test_a_name_gets_a_view_only_when_it_comes_again(location: str) -> None:
+    async with catalogs() as both, agent_at(both, location) as agent:
         first = (await agent.read(WEB)).views[0]
         for qtype in ("A", "SRV"):
             await agent.dns("web.service", qtype)
@@ -90,7 +90,7 @@ async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
 
 @pytest.mark.ci
 @in_virtual_time
-async def test_the_questions_of_a_turn_share_a_message_and_have_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_one_shot_reads_of_a_turn_share_a_message_and_have_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         sent, write, tasks = [], WatchStream.write, asyncio.all_tasks()
         monkeypatch.setattr(WatchStream, "write", lambda stream, message: sent.append(message) or write(stream, message))
@@ -100,10 +100,12 @@ async def test_the_questions_of_a_turn_share_a_message_and_have_no_task(monkeypa
         assert [len(message.batch.requests) for message in sent] == [16]
 
 
-@pytest.mark.parametrize(("place", "fault"), [("server", "gone"), ("client", "gone"), ("client", "hangs"), ("other datacenter", "hangs")])
+@pytest.mark.parametrize(
+    ("location", "fault"), [("server", "gone"), ("client", "gone"), ("client", "hangs"), ("other datacenter", "hangs")]
+)
 @in_virtual_time
-async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_type(place: str, fault: str) -> None:
-    async with catalogs() as both, agent_at(both, place) as agent:
+async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_type(location: str, fault: str) -> None:
+    async with catalogs() as both, agent_at(both, location) as agent:
         await agent.dns("web.service")
         await asyncio.sleep(2.0)
         if fault == "hangs":
@@ -121,7 +123,7 @@ async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_typ
 
 
 @in_virtual_time
-async def test_a_question_on_its_way_is_answered_with_the_permissions_that_the_token_has_by_then() -> None:
+async def test_a_one_shot_read_on_its_way_is_served_with_the_permissions_that_the_token_has_by_then() -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         agent.server.hang()
         await agent.server.role.writes.write(hide("web"))
@@ -141,7 +143,7 @@ async def test_a_client_of_another_version_gets_protobuf(layout: int, monkeypatc
 
 
 @in_virtual_time
-async def test_a_consistent_question_is_answered_as_consistent() -> None:
+async def test_a_consistent_one_shot_read_is_served_as_consistent() -> None:
     async with catalogs() as both, agent_at(both, "client") as agent:
         assert (await agent.reader.read((WEB,), Consistency.CONSISTENT)).consistency is Consistency.CONSISTENT
 

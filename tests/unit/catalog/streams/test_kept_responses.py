@@ -52,11 +52,11 @@ CHANGES = {
 
 @pytest.mark.parametrize("change", [pytest.param(each, marks=() if each == "moved" else pytest.mark.ci) for each in CHANGES])
 @pytest.mark.parametrize(
-    "place", ["server", pytest.param("client", marks=pytest.mark.ci), pytest.param("other datacenter", marks=pytest.mark.ci)]
+    "location", ["server", pytest.param("client", marks=pytest.mark.ci), pytest.param("other datacenter", marks=pytest.mark.ci)]
 )
 @in_virtual_time
-async def test_an_outage_brings_back_no_former_primary_and_an_unchanged_name_still_answers(place, change):
-    async with catalogs() as both, agent_at(both, place) as agent:
+async def test_an_outage_brings_back_no_former_primary_and_an_unchanged_name_still_answers(location, change):
+    async with catalogs() as both, agent_at(both, location) as agent:
         await write(both, primary("a", "10.0.0.1"))
         assert await answers(agent, "primary.db", "web") == [ON_A, ON_A]
         await write(both, *CHANGES[change])
@@ -155,7 +155,7 @@ async def test_a_name_that_is_subscribed_at_once_shows_its_last_state_in_an_outa
 
 @pytest.mark.ci
 @in_virtual_time
-async def test_a_server_that_lags_confirms_a_name_that_it_lacks_and_tells_only_a_later_change():
+async def test_a_server_that_lags_confirms_a_name_that_it_lacks_and_reports_only_a_later_change():
     async with catalogs() as both:
         notices, role = [], both.east[0].role
         index = role.driver.state.applied_index + 1

@@ -76,7 +76,7 @@ async def test_each_token_sees_its_part(hub: Hub) -> None:
     assert await names(hub, "", NODES, SERVICES, web, db) == [[], [], [], []]
 
 
-async def test_a_view_tells_whether_it_hides_something(hub: Hub, world: World) -> None:
+async def test_a_view_reports_whether_it_hides_something(hub: Hub, world: World) -> None:
     async def hides(topic: Topic) -> bool:
         return (await hub.read((await hub.callers.permissions(WEB)).scope_topics((topic,)), Consistency.DEFAULT)).views[0].hides
 
@@ -108,7 +108,7 @@ async def test_a_change_of_the_permissions_changes_the_views(hub: Hub, world: Wo
         await names(hub, WEB, SERVICES)
 
 
-async def test_a_write_needs_the_right_of_its_token(hub: Hub) -> None:
+async def test_a_write_needs_the_permission_of_its_token(hub: Hub) -> None:
     write: Registration = registered("n1", "web")
     with acting_for(WEB):
         await hub.write(write)

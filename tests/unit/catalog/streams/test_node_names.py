@@ -16,7 +16,7 @@ from rostra.views.reads.node_names import MIN_NAMES, NODES_PER_NAME
 from tests.support.virtual_time import in_virtual_time
 
 from . import dns_agent
-from .dns_agent import PLACES, hide
+from .dns_agent import LOCATIONS, hide
 from .dns_client import dns_client
 
 pytestmark = pytest.mark.ci
@@ -42,10 +42,10 @@ async def load_list(client):
     assert "NODES" in client.requests()
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("location", LOCATIONS)
 @in_virtual_time
-async def test_after_many_names_no_name_goes_to_a_server(place):
-    async with dns_client(place) as client:
+async def test_after_many_names_no_name_goes_to_a_server(location):
+    async with dns_client(location) as client:
         await load_list(client)
         await resolve(client, 100)
         assert [await client.node(name) for name in ("new", "rack")] == ["NXDOMAIN"] * 2

@@ -1,4 +1,4 @@
-"""Reads of one service or node by a hub, with a real catalog behind it: questions, direct calls, and the responses that are kept."""
+"""Reads of one service or node by a hub, with a real catalog behind it: one-shot reads, direct calls and kept responses."""
 
 from __future__ import annotations
 
@@ -45,16 +45,16 @@ NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f12"
 
 
 class Bench:
-    """A catalog, and a hub that asks it over the stream, or with ``is_near`` directly."""
+    """A catalog, and a hub that asks it over the stream, or with ``is_in_process`` directly."""
 
-    def __init__(self, world: World, *, is_near: bool) -> None:
+    def __init__(self, world: World, *, is_in_process: bool) -> None:
         self.world = world
-        self.is_near = is_near
+        self.is_in_process = is_in_process
         self.upstreams = [Upstream("here", world.channel)]
         upstreams = FixedUpstreams(self.upstreams)
         upstreams.candidates = lambda: self.upstreams
-        near = world.role.stream_servicer.one_shot_reads if is_near else None
-        self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, in_process_topics=near)
+        in_process = world.role.stream_servicer.one_shot_reads if is_in_process else None
+        self.hub = Hub(upstreams, IDENTITY, hold_s=60.0, down_policy=DownPolicy.KEEP, in_process_topics=in_process)
 
     def reader(self, secret: str = MANAGEMENT) -> LimitedReader:
         return LimitedReader(self.hub, self.hub.callers, lambda: secret)
@@ -85,7 +85,7 @@ def nodes_in(reading: Reading) -> list[str]:
 
 @pytest.fixture(params=["stream", "near"])
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
-    bench = Bench(await start(settings(tmp_path)), is_near=request.param == "near")
+    bench = Bench(await start(settings(tmp_path)), is_in_process=request.param == "near")
     task = asyncio.create_task(bench.hub.run())
     await bench.register("n1", "Web")
     await bench.hub.callers.permissions(MANAGEMENT)
@@ -106,7 +106,7 @@ async def test_a_name_is_subscribed_only_at_its_third_read_and_never_beside_the_
     assert (bench.published, len(bench.world.role.driver.publications)) == (set(), publishers)
     await bench.world.role.writes.write(Deregistration("n1"))
     assert await bench.read("Web", consistency) == ["n2"]
-    assert bench.published == (set() if bench.is_near else {"web"})
+    assert bench.published == (set() if bench.is_in_process else {"web"})
 
 
 @pytest.mark.ci

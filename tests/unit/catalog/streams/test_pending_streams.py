@@ -24,7 +24,7 @@ async def test_a_lone_pending_stream_does_not_wait_and_others_enter_in_their_ord
     line = PendingStreams()
     for _ in range(2):
         waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(5)))
-        assert waited_s == pytest.approx([PAUSE_S * place for place in range(5)])
+        assert waited_s == pytest.approx([PAUSE_S * rank for rank in range(5)])
         await asyncio.sleep(2 * PAUSE_S)
 
 

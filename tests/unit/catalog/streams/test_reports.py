@@ -24,11 +24,11 @@ WELL = Contact(known_leader=True)
 
 
 def listening(reports: ReportScheduler, longest_ms: int) -> tuple[ReportRecipient, list[Contact]]:
-    told: list[Contact] = []
-    listener = ReportRecipient(told.append)
+    sent: list[Contact] = []
+    listener = ReportRecipient(sent.append)
     reports.add(listener, WELL)
     reports.set_max_interval(listener, longest_ms, lambda: WELL)
-    return listener, told
+    return listener, sent
 
 
 def with_idle(count: int) -> ReportScheduler:
@@ -44,38 +44,38 @@ def with_idle(count: int) -> ReportScheduler:
 )
 def test_each_report_comes_when_it_was_announced(idle: int, longest_ms: int, interval_s: int) -> None:
     reports = with_idle(idle)
-    _, told = listening(reports, longest_ms)
+    _, sent = listening(reports, longest_ms)
     times = []
     for tick in range(1, 31):
-        before = len(told)
+        before = len(sent)
         reports.report_due(WELL, tick * 0.999)
-        times += [tick] * (len(told) - before)
+        times += [tick] * (len(sent) - before)
     assert {later - earlier for earlier, later in pairwise(times)} == {interval_s}
-    assert {contact.next_within_ms or 1000 for contact in told[1:]} == {interval_s * 1000}
+    assert {contact.next_within_ms or 1000 for contact in sent[1:]} == {interval_s * 1000}
 
 
-def test_an_idle_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wakes() -> None:
+def test_an_idle_stream_is_notified_immediately_of_news_of_many_entries_and_when_it_wakes() -> None:
     reports = with_idle(999)
-    listener, told = listening(reports, 10_000)
+    listener, sent = listening(reports, 10_000)
     reports.report_due(WELL, 1.0)
-    told.clear()
+    sent.clear()
     reports.report_all(Contact())
     reports.report_due(Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS - 1), 2.0)
     reports.report_due(Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS), 3.0)
     reports.set_max_interval(listener, 0, lambda: WELL)
     reports.report_due(WELL, 4.0)
-    assert told == [Contact(next_within_ms=10_000), Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS, next_within_ms=10_000), WELL, WELL]
+    assert sent == [Contact(next_within_ms=10_000), Contact(applied_index=MAX_ENTRIES_BETWEEN_REPORTS, next_within_ms=10_000), WELL, WELL]
 
 
 @pytest.mark.parametrize(
     "fault", [Contact(known_leader=True, last_contact_ms=2001), Contact(known_leader=True, barrier_problem="catching up")]
 )
-def test_an_idle_stream_that_was_told_of_a_fault_hears_of_its_end_within_a_second(fault: Contact) -> None:
+def test_an_idle_stream_that_was_notified_of_a_fault_hears_of_its_end_within_a_second(fault: Contact) -> None:
     reports = with_idle(999)
-    _, told = listening(reports, 10_000)
+    _, sent = listening(reports, 10_000)
     for second, contact in enumerate((fault, fault, WELL, WELL), start=1):
         reports.report_due(contact, second)
-    assert [contact.is_healthy for contact in told] == [True, False, True]
+    assert [contact.is_healthy for contact in sent] == [True, False, True]
 
 
 async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -44,19 +44,19 @@ class Recursor:
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("location", ["server", "client"])
 @in_virtual_time
-async def test_a_lookup_is_one_question_with_any_number_of_services(place):
-    async with dns_client(place) as client:
+async def test_a_lookup_is_one_request_with_any_number_of_services(location):
+    async with dns_client(location) as client:
         await client.write(*MANY, instance("six", "[2001:DB8:0::04]:80"), instance("shadowed", "10.0.0.1"))
         responses = [await client.reverse(address) for address in ("10.8.2.56", "2001:db8::4", "10.0.0.1", ADDRESS)]
         assert responses == ["s256.service", "six.service", "a.node", "REFUSED"]
-        assert client.requests() == ["NODES"] + ["ADDRESS"] * (3 if place == "client" else 0)
+        assert client.requests() == ["NODES"] + ["ADDRESS"] * (3 if location == "client" else 0)
 
 
-@pytest.mark.parametrize("place", [pytest.param("server", marks=pytest.mark.ci), "client"])
+@pytest.mark.parametrize("location", [pytest.param("server", marks=pytest.mark.ci), "client"])
 @in_virtual_time
-async def test_answers_follow_changes_and_permissions(place):
+async def test_answers_follow_changes_and_permissions(location):
     steps = (
         (instance("db", "10.9.9.8"), "REFUSED"),
         (instance("db"), "db.service"),
@@ -67,7 +67,7 @@ async def test_answers_follow_changes_and_permissions(place):
         (instance("sql", service_id="db"), "sql.service"),
         (Deregistration("a"), "REFUSED"),
     )
-    async with dns_client(place) as client:
+    async with dns_client(location) as client:
         for command, expected in steps:
             await client.write(command)
             assert [await client.reverse(ADDRESS) for _ in range(3)] == [expected] * 3, command

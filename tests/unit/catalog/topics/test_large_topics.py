@@ -123,7 +123,7 @@ async def test_no_turn_of_the_loading_grows_with_the_topic(topic):
 @pytest.mark.ci
 @pytest.mark.parametrize("caller", CALLERS[:2])
 @pytest.mark.parametrize("topic", TOPICS[:-1])
-def test_the_estimate_of_a_view_is_near_its_weight(topic, caller):
+def test_the_estimate_of_a_view_is_close_to_its_weight(topic, caller):
     state = filled(20).book.state
     entries = topic_entries(state.store, state.topics, topic)
     size = sum(weight(each) for each in entries if not caller or shows(topic, each, caller, state.store))

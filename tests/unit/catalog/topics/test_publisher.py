@@ -121,7 +121,7 @@ def test_a_part_is_of_bounded_size_unless_one_entry_alone_is_larger() -> None:
 
 
 @pytest.mark.ci
-def test_an_entry_that_no_message_can_hold_ends_its_topic_and_no_other_and_is_told_again_once_it_is_smaller() -> None:
+def test_an_entry_that_no_message_can_hold_ends_its_topic_and_no_other_and_is_sent_again_once_it_is_smaller() -> None:
     """It may have grown by writes each of which was small."""
     size = MAX_ENTRY_BYTES
     large = Publisher(Topic(TopicKind.SERVICE, "web"), 1, [entry("a", 1)], lambda _: bytes(size))

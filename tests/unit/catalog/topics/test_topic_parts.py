@@ -120,7 +120,7 @@ def test_a_topic_of_names_has_no_values_and_its_index_moves_with_them() -> None:
     assert server.indexes == {1: 3, 2: 3}
 
 
-def test_a_topic_of_one_session_tells_nothing_about_others_or_about_a_hidden_one() -> None:
+def test_a_topic_of_one_session_reveals_nothing_about_others_or_about_a_hidden_one() -> None:
     server = Server()
     server.do(registration("a"))
     server.watch(1, Topic(TopicKind.SESSION, ID_1))

@@ -17,7 +17,7 @@ from .credentials import CURVE, certificate
 
 HOST = "127.45.1.1"
 ELSEWHERE = "127.45.257"
-"""The same address in a form that the C library reads without a look-up. To rostra it is a name, which can lead to another machine.
+"""The same address in a form that the C library reads without a lookup. To rostra it is a name, which can lead to another machine.
 Not for Consul, which would ask DNS."""
 KEY_SET = "application/jwk-set+json"
 

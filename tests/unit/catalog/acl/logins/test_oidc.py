@@ -192,8 +192,8 @@ async def test_a_code_leaves_only_for_its_issuer(company: Company, is_announced:
         with pytest.raises(PermissionDenied, match=problem):
             await server.finish_login("company", OidcCallback(state, "code", "mine", iss, "invalid_scope"))
     assert company.asked("/token") == []
-    for right in (company.url, None, *([] if is_announced else [""])):
-        assert (await server.finish_login("company", OidcCallback(state, "code", "mine", right))).account == f"{company.url}#7"
+    for valid_issuer in (company.url, None, *([] if is_announced else [""])):
+        assert (await server.finish_login("company", OidcCallback(state, "code", "mine", valid_issuer))).account == f"{company.url}#7"
 
 
 async def test_signed_user_info_needs_the_providers_key_and_this_client(company: Company) -> None:
@@ -248,7 +248,7 @@ async def test_only_a_verified_address_is_a_name(
     assert (person.name, compile_filter('value.mail == "a@b"', LOGIN)(person.identity)) == (name, is_seen_by_rules)
 
 
-async def test_a_provider_that_signs_with_the_secret_is_told_so(company: Company) -> None:
+async def test_a_provider_that_signs_with_the_secret_gets_an_error_that_says_so(company: Company) -> None:
     company.pages["/keys"] = key_set()
     assert await company.server().prepare() == [key_sets.NO_KEYS]
     state = await company.begin()

@@ -37,7 +37,7 @@ def test_a_key_is_accepted_if_it_asks_for_what_happens_anyway(kind: str, key: st
         check_access_record(bad)
 
 
-async def test_a_sign_on_works_right_after_the_provider_has_changed_its_key() -> None:
+async def test_a_sign_on_works_immediately_after_the_provider_has_changed_its_key() -> None:
     async with provider() as started:
         company = Company(started)
         server = company.server()

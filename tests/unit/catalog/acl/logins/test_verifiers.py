@@ -351,7 +351,7 @@ def reviewer(provider: Provider, clock: Clock, own: str) -> Verifier:
 
 
 @pytest.mark.parametrize("path", [REVIEW, ACCOUNT])
-async def test_the_right_that_the_reviewer_lacks_is_named_but_no_credentials(provider: Provider, clock: Clock, path: str) -> None:
+async def test_the_permission_that_the_reviewer_lacks_is_named_but_no_credentials(provider: Provider, clock: Clock, path: str) -> None:
     own, pod = signed({"iat": 1}), signed({"iat": 2})
     verifier = reviewer(provider, clock, own)
     provider.pages[path] = (403, {"kind": "Status", "message": f'cannot create resource "tokenreviews"\n{own} {pod} ' + "x" * 9000})

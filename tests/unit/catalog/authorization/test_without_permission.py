@@ -1,4 +1,4 @@
-"""A caller without a right neither makes the log grow, nor learns which records exist."""
+"""A caller without permission neither makes the log grow, nor learns which records exist."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ NOTHING_THERE = [
     (Transaction(()), None),
     (Transaction((op("get", b"app/x"), op("get-tree", b""))), None),
 ]
-"""Commands for which no right is asked, with their errors."""
+"""Commands for which no permission is required, with their errors."""
 ALL = [
     *commands("n1", "web", "web-alive", b"app/x"),
     *commands("none", "none", "none", b"none"),
@@ -122,7 +122,7 @@ READS_ALL = " ".join(f'{each}_prefix "" {{ policy = "read" }}' for each in ("key
 
 @pytest.mark.ci
 @pytest.mark.parametrize("rules", ["", READS_ALL])
-async def test_no_command_reaches_the_log_without_a_right_to_write(world: World, write, rules: str) -> None:
+async def test_no_command_reaches_the_log_without_a_permission_to_write(world: World, write, rules: str) -> None:
     assert {type(command) for command in ALL} == {row.type for row in COMMANDS}, "add the new type, also for a record that is missing"
     with acting_for(await token(world, rules) if rules else ""):
         before = world.consensus.last_index
@@ -134,9 +134,9 @@ async def test_no_command_reaches_the_log_without_a_right_to_write(world: World,
 
 async def test_the_answers_are_those_that_the_log_would_give(world: World, write) -> None:
     for command, kind in NOTHING_THERE:
-        anonymous = await told(write(command))
+        anonymous = await error_of(write(command))
         with acting_for(MANAGEMENT):
-            assert anonymous == await told(write(command)), command
+            assert anonymous == await error_of(write(command)), command
         assert anonymous[0] is kind
 
 
@@ -175,7 +175,7 @@ async def test_a_server_that_is_behind_does_not_take_a_new_session_for_a_missing
     assert ID_1 in world.role.driver.state.store.sessions
 
 
-async def told(work) -> tuple[type | None, str]:
+async def error_of(work) -> tuple[type | None, str]:
     try:
         await work
     except RostraError as error:
@@ -189,7 +189,7 @@ async def test_the_answers_are_the_same_with_and_without_the_hidden_records(worl
     async def answers() -> list:
         records = (node[0], "web", "web-alive", b"app/x", node[1])
         results = [(await world.keys.transact(Transaction((each,))))[1] for each in operations(*records)]
-        return [*results, *[await told(write(command)) for command in commands(*records)]]
+        return [*results, *[await error_of(write(command)) for command in commands(*records)]]
 
     await world.role.writes.write(Registration(Node("n1", "10.0.0.1", id=ID_2)))
     with_records = await answers()

@@ -1,4 +1,4 @@
-"""What a server concludes from the place of its backups: a lost cluster, and files that are gone."""
+"""What a server concludes from the destination of its backups: a lost cluster, and files that are gone."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def note(cluster):
     return f"dc1-{cluster}-began-empty.txt"
 
 
-def told():
+def lost_cluster_details():
     return "".join(each.details for each in troubles.active() if each.kind == "lost_cluster")
 
 
@@ -87,12 +87,12 @@ async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_resto
     lost = await lose(server)
     for _ in range(4):
         files = await server.after(24 * HOUR)
-        assert lost in told()
+        assert lost in lost_cluster_details()
         assert {lost, note(NEW)} < set(files)
         restart(server, keep=1)
     await restored(near, (server.directory / lost).read_bytes())
     assert note(NEW) not in await server.after(1)
-    assert not told()
+    assert not lost_cluster_details()
 
 
 async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(server):
@@ -100,37 +100,37 @@ async def test_deleting_the_note_says_for_good_that_the_new_cluster_is_meant(ser
     await server.after(1)
     (server.directory / note(NEW)).unlink()
     await server.schedule.poll()
-    assert not told()
+    assert not lost_cluster_details()
     restart(server)
     assert note(NEW) not in await server.after(HOUR)
-    assert not told()
+    assert not lost_cluster_details()
 
 
-async def test_a_cluster_that_shares_its_place_already_stays_well(server):
+async def test_a_cluster_that_shares_its_destination_already_stays_healthy(server):
     await server.after(0)
     (server.directory / backup(OLD, 1)).touch()
     restart(server)
     assert len(await server.after(1)) == 2
-    assert not told()
+    assert not lost_cluster_details()
 
 
 @pytest.mark.parametrize("method", ["files", "put"])
-async def test_a_place_that_fails_at_first_hides_no_lost_cluster(server, monkeypatch, method):
+async def test_a_destination_that_fails_at_first_hides_no_lost_cluster(server, monkeypatch, method):
     lost = await lose(server)
     with monkeypatch.context() as patch:
         patch.setattr(DirectoryDestination, method, refuse)
         assert len(await server.after(1)) == 2
     await server.schedule.poll()
-    assert lost in told()
+    assert lost in lost_cluster_details()
     assert (server.directory / note(NEW)).exists()
 
 
-async def test_a_place_that_is_mounted_late_shows_the_lost_cluster(server):
+async def test_a_destination_that_is_mounted_late_shows_the_lost_cluster(server):
     (own,) = await server.after(0)
     await server.schedule.poll()
     (server.directory / own).rename(server.directory / backup(LOST, 1))
     await server.schedule.poll()
-    assert backup(LOST, 1) in told()
+    assert backup(LOST, 1) in lost_cluster_details()
 
 
 @pytest.mark.ci
@@ -167,7 +167,7 @@ async def test_nothing_is_saved_beneath_a_file_system_that_was_unmounted(server,
     assert (server.schedule.report.is_failing, server.schedule.report.last_s) == (False, server.now)
 
 
-async def test_a_server_without_the_right_to_list_saves_only_once_more(server, monkeypatch):
+async def test_a_server_without_the_permission_to_list_saves_only_once_more(server, monkeypatch):
     await server.after(0)
     monkeypatch.setattr(DirectoryDestination, "files", refuse)
     for _ in range(3):
@@ -176,21 +176,21 @@ async def test_a_server_without_the_right_to_list_saves_only_once_more(server, m
 
 
 @pytest.mark.ci
-async def test_a_place_that_hangs_is_failing(server, monkeypatch):
+async def test_a_destination_that_hangs_is_failing(server, monkeypatch):
     await server.after(0)
     responses = threading.Event()
     shown, show = asyncio.Event(), server.schedule._set_report
     monkeypatch.setattr(server.schedule, "_set_report", lambda report: (show(report), shown.set()))
     monkeypatch.setattr(schedule, "POLL_TIMEOUT_S", 0)
     monkeypatch.setattr(DirectoryDestination, "files", lambda *_: responses.wait() and [])
-    look = asyncio.create_task(server.schedule.poll())
+    polling = asyncio.create_task(server.schedule.poll())
     try:
         async with asyncio.timeout(60):
             await shown.wait()
         assert server.schedule.report.is_failing
     finally:
         responses.set()
-        await look
+        await polling
 
 
 @pytest.mark.ci  # needs botocore

@@ -20,9 +20,9 @@ ON_B = Registration(Node("b", "10.0.0.2"), service=Service("web", "web"))
 
 
 def ask(agent, consistency):
-    told = asyncio.get_running_loop().create_future()
-    assert agent.hub.read_once(agent.hub.callers.cached_permissions(SECRET).scope_topics((WEB,))[0], told.set_result, consistency)
-    return told
+    result = asyncio.get_running_loop().create_future()
+    assert agent.hub.read_once(agent.hub.callers.cached_permissions(SECRET).scope_topics((WEB,))[0], result.set_result, consistency)
+    return result
 
 
 def nodes(reading):
@@ -97,11 +97,11 @@ async def test_a_stale_answer_serves_no_default_read(monkeypatch, cause):
         waits = hold_rounds(agent.server, monkeypatch)
         if cause == "too many wait":
             monkeypatch.setattr("rostra.catalog.streams.servicer.MAX_WAITING_BYTES", 0)
-        told = ask(agent, Consistency.DEFAULT)
+        result = ask(agent, Consistency.DEFAULT)
         await asyncio.sleep(0.01)
         if cause == "no leader":
             waits[0].set_exception(NoLeader())
         elif cause == "a stale read":
             async with asyncio.timeout(0.05):
                 assert nodes(await ask(agent, Consistency.STALE)) == ["a"]
-        assert isinstance(await told, NoLeader)
+        assert isinstance(await result, NoLeader)
