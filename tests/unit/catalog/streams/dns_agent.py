@@ -62,6 +62,7 @@ class Agent:
         """Asks as a socket does. The same records and weights always give the same order."""
         chosen, rng = DnsSettings(datacenter="east", **changed), random.Random(1)
         responder = Responder(Core(chosen, rng), self.reader, make_recursion(chosen, rng))
+        responder.core.new_seed = random.Random(2).random  # only a query that waits draws a seed, which must not change its order
         responder.tasks = self.tasks
         responder.freshness.update()
         question = (dns.message.make_query(f"{name}.consul", qtype, use_edns=0, id=1).to_wire(), Transport.UDP, "127.0.0.1")
