@@ -18,5 +18,5 @@ class Agent:
             raise response
         return response
 
-    def ask(self, *arguments: object, **options: object) -> SimpleNamespace:
+    def request(self, *arguments: object, **options: object) -> SimpleNamespace:
         return SimpleNamespace(body=json.dumps(self.get()))

@@ -126,7 +126,7 @@ async def test_a_lock_can_be_used_again_after_its_cleanup_was_cancelled(keeper: 
     entering = asyncio.create_task(lock.__aenter__())
     await asyncio.sleep(0)
     entering.cancel()
-    while not (cleanups := [task for task in asyncio.all_tasks() if "_give_back" in repr(task.get_coro())]):
+    while not (cleanups := [task for task in asyncio.all_tasks() if "_release" in repr(task.get_coro())]):
         assert not entering.done()
         await asyncio.sleep(0)
     cleanups[0].cancel()  # as at the end of asyncio.run

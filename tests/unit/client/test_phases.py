@@ -221,7 +221,7 @@ def test_heartbeats_come_in_time_around_short_trouble(connect: Connect, trouble:
         agent, client = connect()
         application, registration = Application(), Registration(Service("web", port=80))
         presence = Presence.__new__(Presence)  # without its thread
-        vars(presence).update(_registration=registration, _application=application, _loop=asyncio.get_running_loop(), _complaint="")
+        vars(presence).update(_registration=registration, _application=application, _loop=asyncio.get_running_loop(), _last_warning="")
         presence._registered = asyncio.Event()
         staying = asyncio.create_task(presence._keep_registered(client.agent, registration.instance_at([])))
         await asyncio.sleep(1 + phase)
@@ -251,13 +251,13 @@ def test_a_program_without_an_agent_survives_an_outage_of_nine_tenths_of_its_gra
                 self._is_dead = "dead" in settings.address
 
             @asynccontextmanager
-            async def connected(self, patience_s: float) -> AsyncIterator[Server]:
-                self._patience_s = patience_s
+            async def connected(self, timeout_s: float) -> AsyncIterator[Server]:
+                self._timeout_s = timeout_s
                 yield self
 
-            async def say(self, program: object, *, is_leaving: bool) -> float:
+            async def send(self, program: object, *, is_leaving: bool) -> float:
                 try:
-                    async with asyncio.timeout(self._patience_s):
+                    async with asyncio.timeout(self._timeout_s):
                         await asyncio.sleep(WAY_S)
                         if self._is_dead:
                             raise ConnectionRefusedError

@@ -24,7 +24,7 @@ async def test_the_first_refusal_after_a_long_wait_for_a_leader_is_no_warning(tm
     assert (len(errors), caplog.text) == (2, "")
 
     for module in ("reporter", "outcomes"):
-        monkeypatch.setattr(f"rostra.agent.admission.{module}.PATIENCE_S", -1.0)
+        monkeypatch.setattr(f"rostra.agent.admission.{module}.FAILURE_GRACE_S", -1.0)
     await server.reporter.report()
     assert caplog.records[-1].reason is REFUSAL
 

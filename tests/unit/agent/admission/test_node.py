@@ -39,7 +39,12 @@ FILE = new_file()
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
-    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S"), (renewal, "LOOK_S")):
+    for module, name in (
+        (keeper, "POLL_INTERVAL_S"),
+        (admissions, "RETRY_DELAY_S"),
+        (reporter, "FILE_POLL_INTERVAL_S"),
+        (renewal, "FILE_POLL_INTERVAL_S"),
+    ):
         monkeypatch.setattr(module, name, 0.01)
 
 

@@ -43,7 +43,7 @@ APART = ("-roles=consensus", "-gossip=127.0.0.1:1")
 @pytest.fixture(autouse=True)
 def files(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S")):
+    for module, name in ((keeper, "POLL_INTERVAL_S"), (admissions, "RETRY_DELAY_S"), (reporter, "FILE_POLL_INTERVAL_S")):
         monkeypatch.setattr(module, name, 0.01)
     (tmp_path / "cluster.json").write_text(FILE.text)
     for name in ("key", "other"):

@@ -36,7 +36,12 @@ OF_SERVERS = [*OF_CLIENTS, "admission/authority-key.pem", "admission/secrets.jso
 
 @pytest.fixture(autouse=True)
 def short_pauses(monkeypatch):
-    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S"), (repair, "TRY_AGAIN_S")):
+    for module, name in (
+        (keeper, "POLL_INTERVAL_S"),
+        (admissions, "RETRY_DELAY_S"),
+        (reporter, "FILE_POLL_INTERVAL_S"),
+        (repair, "RETRY_DELAY_S"),
+    ):
         monkeypatch.setattr(module, name, 0.01)
 
 

@@ -32,10 +32,10 @@ LAYOUTS = {"one process": ["gossip,consensus,catalog,local,gateway"], "separate"
 PATHS = {
     "request bytes": (FastPath, "response"),
     "last response": (LastResponses, "find"),
-    "small read": (RequestCycle, "_read_plainly"),
+    "small read": (RequestCycle, "_start_small_read"),
     "key view": (KeyViewRead, "write"),
     "view": (RequestCycle, "_read_views"),
-    "task": (RequestCycle, "_answer"),
+    "task": (RequestCycle, "_serve"),
 }
 """The entry of each path. A path may hand a request over, so the last one that was entered has answered."""
 

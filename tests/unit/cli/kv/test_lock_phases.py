@@ -147,7 +147,7 @@ class Program:
         self._loop = loop
         self._ended = asyncio.Event()
         machine.times.append(loop.time())
-        loop.call_later(work_s, self.end)
+        loop.call_later(work_s, self.terminate)
 
     def __enter__(self) -> None:
         pass
@@ -159,7 +159,7 @@ class Program:
         self._machine.wait(self._ended.wait)
         return 0
 
-    def end(self, *_: object) -> bool:
+    def terminate(self, *_: object) -> bool:
         if not self._ended.is_set():
             self._machine.times.append(self._loop.time())
             self._machine.had_session_at_end = bool(self._machine.agent.sessions)

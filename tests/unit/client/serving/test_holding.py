@@ -15,11 +15,11 @@ from rostra.client.serving import holding
 FORK = """
 import os, signal, time
 from rostra.client import Client
-from rostra.client.serving.holding import Hold
+from rostra.client.serving.holding import SigtermDelay
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import Registration
 
-Hold(Presence(Registration.of("web", 5, 10, Client("unix:///nowhere")), list), lambda: None)
+SigtermDelay(Presence(Registration.of("web", 5, 10, Client("unix:///nowhere")), list), lambda: None)
 ready, say_ready = os.pipe()
 if (child := os.fork()) == 0:
     os.write(say_ready, b"1")
@@ -40,7 +40,7 @@ def test_a_child_that_the_application_forks_ends_at_sigterm() -> None:
 
 def test_a_sigterm_within_a_second_of_the_first_is_the_same_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """A parent has passed it on. A later one ends the server at once."""
-    presence, server = Mock(over=Future()), Mock()
+    presence, server = Mock(finished=Future()), Mock()
     monkeypatch.setattr(holding, "time", Mock(monotonic=iter([100.0, 100.9, 101.1]).__next__))
     monkeypatch.setattr(holding, "is_gunicorn", lambda: False)
     before = {number: signal.signal(number, lambda number, _: server(number)) for number in (signal.SIGTERM, signal.SIGINT)}
@@ -50,7 +50,7 @@ def test_a_sigterm_within_a_second_of_the_first_is_the_same_one(monkeypatch: pyt
         signal.raise_signal(signal.SIGTERM)
         assert (presence.leave.mock_calls, server.mock_calls) == ([call()], [])
         signal.raise_signal(signal.SIGTERM)
-        assert presence.leave.mock_calls == [call(), call(at_once=True)]
+        assert presence.leave.mock_calls == [call(), call(immediately=True)]
         assert server.mock_calls == [call(signal.SIGTERM), call(signal.SIGINT)]
     finally:
         hold.release()
