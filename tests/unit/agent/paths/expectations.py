@@ -13,7 +13,7 @@ from .site import site_with
 SMALL, LARGE = 24, 1050
 """Nodes, each with an instance of web."""
 WEB, NODES, CHECKS, NAMES = Ask("instances", "web"), Ask("nodes"), Ask("checks"), Ask("names")
-KEY, DIRECTORY = Ask("key", "app/B"), Ask("folder", "app/")
+KEY, DIRECTORY = Ask("key", "app/B"), Ask("directory", "app/")
 CHOSEN = Ask("instances", "WEB", tags=("bLUE", "V1"), zone="z0", passing=True, filtered=True)
 PLAIN = (WEB, NODES, CHECKS, NAMES, KEY, DIRECTORY)
 ASKS = (

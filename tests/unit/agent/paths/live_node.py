@@ -137,7 +137,12 @@ class LiveNode:
 
 @asynccontextmanager
 async def live_node(layout, monkeypatch):
-    patches = {"hints.RETRY_S": 0.01, "hints.HANDSHAKE_S": 30.0, "net.port_budgets.BUDGETS": {}, "listener.grpc_listener.STOP_GRACE_S": 0}
+    patches = {
+        "hints.RETRY_S": 0.01,
+        "hints.HANDSHAKE_TIMEOUT_S": 30.0,
+        "net.port_budgets.BUDGETS": {},
+        "listener.grpc_listener.STOP_GRACE_S": 0,
+    }
     for name, value in patches.items():
         monkeypatch.setattr(f"rostra.common.{name}", value)
     async with AsyncExitStack() as stack:

@@ -44,7 +44,7 @@ class Ask:
     def url(self, **more):
         paths = {"instances": "health/service/", "nodes": "catalog/nodes", "checks": "health/state/any", "names": "catalog/services"}
         given = {"node-meta": self.zone and f"zone:{self.zone}", "filter": self.filter, "passing": self.passing and "1"}
-        given |= {"recurse": self.kind == "folder" and "1", **more}
+        given |= {"recurse": self.kind == "directory" and "1", **more}
         query = urlencode([*(("tag", tag) for tag in self.tags), *(pair for pair in given.items() if pair[1])], quote_via=quote)
         return f"/v1/{paths.get(self.kind, 'kv/')}{self.name}?{query}".removesuffix("?")
 
@@ -92,7 +92,7 @@ class Model:
 
     def change(self, ask):
         """One write that changes the response for every caller."""
-        if ask.kind in ("key", "folder"):
+        if ask.kind in ("key", "directory"):
             self.put("app/B", str(self.index).encode())
         else:
             name = f"web{self.index}" if ask.kind == "names" else "web"

@@ -35,14 +35,14 @@ FROM_JSON = {
     "nodes": lambda row: (row["Node"], row["Meta"]["zone"]),
     "checks": lambda row: (row["Node"], row["CheckID"], row["Status"]),
     "names": lambda pair: (pair[0], tuple(pair[1])),
-    **dict.fromkeys(("key", "folder"), lambda row: (row["Key"], b64decode(row["Value"]))),
+    **dict.fromkeys(("key", "directory"), lambda row: (row["Key"], b64decode(row["Value"]))),
 }
 FROM_PROTO = {
     "instances": lambda row: (row.node.name, row.service.id, row.service.port, tuple(row.service.tags), worst(map(status, row.checks))),
     "nodes": lambda row: (row.name, row.meta["zone"]),
     "checks": lambda row: (row.node, row.check_id, status(row)),
     "names": lambda row: (row.name, tuple(row.tags)),
-    **dict.fromkeys(("key", "folder"), lambda row: (row.key.decode(), row.value)),
+    **dict.fromkeys(("key", "directory"), lambda row: (row.key.decode(), row.value)),
 }
 
 
@@ -121,5 +121,5 @@ async def get_keys(channel, ask, who):
         assert who != "management"
         call = KeyValueServiceStub(channel).ListKeyValues(keys.ListKeyValuesRequest(prefix=name), metadata=_token(who))
         parts = [part async for part in call]
-        return [FROM_PROTO["folder"](each) for part in parts for each in part.records], parts[0].meta.index
+        return [FROM_PROTO["directory"](each) for part in parts for each in part.records], parts[0].meta.index
     return list(map(FROM_PROTO[ask.kind], [result.record] if ask.kind == "key" else result.listed)), result.index

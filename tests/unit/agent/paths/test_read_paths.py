@@ -45,13 +45,13 @@ GRPC = {
     readers.pages: LISTS,
     readers.watch: ("instances",),
     readers.list_topic: LISTS,
-    readers.get_keys: ("key", "folder"),
+    readers.get_keys: ("key", "directory"),
 }
 """The kinds that each method reads."""
 
 FIRST_WAY = {
-    ("server", SMALL): {"instances": "local", "key": "local", "folder": "local", "other": "local subscribes"},
-    ("client", SMALL): {"instances": "asks", "key": "asks", "folder": "asks", "other": "asks subscribes"},
+    ("server", SMALL): {"instances": "local", "key": "local", "directory": "local", "other": "local subscribes"},
+    ("client", SMALL): {"instances": "asks", "key": "asks", "directory": "asks", "other": "asks subscribes"},
     ("server", LARGE): {"other": "local"},
     ("client", LARGE): {"instances": "asks subscribes", "other": "asks"},
 }
