@@ -1,4 +1,4 @@
-"""The file that tells a restarted consensus process that its catalog has access control."""
+"""The file from which a restarted consensus process learns that its catalog has access control."""
 
 from __future__ import annotations
 

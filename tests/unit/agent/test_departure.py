@@ -181,7 +181,7 @@ async def test_the_second_of_two_leaving_servers_stays_as_the_only_voter():
 
 
 @pytest.mark.parametrize("how", ["stop", "leave"])
-async def test_who_is_told_to_go_ends_whatever_goes_wrong(how: str) -> None:
+async def test_a_process_that_is_ordered_to_leave_exits_whatever_goes_wrong(how: str) -> None:
     ended = asyncio.Event()
     no_gossip: Any = None
     identity = Identity("n1", OWN.node_id, "dc1", server=True)

@@ -15,22 +15,22 @@ from rostra.config.load import load, source_files
 from tests.support.virtual_time import in_virtual_time
 
 
-@pytest.mark.parametrize(("looks", "reloads"), [("aaaa", ""), ("abcdd", "d"), ("abbbbcc", "bc"), ("abaa", "")])
-def test_a_change_is_reloaded_once_when_it_has_ended(looks: str, reloads: str) -> None:
+@pytest.mark.parametrize(("polls", "reloads"), [("aaaa", ""), ("abcdd", "d"), ("abbbbcc", "bc"), ("abaa", "")])
+def test_a_change_is_reloaded_once_when_it_has_ended(polls: str, reloads: str) -> None:
     seen: list[str] = []
     done: list[str] = []
 
-    async def look() -> Stamps:
-        if len(seen) == len(looks):
+    async def read_stamps() -> Stamps:
+        if len(seen) == len(polls):
             raise asyncio.CancelledError
-        seen.append(looks[len(seen)])
+        seen.append(polls[len(seen)])
         return {Path(seen[-1]): ()}
 
     async def reload() -> None:
         done.append(seen[-1])
 
     async def run() -> None:
-        watch = FileWatch(look, reload)
+        watch = FileWatch(read_stamps, reload)
         await watch.start()
         with pytest.raises(asyncio.CancelledError):
             await watch.run()
@@ -58,14 +58,14 @@ def test_new_files_and_replaced_links_count_but_a_log_in_the_directory_does_not(
 
 @in_virtual_time
 async def test_a_change_while_the_process_waited_to_start_is_reloaded():
-    async def look():
+    async def read_stamps():
         return {Path("agent.hcl"): (2,)}
 
     async def reload():
         reloaded.set()
 
     reloaded = asyncio.Event()
-    watch = FileWatch(look, reload, {Path("agent.hcl"): (1,)})
+    watch = FileWatch(read_stamps, reload, {Path("agent.hcl"): (1,)})
     await watch.start()
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(watch.run())
@@ -87,7 +87,7 @@ async def test_any_failure_of_a_reload_is_logged_and_the_next_one_works(error, c
 @in_virtual_time
 async def test_a_directory_that_is_inaccessible_for_a_while_does_not_end_the_watch():
     files, reload = {Path("agent.hcl"): (1,)}, AsyncMock()
-    look = AsyncMock(side_effect=[PermissionError, PermissionError, PermissionError, files, files, asyncio.CancelledError])
+    read_stamps = AsyncMock(side_effect=[PermissionError, PermissionError, PermissionError, files, files, asyncio.CancelledError])
     with pytest.raises(asyncio.CancelledError):
-        await FileWatch(look, reload, files).run()
+        await FileWatch(read_stamps, reload, files).run()
     assert reload.await_count == 2

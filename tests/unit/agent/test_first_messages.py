@@ -40,8 +40,8 @@ async def test_a_refused_join_of_a_new_server_is_a_warning_after_a_minute(caplog
 
 
 def test_only_a_port_in_use_names_its_flag():
-    def text(place, number):
-        return str(listen_error("HTTP port", place, OSError(number, "")))
+    def text(address, number):
+        return str(listen_error("HTTP port", address, OSError(number, "")))
 
     assert "-http-port" in text("127.0.0.1:8500", errno.EADDRINUSE)
     assert "-http-port" not in text("/run/http.sock", errno.EADDRINUSE) + text("10.0.0.1:8500", errno.EADDRNOTAVAIL)

@@ -1,4 +1,4 @@
-"""Facts about the machine: what Consul shows, as far as the machine tells it."""
+"""Facts about the machine: what Consul shows, as far as the machine reports it."""
 
 from __future__ import annotations
 

@@ -42,12 +42,12 @@ async def test_news_ends_one_wait_only() -> None:
     ("role", "share", "period_s"), [("local", 0, ROUND_INTERVAL_S), ("local", 1, LAG_PERIOD_S), ("consensus", 0, LAG_PERIOD_S)]
 )
 @in_virtual_time
-async def test_only_an_idle_client_looks_seldom(role: str, share: int, period_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
-    loop, looks = asyncio.get_running_loop(), list[float]()
+async def test_only_an_idle_client_polls_seldom(role: str, share: int, period_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    loop, polls = asyncio.get_running_loop(), list[float]()
     monkeypatch.setattr(time, "process_time", lambda: share * loop.time())
-    monkeypatch.setattr(housekeeping, "is_at_open_files_limit", lambda: looks.append(loop.time()))
+    monkeypatch.setattr(housekeeping, "is_at_open_files_limit", lambda: polls.append(loop.time()))
     chores = asyncio.create_task(run_housekeeping(lambda: {role: True}))
     await asyncio.sleep(9.1)
     chores.cancel()
     await asyncio.wait([chores])
-    assert looks[-1] - looks[-2] == pytest.approx(period_s)
+    assert polls[-1] - polls[-2] == pytest.approx(period_s)

@@ -1,4 +1,4 @@
-"""A client tells that it reaches no server only while the servers are sound."""
+"""A client reports that it reaches no server only while the servers are sound."""
 
 from types import SimpleNamespace
 
@@ -12,7 +12,7 @@ OUTAGE = {"trouble": "no_server"}
 
 
 @pytest.mark.parametrize(
-    ("node", "tags", "told"),
+    ("node", "tags", "announced"),
     [
         ("client", [{}] * 3, [False, False, True]),
         ("server", [{}], [True]),
@@ -21,7 +21,7 @@ OUTAGE = {"trouble": "no_server"}
         ("client", [{"build": "0.5.0:"}] * 3, [False] * 3),
     ],
 )
-async def test_the_tags_of_the_servers_decide(node, tags, told):
+async def test_the_tags_of_the_servers_decide(node, tags, announced):
     responses = iter(tags)
 
     async def list_members(pool, status):
@@ -29,8 +29,8 @@ async def test_the_tags_of_the_servers_decide(node, tags, told):
         return [Member("server", "127.0.0.1", 8301, own, MemberStatus.ALIVE, incarnation=0)], True
 
     isolation = Isolation(SimpleNamespace(list_members=list_members), node, "dc1")
-    for now in range(5 * len(told)):
+    for now in range(5 * len(announced)):
         await isolation.update(now, is_stale=True)
-        assert isolation.is_announced == told[now // 5]
+        assert isolation.is_announced == announced[now // 5]
     await isolation.update(100, is_stale=False)
     assert not isolation.is_announced

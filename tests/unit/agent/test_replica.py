@@ -1,4 +1,4 @@
-"""The settings, the directory and the look-ups of a replica."""
+"""The settings, the directory and the lookups of a replica."""
 
 import asyncio
 import re

@@ -1,4 +1,4 @@
-"""What the service manager is told during a long start, and when it is busy."""
+"""What is sent to the service manager during a long start, and when it is busy."""
 
 from __future__ import annotations
 

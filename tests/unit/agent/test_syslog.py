@@ -14,7 +14,7 @@ from rostra.agent.syslog import LINE_MAX_BYTES, Syslog
 from rostra.common.telemetry.logs import Output, non_blocking_log
 
 
-def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_told_what_it_lost(tmp_path: Path) -> None:
+def test_a_syslog_that_is_absent_or_full_holds_nobody_up_and_is_notified_of_what_it_lost(tmp_path: Path) -> None:
     def say(text: str) -> None:
         handler.handle(logging.makeLogRecord({"msg": text, "levelno": logging.ERROR}))
 

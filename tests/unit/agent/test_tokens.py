@@ -77,16 +77,16 @@ async def test_without_persistence_the_file_is_neither_read_nor_written(tmp_path
     assert tokens.for_requests == "d"
 
 
-async def test_a_change_is_told_once(tmp_path: Path) -> None:
+async def test_a_change_is_reported_once(tmp_path: Path) -> None:
     tokens = AgentTokens(acl(default="d"), tmp_path)
-    told: list[str] = []
-    forget = tokens.listen(lambda: told.append(tokens.for_agent))
+    notifications: list[str] = []
+    forget = tokens.listen(lambda: notifications.append(tokens.for_agent))
     await tokens.set("agent", "a")
     await tokens.set("agent", "a")
     tokens.prepare(acl(default="d").tokens)()
     forget()
     await tokens.set("agent", "b")
-    assert told == ["a"]
+    assert notifications == ["a"]
 
 
 async def test_an_unknown_slot_or_a_secret_that_cannot_be_sent_changes_nothing(tmp_path: Path) -> None:

@@ -35,13 +35,13 @@ async def test_a_lag_is_a_trouble_only_if_it_lasts_and_ends_with_it():
     await asyncio.wait([task])
 
 
-def test_open_ports_are_looked_at_rarely_and_closed_ones_each_time():
-    now, faults, looks = 0.0, [], []
-    ports = ClosedPorts(lambda: looks.append(now) or faults, lambda: now)
+def test_open_ports_are_checked_rarely_and_closed_ones_each_time():
+    now, faults, checks = 0.0, [], []
+    ports = ClosedPorts(lambda: checks.append(now) or faults, lambda: now)
     for now in range(0, 30, 2):
         faults = ["Closed."] if 9 < now < 19 else []
         assert ports.lag() == (Lag(12, "Closed.") if 12 <= now < 19 else None)
-    assert looks == [0, 6, 12, 14, 16, 18, 20, 26]
+    assert checks == [0, 6, 12, 14, 16, 18, 20, 26]
 
 
 def test_the_datacenter_with_the_oldest_views_is_named():

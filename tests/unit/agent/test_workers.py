@@ -1,4 +1,4 @@
-"""What the processes that answer DNS are told."""
+"""What is sent to the processes that serve DNS."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class Request:
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """A client that hangs up is no news: told on standard error, it would be taken for what the command says."""
+    """A client that hangs up is no news: printed on standard error, it would be taken for what the command says."""
 
     def handle_error(self, request: object, client_address: object) -> None:
         pass

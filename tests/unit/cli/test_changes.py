@@ -62,9 +62,9 @@ def test_a_restore_in_that_time_has_the_first_line(rostra: Rostra, agent: FakeAg
 )
 def test_an_empty_answer_that_is_limited_does_not_say_that_nothing_changed(rostra: Rostra, agent: FakeAgent, fields, first: str) -> None:
     agent.responses[PATH] = part() | fields
-    limit, verdict = rostra("changes").err.splitlines()
+    limit, result = rostra("changes").err.splitlines()
     assert limit.startswith(first)
-    assert verdict == "No change is visible in this time."
+    assert result == "No change is visible in this time."
 
 
 @pytest.mark.parametrize(

@@ -262,7 +262,7 @@ def test_validate_shows_the_effective_configuration_of_files_directories_and_fur
     assert not agent.requests
 
 
-def test_validate_reports_every_problem_with_its_place(rostra: Rostra, tmp_path: Path) -> None:
+def test_validate_reports_every_problem_with_its_location(rostra: Rostra, tmp_path: Path) -> None:
     file = tmp_path / "a.json"
     file.write_text('{"nod_name": "a",\n "ports": {"http": "x"}}')
     outcome = rostra("validate", str(file))

@@ -33,7 +33,7 @@ def test_flags_that_make_no_sense_are_refused_before_anything_is_sent(rostra: Ro
     assert not agent.requests
 
 
-def test_a_refusal_of_the_agent_is_told_in_consuls_words(rostra: Rostra, agent: FakeAgent) -> None:
+def test_a_refusal_of_the_agent_is_reported_in_consuls_words(rostra: Rostra, agent: FakeAgent) -> None:
     agent.responses["PUT /v1/event/fire/a"] = (500, "Invalid tag filter: error parsing regexp: missing closing ): `(`")
     assert rostra("event", "-name=a", "-service=a", "-tag=(").err == (
         "Failed to compile tag filter regexp: error parsing regexp: missing closing ): `(`\n"

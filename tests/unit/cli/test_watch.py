@@ -132,7 +132,7 @@ def test_an_index_that_goes_back_starts_over(follow) -> None:
 
 
 @pytest.mark.ci
-def test_what_fails_is_tried_again_from_the_start_and_is_told(follow) -> None:
+def test_what_fails_is_tried_again_from_the_start_and_is_reported(follow) -> None:
     asked, seen, errors = follow([(200, 7, {"a": []}), (500, 0, "No cluster leader"), (200, 8, {"a": []}), END])
     assert asked == [None, "7", None, "8"]
     assert len(seen) == 2
@@ -197,7 +197,7 @@ def test_words_after_the_program_are_its_own_and_without_a_shell_it_is_run_as_it
     assert rostra("watch", "-type=services", "-shell=false", "/nope").err.startswith("Error starting handler: /nope: no such file")
 
 
-def test_an_agent_that_is_not_there_is_told_at_once(rostra: Rostra) -> None:
+def test_an_agent_that_is_not_there_is_reported_immediately(rostra: Rostra) -> None:
     outcome = rostra("watch", "-type=services", "-http-addr=127.0.0.1:1", "cat")
     assert outcome.code == exits.FAILED
     assert outcome.err.startswith("Error querying Consul agent: ")

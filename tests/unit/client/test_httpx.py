@@ -381,7 +381,7 @@ async def test_a_mount_takes_a_host_without_a_dot_from_the_transport(httpx: Modu
 
 
 @pytest.mark.parametrize("url", ["http://shop/", "http://127.0.0.1:1/"])
-async def test_a_client_of_the_other_library_is_told_which_transport_it_needs(httpx: ModuleType, url: str) -> None:
+async def test_a_client_of_the_other_library_learns_which_transport_it_needs(httpx: ModuleType, url: str) -> None:
     other = import_module("httpx2" if httpx.__name__ == "httpx" else "httpx")
     advice = r"httpx2 from rostra\.client\.httpx2"
     with other.Client(transport=transports(httpx).Transport(verify=False)) as http, pytest.raises(TypeError, match=advice):

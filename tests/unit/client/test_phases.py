@@ -77,7 +77,7 @@ def test_a_lock_survives_an_outage_of_four_fifths_of_its_ttl(connect: Connect, o
 
 
 @pytest.mark.parametrize("outage", OUTAGES)
-def test_the_holder_is_told_before_its_session_can_end(connect: Connect, outage: str) -> None:
+def test_the_holder_is_notified_before_its_session_can_end(connect: Connect, outage: str) -> None:
     async def work(phase: float) -> bool:
         agent, client = connect()
         with suppress(LockLost):

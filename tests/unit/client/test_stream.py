@@ -1,4 +1,4 @@
-"""Registration without an agent, against servers that answer as they are told."""
+"""Registration without an agent, against servers with scripted responses."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ class Server(RegistrationServiceServicer):
         async for request in requests:
             self.heard.append(request)
             self._news.set()
-            verdict = self.judge(request)
-            if verdict is SILENT:
+            outcome = self.judge(request)
+            if outcome is SILENT:
                 await asyncio.Event().wait()
-            if verdict is not None:
-                await context.abort(verdict, "because")
+            if outcome is not None:
+                await context.abort(outcome, "because")
             yield RegisterProgramResponse(index=1, next_within_ms=self.next_within_ms)
             if request.leaves:
                 return

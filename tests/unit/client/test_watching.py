@@ -22,7 +22,7 @@ def catalog(agent: SmallAgent) -> Catalog:
     return Catalog(agent)
 
 
-async def test_a_watch_tells_what_is_new(catalog: Catalog, client: Client) -> None:
+async def test_a_watch_reports_what_is_new(catalog: Catalog, client: Client) -> None:
     watch = client.health.watch("web")
     first = await anext(watch)
     assert (first.instances, first.added, first.index) == ((), (), 10)
@@ -81,7 +81,7 @@ async def test_an_agent_that_does_not_block_is_asked_slowly(agent: SmallAgent, c
     assert len(agent.requests) < 12
 
 
-async def test_a_watch_without_the_right_ends_with_that(agent: SmallAgent, client: Client) -> None:
+async def test_a_watch_without_the_permission_ends_with_that(agent: SmallAgent, client: Client) -> None:
     agent.script(Hangup, answer(b"rpc error: something new", 500), answer(b"Permission denied", 403))
     with pytest.raises(Forbidden):
         await anext(client.keys.watch("a"))

@@ -186,7 +186,7 @@ class VirtualAgent:
 
 
 class VirtualConnection:
-    """In the place of ``rostra.client.connection.Connection``."""
+    """A fake of ``rostra.client.connection.Connection``."""
 
     is_reusable = False
 

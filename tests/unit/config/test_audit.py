@@ -56,6 +56,6 @@ def test_a_mistake_is_named(block: str, message: str, problems: Callable[..., Se
     assert [problem for problem in found if message in problem], found
 
 
-def test_a_client_is_told_that_the_servers_record(loaded: Callable[..., Loaded]) -> None:
+def test_a_client_is_warned_that_the_servers_record(loaded: Callable[..., Loaded]) -> None:
     result = loaded("-data-dir=/tmp/x", "-retry-join=10.0.0.9", f"-hcl={DOCUMENTED}")
     assert [warning for warning in result.warnings if "the servers record the writes of all clients" in warning]

@@ -109,7 +109,7 @@ def test_the_directory_of_another_cluster_or_of_a_client_is_refused(problems: Lo
 
 
 @pytest.mark.parametrize("changes", [1, MAX_FORMER + 1])
-@pytest.mark.parametrize("known", [(), (FINGERPRINT,)], ids=["folder of 0.3", "has reported"])
+@pytest.mark.parametrize("known", [(), (FINGERPRINT,)], ids=["directory of 0.3", "has reported"])
 def test_a_server_that_was_off_starts_with_a_newer_file(loaded: Load, tmp_path: Path, changes: int, known: tuple[bytes, ...]) -> None:
     secrets = FILE.cluster_secrets
     for _ in range(changes):

@@ -86,14 +86,14 @@ def test_a_number_of_thousands_of_digits_is_read_but_cut() -> None:
         ("{\u201ca\u201d: 1}", (1, 2), 'a typographic quote: write "'),
     ],
 )
-def test_broken_hcl_is_told_by_line_and_column(text: str, where: tuple[int, int], message: str) -> None:
+def test_broken_hcl_is_reported_by_line_and_column(text: str, where: tuple[int, int], message: str) -> None:
     with pytest.raises(SyntaxProblem) as caught:
         read_hcl(text)
     assert ((caught.value.line, caught.value.column), str(caught.value)) == (where, message)
 
 
 @pytest.mark.parametrize("text", ['{"a": 1,}', '{"a" 1}', "{'a': 1}", '{"a": 1} x', "[]", '{"a": NaN}', "{" * 100_000, '{"a": 1} // x'])
-def test_broken_json_is_told_by_line_and_column(text: str) -> None:
+def test_broken_json_is_reported_by_line_and_column(text: str) -> None:
     with pytest.raises(SyntaxProblem) as caught:
         read_json(text)
     assert caught.value.line == 1

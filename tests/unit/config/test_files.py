@@ -118,7 +118,7 @@ bootstrap_expect = 2.5
     )
 
 
-def test_broken_syntax_is_told_by_file_line_and_column_and_nothing_is_said_to_be_missing(
+def test_broken_syntax_is_reported_by_file_line_and_column_and_nothing_is_said_to_be_missing(
     write: Write, problems: Callable[..., Any]
 ) -> None:
     write("a.hcl", 'server = true\ndata_dir = "x\n')
@@ -146,7 +146,7 @@ def test_the_format_can_be_said_for_files_of_any_name(write: Write, loaded: Call
     assert loaded("-dev", "-config-file=a.conf", "-config-format=hcl").settings.identity.node_name == "a"
 
 
-def test_fragments_are_told_apart_by_number(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
+def test_fragments_are_distinguished_by_number(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     assert problems("-dev", "-hcl=log_json = true", "-hcl=\nlog_jsn = true") == (
         '-hcl[2]:2: unknown key "log_jsn" (did you mean "log_json"?)',
     )

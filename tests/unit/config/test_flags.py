@@ -47,7 +47,7 @@ def test_an_unknown_flag_is_named_with_the_nearest_one_and_the_rest_is_still_rea
     )
 
 
-def test_a_flag_at_the_end_without_its_value_is_told_what_it_needs(problems: Callable[..., Any]) -> None:
+def test_a_flag_at_the_end_without_its_value_is_reported_with_what_it_needs(problems: Callable[..., Any]) -> None:
     assert problems("-dev", "-retry-interval") == ("-retry-interval: needs a value (duration)",)
 
 

@@ -95,7 +95,7 @@ def test_addresses_and_templates_can_stand_together(loaded: Callable[..., Any]) 
     assert loaded(CLIENT, every).settings.addresses.client == ("127.0.0.1", "10.1.2.3", "198.51.100.7")
 
 
-def test_two_listeners_in_one_place_are_refused(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
+def test_two_listeners_on_one_address_are_refused(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     assert problems("-dev", "-http-port=8600") == ("-http-port: ports.dns and ports.http are both 8600 on 127.0.0.1",)
     assert problems("-dev", "-dns-port=8300", "-bind=0.0.0.0", "-advertise=127.0.0.1") == (
         "-dns-port: ports.dns and ports.server are both 8300 on 127.0.0.1",
@@ -134,7 +134,7 @@ def test_a_role_listener_beyond_this_machine_is_warned_of(loaded: Callable[..., 
     assert "neither encrypted nor authenticated" in loaded("-dev", "-grpc-addr=10.1.2.3:9000").warnings[0]
 
 
-def test_private_and_local_addresses_are_told_apart() -> None:
+def test_private_and_local_addresses_are_distinguished() -> None:
     private = ["10.0.0.1", "172.16.0.1", "172.31.255.1", "192.168.0.1", "100.64.0.1", "fd00::1", "fc00::1"]
     local = ["127.0.0.1", "127.9.9.9", "169.254.1.1", "0.0.0.0", "::1", "::", "fe80::1"]
     public = ["172.32.0.1", "100.128.0.1", "192.169.0.1", "8.8.8.8", "2001:db8::1"]

@@ -44,7 +44,7 @@ def test_a_development_agent_takes_no_directory_and_no_other_servers(loaded: Cal
     )
 
 
-def test_a_server_is_told_what_to_add(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
+def test_a_server_gets_advice_on_what_to_add(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     assert problems("-server") == problems() == (NO_DIRECTORY,)
     assert "waits for rostra join: add -bootstrap-expect=N" in loaded("-server", "-data-dir=/d").warnings[0]
 
@@ -71,7 +71,7 @@ def test_bootstrap_settings_must_agree_and_are_for_servers(problems: Callable[..
     )
 
 
-def test_a_client_leaves_on_sigterm_and_a_server_does_not_unless_told(loaded: Callable[..., Any]) -> None:
+def test_a_client_leaves_on_sigterm_and_a_server_does_not_unless_configured(loaded: Callable[..., Any]) -> None:
     assert loaded("-data-dir=/data").settings.join.leave_on_terminate is True
     assert loaded(*SERVER).settings.join.leave_on_terminate is False
     assert loaded(*SERVER, "-hcl=leave_on_terminate = true").settings.join.leave_on_terminate is True

@@ -34,7 +34,7 @@ def test_an_upstream_is_the_socket_in_the_data_directory_unless_given(loaded: Ca
     [("gossip", ""), ("consensus", "gossip"), ("catalog", "consensus gossip"), ("dns", "catalog"), ("gateway", "catalog"),
      ("local", "catalog gossip")],
 )  # fmt: skip
-def test_a_role_alone_is_told_which_upstreams_it_lacks(
+def test_a_role_alone_reports_which_upstreams_it_lacks(
     role: str, needs: str, problems: Callable[..., Any], loaded: Callable[..., Any]
 ) -> None:
     flags = [f"-{need}=127.0.0.1:9000" for need in needs.split()]

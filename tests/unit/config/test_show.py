@@ -20,7 +20,7 @@ from rostra.config.roles import NEEDS
 from rostra.config.values import ALL_ROLES
 
 
-def test_help_tells_of_each_flag_its_default_key_and_variable() -> None:
+def test_help_shows_for_each_flag_its_default_key_and_variable() -> None:
     entries = {entry.split()[0]: entry for entry in help_text().split("\n\n") if entry.startswith("  -")}
     assert set(entries) == {f"-{flag}" for flag in FLAGS}
     for flag, key in FLAGS.items():
@@ -91,11 +91,11 @@ def test_reading_the_configuration_needs_neither_an_event_loop_nor_grpc() -> Non
 
 def test_secrets_are_masked(loaded: Callable[..., Any]) -> None:
     result = loaded("-data-dir=/data")
-    told = Loaded(result.settings, (), {**result.values, "encrypt": "hunter2"}, result.origins, result.given | {"encrypt"})
-    for text in (as_text(told), as_json(told)):
+    with_secret = Loaded(result.settings, (), {**result.values, "encrypt": "hunter2"}, result.origins, result.given | {"encrypt"})
+    for text in (as_text(with_secret), as_json(with_secret)):
         assert "hunter2" not in text
         assert MASK in text
-    assert json.loads(as_json(told))["encrypt"] == MASK
+    assert json.loads(as_json(with_secret))["encrypt"] == MASK
 
 
 def test_secrets_in_definitions_are_masked_and_the_rest_of_them_is_not(loaded: Callable[..., Any]) -> None:

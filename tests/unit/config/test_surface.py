@@ -187,7 +187,7 @@ def nested(path: str, value: Any) -> dict[str, Any]:
 
 
 def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Support:
-    """What became of one setting beside ``-dev``: told by what a user sees, not by the table."""
+    """What became of one setting beside ``-dev``: determined by what a user sees, not by the table."""
     beside = ["-dev", *(f'-hcl=tls {{ defaults {{ {name} = "some.pem" }} }}' for name in WITH_CERTIFICATES.get(key.path, ()))]
     if key.path == "servers":
         beside = ["-roles=dns", "-data-dir=data"]
@@ -210,11 +210,11 @@ def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Suppor
     except ConfigError as error:
         refusals = [problem for problem in error.problems if culprit in problem and "not in this version" in problem]
     else:
-        told = [warning for warning in result.warnings if culprit in warning and "no effect" in warning]
-        assert len(told) <= 1
+        reported = [warning for warning in result.warnings if culprit in warning and "no effect" in warning]
+        assert len(reported) <= 1
         unchanged = _changes_nothing(result, beside, machine)
-        assert told or not unchanged or key.path in SAME_WITH_DEV
-        return Support.HARMLESS if told else Support.WORKS
+        assert reported or not unchanged or key.path in SAME_WITH_DEV
+        return Support.HARMLESS if reported else Support.WORKS
     assert len(refusals) == 1
     return Support.REFUSED
 

@@ -116,7 +116,7 @@ def test_an_interface_has_attributes(attribute: str, value: str) -> None:
         ("{{ GetPrivateIP", "has {{ without }}"),
     ],
 )
-def test_a_template_that_cannot_be_is_told_by_what_is_wrong_with_it(template: str, problem: str) -> None:
+def test_a_template_that_cannot_be_is_reported_with_what_is_wrong_with_it(template: str, problem: str) -> None:
     with pytest.raises(ValueError, match=r".") as caught:
         expand_template(template, MACHINE)
     assert problem in str(caught.value)

@@ -50,11 +50,11 @@ def test_the_keys_of_old_mean_what_they_meant(loaded: Load) -> None:
     assert section(settings, "internal_rpc").verify_server_hostname
 
 
-def test_agents_ask_for_certificates_unless_told_otherwise_and_then_there_is_a_warning(loaded: Load) -> None:
+def test_agents_ask_for_certificates_unless_configured_otherwise_and_then_there_is_a_warning(loaded: Load) -> None:
     assert section(loaded("-dev", f"-hcl={ALL}").settings, "internal_rpc").verify_incoming
-    told = loaded("-dev", f"-hcl={ALL}", "-hcl=tls { internal_rpc { verify_incoming = false } }")
-    assert not section(told.settings, "internal_rpc").verify_incoming
-    assert any("accept clients without a certificate" in warning for warning in told.warnings)
+    unverified = loaded("-dev", f"-hcl={ALL}", "-hcl=tls { internal_rpc { verify_incoming = false } }")
+    assert not section(unverified.settings, "internal_rpc").verify_incoming
+    assert any("accept clients without a certificate" in warning for warning in unverified.warnings)
 
 
 def test_a_listener_can_be_left_out_of_the_defaults(loaded: Load) -> None:
@@ -188,7 +188,7 @@ def test_listeners_of_this_machine_alone_are_no_matter(loaded: Load) -> None:
     assert loaded("-dev", "-grpc-addr=127.0.0.1:7000").warnings == ()
 
 
-def test_https_listens_where_clients_are_unless_told_otherwise(loaded: Load) -> None:
+def test_https_listens_where_clients_are_unless_configured_otherwise(loaded: Load) -> None:
     assert loaded("-dev", "-client=127.0.0.7").settings.addresses.https == ("127.0.0.7",)
     own = loaded("-dev", f"-hcl={ALL}", "-https-port=8501", '-hcl=addresses { https = "127.0.0.8" }').settings
     assert (own.addresses.https, own.ports.https) == (("127.0.0.8",), 8501)

@@ -168,21 +168,21 @@ async def test_a_server_takes_the_name_of_no_client_and_no_external_node() -> No
 @in_virtual_time
 async def test_a_new_server_waits_for_etcd_and_an_admitted_one_does_not() -> None:
     async with Cluster() as cluster:
-        place, link = await start(cluster), Link(cluster.store, cluster.rng)
+        assignment, link = await start(cluster), Link(cluster.store, cluster.rng)
         link.cut = True
         await LogReader(visitor(cluster, link)).check(credentials(THEIRS))
         waiting = asyncio.create_task(LogReader(visitor(cluster, link)).assignment_for("new", invite(OURS), initial_secrets=OURS))
         await asyncio.sleep(60)
         assert not waiting.done()
         link.cut = False
-        assert await asyncio.wait_for(waiting, 60) == place
+        assert await asyncio.wait_for(waiting, 60) == assignment
 
 
 @in_virtual_time
 async def test_an_admitted_server_reads_only_a_log_that_it_has_not_seen_and_refuses_that_of_another_cluster() -> None:
     async with Cluster() as cluster:
-        place, link = await start(cluster), Link(cluster.store, cluster.rng)
-        await LogReader(visitor(cluster, link)).check(credentials(OURS, place.cluster_id))
+        assignment, link = await start(cluster), Link(cluster.store, cluster.rng)
+        await LogReader(visitor(cluster, link)).check(credentials(OURS, assignment.cluster_id))
         assert link.transactions == 0
         await LogReader(visitor(cluster)).check(credentials(OURS, "before a restore of etcd"))
         with pytest.raises(RostraError, match="another cluster"):

@@ -150,7 +150,7 @@ async def test_init_begins_no_second_cluster(site):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("is_server", [False, True], ids=["client", "server"])
-@pytest.mark.parametrize("is_of_0_3", [False, True], ids=["has reported", "folder of 0.3"])
+@pytest.mark.parametrize("is_of_0_3", [False, True], ids=["has reported", "directory of 0.3"])
 async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, is_server, is_of_0_3):
     node = await site.node("off").start(await site.invitation(for_servers=is_server))
     await node.reporter.report()

@@ -184,7 +184,7 @@ def test_the_role_local_is_not_missed_before_it_has_ever_run():
 
 
 @pytest.mark.ci
-async def test_a_process_that_waited_with_a_wrong_key_is_told_so_and_starts_with_the_right_one(site, caplog):
+async def test_a_process_that_waited_with_a_wrong_key_reports_it_and_starts_with_the_right_one(site, caplog):
     first = await site.node("s3").start(KEY, await site.invitation(for_servers=True))
     site.world.gossip.change(member("s3", server=True))
     second, flags = site.node("apart"), ("-node=s3", await site.invitation(for_servers=True), *APART)

@@ -144,7 +144,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
 
 
 @pytest.mark.ci
-async def test_a_client_that_is_no_member_is_told_the_way_back(site):
+async def test_a_client_that_is_no_member_gets_advice_on_how_to_rejoin(site):
     client = await site.client("web")
     directory = client.keys.directory
     directory.write_credentials(replace(directory.read_credentials(), token=FILE.tokens.client_invitation))

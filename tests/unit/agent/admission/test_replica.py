@@ -1,4 +1,4 @@
-"""What a replica gets at the admission port, and where it looks for one."""
+"""What a replica gets at the admission port, and where it searches for one."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ async def test_every_host_to_join_is_named_once_with_the_own_admission_port_and_
     settings = load([*flags, *(f"-retry-join={each}" for each in entries)], {}).settings
     configured = ["127.0.0.3:9303", "127.0.0.2:9303", "[::1]:9303", "127.0.0.1:9303"]
 
-    assert await admission_addresses(settings) == configured  # the look-up fails
+    assert await admission_addresses(settings) == configured  # the lookup fails
 
     listed.write_text("127.0.0.4:8301 127.0.0.2 127.0.0.5:99999")
     assert await admission_addresses(settings) == [*configured, "127.0.0.4:9303"]

@@ -57,10 +57,10 @@ async def test_a_former_log_is_not_overwritten(directory: Path) -> None:
         await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=False).set_aside()
 
 
-@pytest.mark.parametrize("place", ["raft", "consensus"])
-async def test_a_recovery_of_raft_is_refused(directory: Path, place: str) -> None:
-    (directory / place).mkdir(exist_ok=True)
-    (directory / place / "peers.json").write_text("[]")
+@pytest.mark.parametrize("subdirectory", ["raft", "consensus"])
+async def test_a_recovery_of_raft_is_refused(directory: Path, subdirectory: str) -> None:
+    (directory / subdirectory).mkdir(exist_ok=True)
+    (directory / subdirectory / "peers.json").write_text("[]")
     with pytest.raises(ConfigError, match=r"peers.json: is for the built-in Raft"):
         await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=True).set_aside()
 

@@ -35,7 +35,7 @@ DEV = replace(CONSENSUS, gossip=AddressKind.SOCKET, has_log_in_memory=True)
 
 
 @pytest.mark.parametrize(
-    ("setup", "last", "told", "wrong_for_s", "decision"),
+    ("setup", "last", "reported", "wrong_for_s", "decision"),
     [
         (GATEWAY, None, OWN, 0, Decision.ACCEPT),
         (GATEWAY, OWN, OWN, 0, Decision.ACCEPT),
@@ -69,8 +69,8 @@ DEV = replace(CONSENSUS, gossip=AddressKind.SOCKET, has_log_in_memory=True)
         (NAMED, None, OTHER, 15, Decision.REFUSE),
     ],
 )
-def test_a_start(setup, last, told, wrong_for_s, decision):
-    assert rules.decide_at_start(setup, last, told, wrong_for_s) is decision
+def test_a_start(setup, last, reported, wrong_for_s, decision):
+    assert rules.decide_at_start(setup, last, reported, wrong_for_s) is decision
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup,
 
 
 @pytest.mark.parametrize(
-    ("setup", "known", "told", "node_id"),
+    ("setup", "known", "reported", "node_id"),
     [
         (CONSENSUS, WITH_LOG, NEW_ID, SERVER.id),
         (replace(CONSENSUS, configured={"node_id": "id-9"}), WITH_LOG, NEW_ID, "id-9"),
@@ -107,8 +107,8 @@ def test_a_rebuilt_server_is_followed_but_no_other_copy_of_the_deployment(setup,
         (CONSENSUS, WITH_LOG, OTHER, "id-2"),
     ],
 )
-def test_a_raft_log_keeps_its_node_id_only_beside_its_own_gossip(setup, known, told, node_id):
-    assert rules.with_log_node_id(setup, known, told).identity.id == node_id
+def test_a_raft_log_keeps_its_node_id_only_beside_its_own_gossip(setup, known, reported, node_id):
+    assert rules.with_log_node_id(setup, known, reported).identity.id == node_id
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_a_start_without_gossip(waited_s, wrong_for_s, was_refused, may_start):
 
 
 @pytest.mark.parametrize(
-    ("last", "told", "was_refused", "has_missed_gossip", "yields"),
+    ("last", "reported", "was_refused", "has_missed_gossip", "yields"),
     [
         (OWN, OWN, True, False, True),
         (OWN, OWN, False, True, False),
@@ -162,12 +162,12 @@ def test_a_start_without_gossip(waited_s, wrong_for_s, was_refused, may_start):
         (None, UNPINNED, False, True, False),
     ],
 )
-def test_who_yields_to_a_predecessor(last, told, was_refused, has_missed_gossip, yields):
-    assert rules.may_have_predecessor(last, told, was_refused=was_refused, has_missed_gossip=has_missed_gossip) is yields
+def test_who_yields_to_a_predecessor(last, reported, was_refused, has_missed_gossip, yields):
+    assert rules.may_have_predecessor(last, reported, was_refused=was_refused, has_missed_gossip=has_missed_gossip) is yields
 
 
 @pytest.mark.parametrize(
-    ("setup", "known", "told", "when_confirmed", "before"),
+    ("setup", "known", "reported", "when_confirmed", "before"),
     [
         (DNS, OWN, OWN, Decision.ACCEPT, Decision.ACCEPT),
         (DNS, UNPINNED, OWN, Decision.ACCEPT, Decision.ACCEPT),
@@ -181,9 +181,9 @@ def test_who_yields_to_a_predecessor(last, told, was_refused, has_missed_gossip,
         (DEV, OWN, MOVED, Decision.ASK_AGAIN, Decision.RESTART),
     ],
 )
-def test_a_running_process(setup, known, told, when_confirmed, before):
-    assert rules.decide_while_running(setup, known, told, 0, is_confirmed=True) is when_confirmed
-    assert rules.decide_while_running(setup, known, told, 0, is_confirmed=False) is before
+def test_a_running_process(setup, known, reported, when_confirmed, before):
+    assert rules.decide_while_running(setup, known, reported, 0, is_confirmed=True) is when_confirmed
+    assert rules.decide_while_running(setup, known, reported, 0, is_confirmed=False) is before
 
 
 @pytest.mark.parametrize(
@@ -205,7 +205,7 @@ def test_gossip_is_queried_until_it_has_named_its_cluster(setup, known, named, a
 
 
 @pytest.mark.parametrize(
-    ("setup", "told", "wrong_for_s", "decision"),
+    ("setup", "reported", "wrong_for_s", "decision"),
     [
         (BY_IP, NEW_ID, 14, Decision.ASK_AGAIN),
         (BY_IP, NEW_ID, 15, Decision.RESTART),
@@ -215,8 +215,8 @@ def test_gossip_is_queried_until_it_has_named_its_cluster(setup, known, named, a
         (DEV, NEW_ID, 99, Decision.ASK_AGAIN),
     ],
 )
-def test_a_running_process_takes_a_new_id_only_from_its_own_gossip(setup, told, wrong_for_s, decision):
-    assert rules.decide_while_running(setup, OWN, told, wrong_for_s, is_confirmed=True) is decision
+def test_a_running_process_takes_a_new_id_only_from_its_own_gossip(setup, reported, wrong_for_s, decision):
+    assert rules.decide_while_running(setup, OWN, reported, wrong_for_s, is_confirmed=True) is decision
 
 
 @pytest.mark.parametrize(

@@ -85,7 +85,7 @@ class Port:
         await self.world.until(lambda: self.open > before)
         return channel, call
 
-    async def looks_again(self) -> None:
+    async def polls_again(self) -> None:
         asked = self.asked
         await self.world.until(lambda: self.asked > asked + 4)
 
@@ -183,7 +183,7 @@ async def test_a_certificate_without_a_node_needs_its_key_in_a_record_when_all_h
     (_, own), (_, other) = await port.waiting(staying), await port.waiting(removed)
     await port.admit("a", staying)
     assert isinstance(await end_of(other), PermissionDenied)
-    await port.looks_again()
+    await port.polls_again()
     assert not own.done()
 
 
@@ -227,7 +227,7 @@ async def test_only_members_keep_a_connection_of_a_former_authority(port: Port) 
 
     port.drop_old_authority()
     assert [type(await end_of(call)) for _, call in ending] == [PermissionDenied] * len(others)
-    await port.looks_again()
+    await port.polls_again()
     assert isinstance(await refusal(idle), PermissionDenied)
     assert [(call.done(), await refusal(channel)) for channel, call in staying] == [(False, None)] * len(members)
 
@@ -246,7 +246,7 @@ async def test_a_catalog_that_may_lag_has_the_caller_try_again(port: Port) -> No
     assert await refusal(channel) is None
 
 
-async def test_while_the_catalog_is_silent_its_last_verdict_counts(port: Port) -> None:
+async def test_while_the_catalog_is_silent_its_last_decision_counts(port: Port) -> None:
     member, second = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
     await port.admit("a", member)
     await port.admit("b", second)
@@ -254,7 +254,7 @@ async def test_while_the_catalog_is_silent_its_last_verdict_counts(port: Port) -
     port.failure = NoServers()
     port.drop_old_authority()
     assert await end_of(of_former) is not None
-    await port.looks_again()
+    await port.polls_again()
     assert not call.done()
     assert await refusal(await port.connect(certificate(NEW, SERVER))) is None
     assert isinstance(await refusal(await port.connect(second)), NoLeader)

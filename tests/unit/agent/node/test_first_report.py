@@ -1,4 +1,4 @@
-"""What a new gossip tells the servers until the node's health checker has reported."""
+"""What a new gossip reports to the servers until the node's health checker has reported."""
 
 import asyncio
 import socket

@@ -88,7 +88,7 @@ async def split_server():
     gossip, handlers = SecureServer(), Handlers()
     relay = Relay(own("gossip"), gossip, None, None, NODE, admits=True)
     handlers.add(add_ProcessServiceServicer_to_server, relay)
-    looking = asyncio.create_task(relay.run())
+    relaying = asyncio.create_task(relay.run())
     links = {role: Link(own(role, f"-advertise={host}"), InProcessChannel(handlers)) for role, host in LONGEST.items()}
     try:
         for link in links.values():
@@ -97,7 +97,7 @@ async def split_server():
     finally:
         for link in links.values():
             await link.stop()
-        looking.cancel()
+        relaying.cancel()
         troubles.forget_all()
 
 

@@ -1,4 +1,4 @@
-"""Which processes a node lists, and when it tells the servers that it lacks a role."""
+"""Which processes a node lists, and when it reports to the servers that it lacks a role."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def listed(roster: Roster) -> dict[str, str]:
     return {each.name: each.state for each in roster.processes if each.name != "gossip"}
 
 
-def wait(roster: Roster, looks: int, *reporting: NodeProcess) -> None:
-    for _ in range(looks):
+def wait(roster: Roster, ticks: int, *reporting: NodeProcess) -> None:
+    for _ in range(ticks):
         for each in (GOSSIP, *reporting):
             roster.report(each)
         roster.tick()

@@ -51,8 +51,8 @@ class Port:
 
 
 @asynccontextmanager
-async def port_at(directory, place):
-    async with at_follower(directory, SMALL) as site, site.agent(place) as agent:
+async def port_at(directory, agent_kind):
+    async with at_follower(directory, SMALL) as site, site.agent(agent_kind) as agent:
         yield site, Port(site, agent)
 
 

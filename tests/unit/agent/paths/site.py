@@ -134,14 +134,14 @@ class Site:
         await until(lambda: self.catalog.driver.state.applied_index == self.log.last_index)
 
     @asynccontextmanager
-    async def agent(self, place):
-        """One that has read nothing yet. ``place``: server, client, or tight, which is a client without room for views."""
-        if place == "server":
+    async def agent(self, agent_kind):
+        """One that has read nothing yet. ``agent_kind``: server, client, or tight, which is a client without room for views."""
+        if agent_kind == "server":
             tap = self._server.wiring.in_process
             agent = Agent(self._server, self._catalog, tap)
         else:
             settings, tap = self._client.settings, Tap(self._server.wiring.handlers)
-            limits = replace(settings.limits, max_view_bytes=1) if place == "tight" else settings.limits
+            limits = replace(settings.limits, max_view_bytes=1) if agent_kind == "tight" else settings.limits
             settings = replace(settings, limits=limits, roles=replace(settings.roles, catalog_by_gossip=False))
             process = self._context(replace(self._client, settings=settings))
             process.wiring.catalogs = lambda: FixedUpstreams([Upstream("server", tap)])

@@ -35,16 +35,16 @@ from .site import SECRETS, Site
 
 WEB = Ask("instances", "web", ignores_case=True)
 STALE = {"consistency": CONSISTENCY_STALE}
-PLACES = ("server", "client", "tight")
+AGENT_KINDS = ("server", "client", "tight")
 """An agent without room for views forwards its calls, like one of version 0.6."""
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
-async def test_reads_match_the_model(tmp_path, place, who):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_reads_match_the_model(tmp_path, agent_kind, who):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         for ask in (replace(each, ignores_case=True) for each in ASKS if each.kind == "instances"):
             assert_right(site, ask, who, await port.list(ask, who, **STALE))
             await assert_waits_for_the_leader(site, ask, who, readers.watch(port.channel, ask, who))
@@ -53,14 +53,14 @@ async def test_reads_match_the_model(tmp_path, place, who):
                 blocked = await pending(port.list(ask, who, wait_index=site.model.index, **options))
                 site.model.change(ask)
                 assert await blocked == (site.model.rows(ask, who), site.model.index)
-        assert bool(port.forwarded) == (place == "tight")
+        assert bool(port.forwarded) == (agent_kind == "tight")
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @in_virtual_time
-async def test_a_hidden_change_does_not_lower_the_index_of_a_blocking_read(tmp_path, place):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_a_hidden_change_does_not_lower_the_index_of_a_blocking_read(tmp_path, agent_kind):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         await port.list(WEB, "narrow", wait_index=1)
         site.log.do(Deregistration(next(each.node.name for each in site.model.instances if each.node.name[0] in "cC")))
         plain = await port.list(WEB, "narrow")
@@ -83,10 +83,10 @@ async def test_the_view_and_the_catalog_continue_each_others_pages(tmp_path, mon
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @in_virtual_time
-async def test_a_change_is_encoded_once_for_all_watchers(tmp_path, place, monkeypatch):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_a_change_is_encoded_once_for_all_watchers(tmp_path, agent_kind, monkeypatch):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         calls = [port.watch("management", passing_only=bool(number % 2)) for number in range(20)]
         await asyncio.sleep(1)
         site.model.change(WEB)  # the first list may be older than the subscription
@@ -103,10 +103,10 @@ async def test_a_change_is_encoded_once_for_all_watchers(tmp_path, place, monkey
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @in_virtual_time
-async def test_an_unchanged_list_is_not_sent(tmp_path, place):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_an_unchanged_list_is_not_sent(tmp_path, agent_kind):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         full, short = port.watch("management"), port.watch("management", without_check_outputs=True)
         await asyncio.gather(full.read(), short.read())
         check = Check("b-sound", "disk", "disk", HealthStatus.PASSING, output="half full")
@@ -120,12 +120,12 @@ async def test_an_unchanged_list_is_not_sent(tmp_path, place):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @pytest.mark.parametrize("options", [{}, STALE])
 @pytest.mark.parametrize(("who", "other"), [("narrow", "anonymous"), ("anonymous", "narrow")])
 @in_virtual_time
-async def test_a_watch_follows_the_permissions(tmp_path, place, options, who, other):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_a_watch_follows_the_permissions(tmp_path, agent_kind, options, who, other):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         call = port.watch(who, options=options)
         assert rows(await call.read()) == site.model.rows(WEB, who)
         site.log.do(SetAccess(Policy(record_id("d", who), who, rules=rules(other))))
@@ -138,14 +138,14 @@ async def test_a_watch_follows_the_permissions(tmp_path, place, options, who, ot
         call.cancel()
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @in_virtual_time
-async def test_a_deleted_token_ends_its_calls_also_between_parts(tmp_path, place, monkeypatch):
+async def test_a_deleted_token_ends_its_calls_also_between_parts(tmp_path, agent_kind, monkeypatch):
     async def abort(code, *_, **__):
         raise aio.AbortError(code)
 
     monkeypatch.setattr(pages, "PAGE_BYTES", 600)
-    async with port_at(tmp_path, place) as (site, port):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         idle = port.watch("narrow")
         blocked = await pending(port.list(WEB, "narrow", wait_index=(await idle.read()).meta.index))
         request = WatchServiceInstancesRequest(service="web", in_parts=True)
@@ -159,10 +159,10 @@ async def test_a_deleted_token_ends_its_calls_also_between_parts(tmp_path, place
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("place", "lost"), [("server", "leader"), ("client", "leader"), ("client", "server")])
+@pytest.mark.parametrize(("agent_kind", "lost"), [("server", "leader"), ("client", "leader"), ("client", "server")])
 @in_virtual_time
-async def test_only_stale_reads_outlast_the_hold_time(tmp_path, place, lost):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_only_stale_reads_outlast_the_hold_time(tmp_path, agent_kind, lost):
+    async with port_at(tmp_path, agent_kind) as (site, port):
 
         def outage(*, begins):
             if lost == "server":
@@ -228,16 +228,16 @@ async def test_forwarded_watches_with_different_permissions_share_their_fragment
             call.cancel()
 
 
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @in_virtual_time
-async def test_report_mode_logs_the_missing_node_permissions_of_each_token(tmp_path, place, monkeypatch, caplog):
+async def test_report_mode_logs_the_missing_node_permissions_of_each_token(tmp_path, agent_kind, monkeypatch, caplog):
     def reported(node):
         reasons = " ".join(getattr(record, "reason", "") for record in caplog.records)
         return set(re.findall(f"'([^']+)' lacks permission 'node:read' on \"{node}\"", reasons))
 
     settings = Site._load
     monkeypatch.setattr(Site, "_load", lambda site, *flags: settings(site, *flags, "-hcl=acl { report_only = true }"))
-    async with port_at(tmp_path, place) as (site, port):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         calls = [port.watch("management"), port.watch("narrow")]
         for call in calls:
             response = await call.read()
@@ -268,11 +268,11 @@ async def test_a_partial_list_is_marked_if_the_down_policy_allows_the_call(tmp_p
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("agent_kind", AGENT_KINDS)
 @pytest.mark.parametrize("options", [{}, STALE])
 @in_virtual_time
-async def test_a_blocking_read_with_the_index_of_another_cluster_sees_the_next_change(tmp_path, place, options):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_a_blocking_read_with_the_index_of_another_cluster_sees_the_next_change(tmp_path, agent_kind, options):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         blocked = await pending(port.list(WEB, "narrow", wait_index=10**12, **options))
         site.model.change(WEB)
         assert await asyncio.wait_for(blocked, 2) == (site.model.rows(WEB, "narrow"), site.model.index)

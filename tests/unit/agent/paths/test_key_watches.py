@@ -28,9 +28,9 @@ PREFIX = {"key": b"app/", "with_prefix": True}
 KEY = {"key": b"app/B1"}
 
 
-def watch(place, who, wanted=PREFIX, **fields):
+def watch(target, who, wanted=PREFIX, **fields):
     TOKEN.set(SECRETS[who])
-    return KeyValueServiceStub(place.channel).WatchKeys(WatchKeysRequest(**wanted, **fields))
+    return KeyValueServiceStub(target.channel).WatchKeys(WatchKeysRequest(**wanted, **fields))
 
 
 def put(site, value, key=b"app/B1"):
@@ -57,12 +57,12 @@ def with_acl(monkeypatch, setting):
     monkeypatch.setattr(Site, "_load", lambda site, *flags: settings(site, *flags, f"-hcl=acl {{ {setting} = true }}"))
 
 
-@pytest.mark.parametrize("place", ["client", "tight"])
+@pytest.mark.parametrize("agent_kind", ["client", "tight"])
 @pytest.mark.parametrize("wanted", [PREFIX, KEY])
 @pytest.mark.parametrize("who", PERMISSIONS)
 @in_virtual_time
-async def test_the_messages_equal_those_of_the_catalog(tmp_path, place, wanted, who):
-    async with port_at(tmp_path, place) as (site, port):
+async def test_the_messages_equal_those_of_the_catalog(tmp_path, agent_kind, wanted, who):
+    async with port_at(tmp_path, agent_kind) as (site, port):
         for number in range(3):
             put(site, bytes(200_000), b"app/B%d" % number)
         both = await pending(asyncio.gather(*(collect(watch(each, who, wanted, progress_interval_ms=20_000)) for each in (site, port))))
@@ -74,7 +74,7 @@ async def test_the_messages_equal_those_of_the_catalog(tmp_path, place, wanted, 
         assert viewed == direct
         assert viewed[-1].progress
         assert viewed[-2].removed
-        assert bool(port.forwarded) == (place == "tight")
+        assert bool(port.forwarded) == (agent_kind == "tight")
 
 
 @pytest.mark.parametrize("who", PERMISSIONS)
@@ -125,12 +125,12 @@ async def test_a_position_of_a_log_that_was_rolled_back_gets_a_snapshot(tmp_path
         older, newest = [(await staying.read()).position for _ in range(2)]
         put(site, b"", b"other")
         lost = [(newest.index + 1, 0), (newest.index + 50, 0), (newest.index, newest.stamp - 1), (older.index, older.stamp - 1)]
-        for place in (site, port):
+        for target in (site, port):
             for index, stamp in lost:
                 after = {"cluster_id": newest.cluster_id, "index": index, "stamp": stamp}
-                assert [message.present for message in await collect(watch(place, who, wanted, after=after), 1)] == [True]
+                assert [message.present for message in await collect(watch(target, who, wanted, after=after), 1)] == [True]
             without_stamp = {"cluster_id": older.cluster_id, "index": older.index}
-            assert values(await collect(watch(place, who, wanted, after=without_stamp), 1)) == [b"2"]
+            assert values(await collect(watch(target, who, wanted, after=without_stamp), 1)) == [b"2"]
         before = port.forwarded
         resumed = await asyncio.gather(*(collect(watch(port, who, wanted, after=older), 1) for _ in range(20)))
         assert list(map(values, resumed)) == [[b"2"]] * 20

@@ -1,4 +1,4 @@
-"""DNS lookups of nodes and addresses match the model, whether a question, the node list or a subscription answers them."""
+"""DNS lookups of nodes and addresses match the model, whether a one-shot read, the node list or a subscription answers them."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ async def resolve(agent, name, qtype):
     return sorted(str(record) for each in dns.message.from_wire(response.body).answer for record in each)
 
 
-@pytest.mark.parametrize(("place", "first_way"), [("server", "local"), ("client", "asks")])
+@pytest.mark.parametrize(("agent_kind", "first_way"), [("server", "local"), ("client", "asks")])
 @in_virtual_time
-async def test_node_names(tmp_path, place, first_way):
-    async with site_with(tmp_path, 10, 2 * MIN_NAMES) as site, site.agent(place) as agent:
+async def test_node_names(tmp_path, agent_kind, first_way):
+    async with site_with(tmp_path, 10, 2 * MIN_NAMES) as site, site.agent(agent_kind) as agent:
         visible, ways = dict(site.model.rows(Ask("nodes"), "anonymous")), []
         for name, zone in visible.items():
             assert await resolve(agent, f"{name.swapcase()}.node.consul", "TXT") == [f'"zone={zone}"']
@@ -38,10 +38,10 @@ async def test_node_names(tmp_path, place, first_way):
         assert (ways[0], ways[-1], agent.tap.way()) == (first_way, "local", "local")
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("agent_kind", ["server", "client"])
 @in_virtual_time
-async def test_reverse_lookups(tmp_path, place):
-    async with site_with(tmp_path, 11, 12) as site, site.agent(place) as agent:
+async def test_reverse_lookups(tmp_path, agent_kind):
+    async with site_with(tmp_path, 11, 12) as site, site.agent(agent_kind) as agent:
         for count in (23, 17, 13, 19):  # each round moves the instances to other addresses
             expected = {number: set() for number in range(24)}
             for number, each in enumerate(site.model.instances):

@@ -63,9 +63,9 @@ def in_order_of(read, ask):
     return replace(ask, ignores_case=ask.kind != "names" and read in (readers.whole, readers.pages, readers.watch))
 
 
-def assert_first_way(agent, place, size, ask):
-    ways = FIRST_WAY[place, size]
-    assert agent.tap.way() in ways.get(ask.kind, ways["other"]).split(), (place, ask)
+def assert_first_way(agent, agent_kind, size, ask):
+    ways = FIRST_WAY[agent_kind, size]
+    assert agent.tap.way() in ways.get(ask.kind, ways["other"]).split(), (agent_kind, ask)
 
 
 @in_virtual_time
@@ -76,16 +76,16 @@ async def test_permissions_and_conditions_each_hide_something(tmp_path):
         assert len({tuple(site.model.rows(ask, "management")) for ask in ASKS}) >= len(ASKS) - 1  # two select the same nodes
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("agent_kind", ["server", "client"])
 @pytest.mark.parametrize(("seed", "who"), list(enumerate(PERMISSIONS, 1)))
 @in_virtual_time
-async def test_first_watched_and_repeated_reads(tmp_path, place, seed, who):
+async def test_first_watched_and_repeated_reads(tmp_path, agent_kind, seed, who):
     async with site_with(tmp_path, seed, SMALL) as site:
         for ask in ASKS:
-            async with site.agent(place) as agent:
+            async with site.agent(agent_kind) as agent:
                 first = await http(agent, ask, who)
                 assert_right(site, ask, who, first)
-                assert_first_way(agent, place, SMALL, ask)
+                assert_first_way(agent, agent_kind, SMALL, ask)
                 assert await http(agent, ask, who) == first, ask
 
                 watching = asyncio.create_task(http(agent, ask, who, index=first[1]))
@@ -122,14 +122,14 @@ async def test_a_client_without_room_for_views(tmp_path, who):
                 assert await watching == (site.model.rows(ask, who), site.model.index), ask
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("agent_kind", ["server", "client"])
 @pytest.mark.parametrize("has_lease", [True, False])
 @in_virtual_time
-async def test_default_reads_at_a_lagging_server_wait_for_the_leader(tmp_path, place, has_lease):
+async def test_default_reads_at_a_lagging_server_wait_for_the_leader(tmp_path, agent_kind, has_lease):
     async with at_follower(tmp_path, SMALL) as site:
         site.has_lease = has_lease
         for ask in PLAIN:
-            async with site.agent(place) as agent:
+            async with site.agent(agent_kind) as agent:
                 for _ in ("first", "second", "from a view"):
                     await assert_waits_for_the_leader(site, ask, "narrow", http(agent, ask, "narrow"))
 
@@ -137,11 +137,11 @@ async def test_default_reads_at_a_lagging_server_wait_for_the_leader(tmp_path, p
 @in_virtual_time
 async def test_large_lists_are_fresh_and_make_no_view(tmp_path):
     async with at_follower(tmp_path, LARGE) as site:
-        for place, other in (("server", "anonymous"), ("client", "narrow")):
+        for agent_kind, other in (("server", "anonymous"), ("client", "narrow")):
             for ask, who in ((NODES, "management"), (Ask("checks", zone="z0", filtered=True), other), (CHOSEN, other)):
-                async with site.agent(place) as agent:
+                async with site.agent(agent_kind) as agent:
                     await assert_waits_for_the_leader(site, ask, who, http(agent, ask, who))
-                    assert_first_way(agent, place, LARGE, ask)
+                    assert_first_way(agent, agent_kind, LARGE, ask)
         for read in (readers.pages, readers.watch, readers.list_topic):
             ask = in_order_of(read, WEB)
             await assert_waits_for_the_leader(site, ask, "management", read(site.channel, ask, "management"))
@@ -212,18 +212,18 @@ async def test_near_gives_the_same_order_in_http_and_grpc(tmp_path, monkeypatch)
                 assert (await readers.whole(site.channel, ask, who, near=unlocated))[0] == rows, (ask, who)
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("agent_kind", ["server", "client"])
 @in_virtual_time
-async def test_a_hidden_key_is_refused(tmp_path, place):
-    async with site_with(tmp_path, 7, SMALL) as site, site.agent(place) as agent:
+async def test_a_hidden_key_is_refused(tmp_path, agent_kind):
+    async with site_with(tmp_path, 7, SMALL) as site, site.agent(agent_kind) as agent:
         statuses = [(await agent.get("/v1/kv/app/b", who)).status for who in (*PERMISSIONS, *PERMISSIONS)]
         assert statuses == [200, 403, 403] * 2
 
 
-@pytest.mark.parametrize(("place", "first_way"), [("server", "local"), ("client", "asks")])
+@pytest.mark.parametrize(("agent_kind", "first_way"), [("server", "local"), ("client", "asks")])
 @in_virtual_time
-async def test_dns_has_what_is_not_critical(tmp_path, place, first_way):
-    async with site_with(tmp_path, 8, SMALL) as site, site.agent(place) as agent:
+async def test_dns_has_what_is_not_critical(tmp_path, agent_kind, first_way):
+    async with site_with(tmp_path, 8, SMALL) as site, site.agent(agent_kind) as agent:
         for number, tags in enumerate([(), ("bLUE",), ("V1",), ()]):
             question = dns.message.make_query(".".join((*tags, "Web.service.consul")), "SRV").to_wire()
             response = await agent.get(f"/dns-query?dns={urlsafe_b64encode(question).decode().rstrip('=')}", "anonymous")
@@ -235,10 +235,10 @@ async def test_dns_has_what_is_not_critical(tmp_path, place, first_way):
         assert agent.tap.way() in ("subscribes", "local")
 
 
-@pytest.mark.parametrize("place", ["server", "client"])
+@pytest.mark.parametrize("agent_kind", ["server", "client"])
 @in_virtual_time
-async def test_console_and_prepared_query(tmp_path, place):
-    async with site_with(tmp_path, 9, SMALL) as site, site.agent(place) as agent:
+async def test_console_and_prepared_query(tmp_path, agent_kind):
+    async with site_with(tmp_path, 9, SMALL) as site, site.agent(agent_kind) as agent:
         ask = Ask("instances", "WEB", tags=("bLUE",), zone="z0", passing=True)
         wanted = ServiceQuery(ask.name, only_passing=True, tags=ask.tags, node_meta=ask.node_meta)
         site.log.do(SetQuery(PreparedQuery("cccccccc-0000-4000-8000-000000000001", "chosen", service=wanted), create=True))

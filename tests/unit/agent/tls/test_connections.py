@@ -1,4 +1,4 @@
-"""Doors and channels with certificates, on real sockets: who is let in, under which names, and what a reload changes."""
+"""Listeners and channels with certificates, on real sockets: who is let in, under which names, and what a reload changes."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def checks_of(connector: SecureConnector) -> None:
 
 
 async def is_let_in(channel: aio.Channel, connector: SecureConnector | None = None) -> bool:
-    """Whether a call gets through. A caller of ours tries again, so this does, once the connector has looked at the peer's certificate."""
+    """Whether a call gets through. A caller of ours tries again, so this does, once the connector has inspected the peer's certificate."""
     health = health_pb2_grpc.HealthStub(channel)
     for _ in range(5):
         try:
@@ -110,7 +110,7 @@ async def test_a_peer_of_another_authority_is_refused_by_server_and_by_client(
     assert reasons(caplog) == ["it ends the connection after the handshake: it probably does not trust our certificate"]
 
 
-async def test_a_peer_without_a_certificate_is_refused_and_told_why(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_peer_without_a_certificate_is_refused_with_the_reason(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
     server = await serve(only("internal_rpc", pki.settings()))
     assert not await try_out(agent(PLAIN), server.address)
     assert reasons(caplog) == ["it speaks TLS, and this agent has no certificate (tls.internal_rpc)"]
@@ -125,14 +125,14 @@ async def test_an_agent_with_certificates_never_falls_back_to_plaintext(pki: Pki
     assert reasons(caplog) == ["it does not speak TLS"]
 
 
-async def test_a_client_needs_no_certificate_where_the_server_was_told_so(pki: Pki, serve: Serve) -> None:
+async def test_a_client_needs_no_certificate_where_the_server_is_configured_so(pki: Pki, serve: Serve) -> None:
     server = await serve(only("internal_rpc", pki.settings(verify_incoming=False)))
     async with aio.secure_channel(server.address, grpc.ssl_channel_credentials(pki.ca_file.read_bytes())) as channel:
         await until(lambda: is_let_in(channel))
 
 
 @pytest.mark.ci
-async def test_any_name_will_do_unless_told_otherwise(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
+async def test_any_name_will_do_unless_configured_otherwise(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
     pki.make("odd", names=["*.example.org", "n7.example.net"])
     server = await serve(only("internal_rpc", pki.settings("odd")))
     assert await try_out(agent(only("internal_rpc", pki.settings())), server.address)
@@ -149,7 +149,7 @@ async def test_a_client_cannot_pose_as_a_server_where_names_are_checked(pki: Pki
     assert not await try_out(agent(checking), server.address)
     connector = agent(checking)
     async with connector.connect_to_role_listener(server.address) as channel:
-        assert await is_let_in(channel, connector), "a role door may be a client's"
+        assert await is_let_in(channel, connector), "a role listener may be a client's"
     await connector.close()
 
 

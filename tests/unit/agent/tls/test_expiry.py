@@ -47,7 +47,7 @@ class Watched:
         self.tags = {name: value for name, value in self.tags.items() if name not in remove} | tags
 
     async def after(self, **time: float) -> list[str]:
-        """The levels of what is logged at the next look."""
+        """The levels of what is logged at the next check."""
         self.now += timedelta(**time)
         self._caplog.clear()
         with self._caplog.at_level(logging.WARNING, "rostra"):

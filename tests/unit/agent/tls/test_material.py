@@ -149,26 +149,26 @@ def test_an_empty_directory_of_authorities_is_refused(pki: Pki) -> None:
 
 def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:
     certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
-    told: list[None] = []
-    certificates.when_changed.append(lambda: told.append(None))
+    notifications: list[None] = []
+    certificates.when_changed.append(lambda: notifications.append(None))
     before = [each.material for each in certificates.all]
     pki.make()
     (pki.directory / "server-key.pem").write_text("half written")
     with pytest.raises(ConfigError):
         certificates.prepare()()
     assert [each.material for each in certificates.all] == before
-    assert told == []
+    assert notifications == []
 
 
 def test_a_reload_says_what_changed(pki: Pki) -> None:
     certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
-    told: list[None] = []
-    certificates.when_changed.append(lambda: told.append(None))
+    notifications: list[None] = []
+    certificates.when_changed.append(lambda: notifications.append(None))
     assert certificates.prepare()() == []
-    assert told == []
+    assert notifications == []
     pki.make()
     assert certificates.prepare()() == ["tls.internal_rpc"]
-    assert told == [None]
+    assert notifications == [None]
 
 
 def test_a_certificate_that_ends_soon_has_a_note(pki: Pki) -> None:

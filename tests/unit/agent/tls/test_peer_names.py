@@ -98,7 +98,7 @@ def test_the_common_name_counts_only_without_other_names(tmp_path: Path) -> None
     assert not any(names.proves(peer, {}) for peer in Peer)
 
 
-def test_certificates_can_tell_only_if_they_are_demanded_and_their_names_are_checked(tmp_path: Path) -> None:
+def test_certificates_can_authenticate_only_if_they_are_demanded_and_their_names_are_checked(tmp_path: Path) -> None:
     assert Node(tmp_path).names.can_authenticate
     assert not Node(tmp_path, verify_incoming=False).names.can_authenticate
     assert not Node(tmp_path, verify_server_hostname=False).names.can_authenticate

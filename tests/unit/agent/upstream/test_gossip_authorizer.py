@@ -47,7 +47,9 @@ def judge_of(*servers: Handlers) -> GossipAuthorizer:
     ("rules", "permitted"),
     [("", ()), ('keyring = "read"', (LIST,)), ('keyring = "write"', (LIST, INSTALL, USE, REMOVE)), ('operator = "write"', (FORCE_LEAVE,))],
 )
-async def test_each_operation_needs_its_right(world: World, rules: str, permitted: tuple[GossipOperation, ...], is_older: bool) -> None:
+async def test_each_operation_needs_its_permission(
+    world: World, rules: str, permitted: tuple[GossipOperation, ...], is_older: bool
+) -> None:
     explain = "/rostra.v1.AclService/ExplainAcl"
     judge = judge_of(Handlers({explain: world.handlers.methods[explain]}) if is_older else world.handlers)
     with acting_for(await token(world, rules)):

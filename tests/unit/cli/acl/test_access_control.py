@@ -156,7 +156,7 @@ def test_a_login_sends_no_token_and_can_create_the_token_file(
     assert (tmp_path / "t").read_text() == SECRET
 
 
-def test_a_refused_login_leaves_the_file_alone_and_one_without_a_place_for_the_secret_is_not_tried(
+def test_a_refused_login_leaves_the_file_alone_and_one_without_a_destination_for_the_secret_is_not_tried(
     rostra: Rostra, agent: FakeAgent, tmp_path: Path
 ) -> None:
     (tmp_path / "job.jwt").write_text("ey")
@@ -306,7 +306,7 @@ def test_every_client_command_takes_a_token() -> None:
     ] == ["move diff", "node key"], "the first takes a token for each side, and the second asks no agent"
 
 
-def test_an_expanded_token_shows_its_rules_and_an_old_agent_is_told(rostra: Rostra, agent: FakeAgent) -> None:
+def test_an_expanded_token_shows_its_rules_and_an_old_agent_is_reported(rostra: Rostra, agent: FakeAgent) -> None:
     path, policy = f"GET /v1/acl/token/{ACCESSOR}", {"ID": "1", "Name": "kv", "Description": "", "Rules": 'acl = "read"'}
     agent.responses[path] = TOKEN
     assert "too old" in rostra("acl", "token", "read", "-id", ACCESSOR, "-expanded").err

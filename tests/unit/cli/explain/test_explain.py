@@ -27,9 +27,9 @@ def check(check_id: str, state: str = "critical", **fields: Any) -> dict[str, An
 
 
 def row(name: str, dns: dict[str, Any] | None, *checks: dict[str, Any], **fields: Any) -> dict[str, Any]:
-    place = {"id": name, "service": "web", "node": f"on-{name}", "address": "10.0.0.1", "port": 80, "state": "passing"}
+    location = {"id": name, "service": "web", "node": f"on-{name}", "address": "10.0.0.1", "port": 80, "state": "passing"}
     member = check("serfHealth", "passing", of_node=True)
-    return {**place, "since_ms": NOW - 3 * 24 * 60 * MINUTE, "checks": [member, *checks], "dns": dns, **fields}
+    return {**location, "since_ms": NOW - 3 * 24 * 60 * MINUTE, "checks": [member, *checks], "dns": dns, **fields}
 
 
 def reason(word: str, detail: str = "", *, answered: bool = False) -> dict[str, Any]:

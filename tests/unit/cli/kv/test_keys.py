@@ -1,4 +1,4 @@
-"""``rostra kv`` beyond what the tests against Consul compare: files as people save them, questions on a terminal, long work."""
+"""``rostra kv`` beyond what the tests against Consul compare: files as people save them, prompts on a terminal, long work."""
 
 from __future__ import annotations
 

@@ -106,7 +106,7 @@ class Machine:
 
 
 class Events:
-    """In the place of ``SimpleQueue``."""
+    """A fake of ``SimpleQueue``."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -124,7 +124,7 @@ class Events:
 
 
 class Mutual:
-    """In the place of ``threading.Lock``."""
+    """A fake of ``threading.Lock``."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -138,7 +138,7 @@ class Mutual:
 
 
 class Program:
-    """In the place of ``Child``. It exits with 0, also when it is ended."""
+    """A fake of ``Child``. It exits with 0, also when it is ended."""
 
     pid = 1
 

@@ -65,7 +65,7 @@ def test_a_fault_that_the_leader_notices_late_is_named_and_waited_out(wait, reas
 
 @pytest.mark.ci
 @pytest.mark.parametrize("after", [cluster(stable_since_ns=5 * 10**9), {**WELL, "term": 3}], ids=["restart", "election"])
-def test_an_event_between_two_looks_begins_the_wait_again(wait, after):
+def test_an_event_between_two_polls_starts_the_wait_again(wait, after):
     outcome, took_s = wait(lambda now: WELL if now < 5 else after)
     assert (outcome.code, took_s) == (0, 5 + STEADY_S)
 

@@ -20,7 +20,7 @@ def test_names_and_the_addresses_of_servers_stay_also_of_one_that_is_off(written
 
 
 @pytest.mark.parametrize("gone", ["10.9.9.9:8303", "[fd00::9]:8303", "10.0.0.1:9303"])
-def test_the_running_servers_take_the_place_of_an_address_that_no_server_has(gone):
+def test_the_running_servers_replace_an_address_that_no_server_has(gone):
     assert current_servers([gone], RUNNING, PEERS) == RUNNING
     kept = ("rostra.example:8303", "10.0.0.3:8303", "10.0.0.1:8303")
     assert current_servers([gone, *kept], RUNNING, PEERS) == (*kept, "[fd00::2]:8303")

@@ -56,7 +56,7 @@ def test_a_sealed_file_is_not_saved_if_the_given_key_does_not_open_it(agent: Fak
         assert file.read_bytes() == snapshot()
 
 
-def test_list_tells_an_empty_place_from_a_missing_one(rostra: Rostra, tmp_path: Path) -> None:
+def test_list_distinguishes_an_empty_destination_from_a_missing_one(rostra: Rostra, tmp_path: Path) -> None:
     assert json.loads(rostra("snapshot", "list", "-format=json", str(tmp_path)).out) == []
     outcome = rostra("snapshot", "list", str(tmp_path / "missing"))
     assert (outcome.code, "no such file or directory" in outcome.err) == (1, True)
@@ -229,7 +229,7 @@ def test_save_puts_nothing_but_the_backup_on_standard_output(
     assert (outcome.code, outcome.err, Path("output").read_bytes()) == (0, "Saved and verified snapshot to index 12\n", snapshot())
 
 
-def test_restore_sends_nothing_from_a_place_with_unrelated_clusters(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
+def test_restore_sends_nothing_from_a_destination_with_unrelated_clusters(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
     file.with_name("other.snap").write_bytes(consuls_file((0, NODE)))
     outcome = rostra("snapshot", "restore", str(file.parent))
     assert (outcome.code, "2 unrelated clusters" in outcome.err, f"  {file}\n" in outcome.err, agent.requests) == (1, True, True, [])

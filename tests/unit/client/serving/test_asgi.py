@@ -47,7 +47,7 @@ async def test_without_a_server_nothing_is_registered_and_the_end_is_not_held_up
         assert await call(app, LIFESPAN, LIFE) == [{"type": f"{step}.complete"} for step in LIFE]
 
 
-async def test_clients_are_told_not_to_use_their_connections_again_once_the_instance_leaves() -> None:
+async def test_clients_are_asked_not_to_use_their_connections_again_once_the_instance_leaves() -> None:
     app = asgi.registered(hello, "web", client=NOBODY)
     (before,) = await call(app, REQUEST)
     await call(app, LIFESPAN, LIFE)

@@ -1,4 +1,4 @@
-"""Looking for the server's sockets changes nothing in the process."""
+"""Searching for the server's sockets changes nothing in the process."""
 
 from __future__ import annotations
 

@@ -105,7 +105,7 @@ async def test_a_decision_keeps_neither_permissions_nor_freshness(tmp_path):
 
 
 @in_virtual_time
-async def test_no_read_needs_a_right_that_only_the_guard_checks(tmp_path):
+async def test_no_read_needs_a_permission_that_only_the_guard_checks(tmp_path):
     """Known reads skip the guard's list of permissions."""
     async with site_with(tmp_path, 1, 1) as site, site.agent("server") as agent:
         reads = [route for route in agent._gateway.table.routes if route.read is not None]
