@@ -32,12 +32,12 @@ addopts = -p no:cacheprovider -q
 """
 BODY: Final = f"""
 import pytest
-from rostra.testing.requests import ask
+from rostra.testing.requests import send_request
 
 @pytest.mark.parametrize("number", range({TESTS}))
 def test_keys(address, number):
-    assert ask(address, "GET", "/v1/kv/?keys").value == []
-    assert ask(address, "PUT", "/v1/kv/a", number).value is True
+    assert send_request(address, "GET", "/v1/kv/?keys").value == []
+    assert send_request(address, "PUT", "/v1/kv/a", number).value is True
 """
 ROSTRA: Final = """
 @pytest.fixture
@@ -59,7 +59,7 @@ def address():
     while True:
         assert process.poll() is None
         try:
-            if ask((host, 8500), "GET", "/v1/health/service/consul?passing").value:
+            if send_request((host, 8500), "GET", "/v1/health/service/consul?passing").value:
                 break
         except (OSError, ValueError):
             pass

@@ -105,7 +105,7 @@ class _TurnTimer:
         self._timer = self._loop.call_later(TICK_S, self._tick)
 
     def _collect(self) -> None:
-        vars(garbage)["ALL_S"] = 0.0
+        vars(garbage)["UNFREEZE_INTERVAL_S"] = 0.0
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:
         if info["generation"] < FULL:
@@ -117,7 +117,7 @@ class _TurnTimer:
         self._ticked_s += took_s
         self._longest = self._longest._replace(collection_ms=max(self._longest.collection_ms, took_s * 1000))
         if self._hour_s != garbage.UNFREEZE_INTERVAL_S:
-            vars(garbage)["ALL_S"] = self._hour_s
+            vars(garbage)["UNFREEZE_INTERVAL_S"] = self._hour_s
             self._answer()
 
     def _answer(self) -> None:

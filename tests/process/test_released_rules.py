@@ -58,7 +58,7 @@ def test_a_file_without_the_new_code_fails_the_run(tree, capfd, arguments):
         ("client", "sync as blocking", "rostra"),
         ("client.serving", "asgi", "rostra"),
         ("v1", "catalog_pb2", "rostra"),
-        ("client", "following", "tests.source"),
+        ("client", "watched_cache", "tests.source"),
         ("client.stream", "RETRY_S", "tests.source"),
         ("testing.forked", "Forked", "tests.source"),
     ],

@@ -132,7 +132,7 @@ class Calls:
         )
 
     async def status(self, agent: Agent) -> str:
-        """What ``rostra status`` says: ``HEALTHY_TEXTS``, or what is not well, or why there is no response."""
+        """What ``rostra status`` says: ``WELL``, or what is not well, or why there is no response."""
         began = self._history.now_s()
         response = await self.ask(agent, "GET", "/v1/console/status", "operator", is_local=True)
         said = "" if response.problem else verdicts_in(response.body)

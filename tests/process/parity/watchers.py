@@ -100,7 +100,7 @@ class Watcher:
                 keys = {key: each for key, each in keys.items() if key not in message.removed} | {
                     each.key: each for each in message.changed
                 }
-                yield type(message)(changed=[keys[key] for key in sorted(keys)], current_store=True, may_hide=message.may_hide)
+                yield type(message)(changed=[keys[key] for key in sorted(keys)], present=True, may_hide=message.may_hide)
             elif hasattr(message, "events"):
                 events += message.events
                 yield type(message)(events=events[-256:], may_hide=message.may_hide)

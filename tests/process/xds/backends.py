@@ -16,7 +16,7 @@ HOLD_S = 30.0
 
 
 class Backend(grpc.GenericRpcHandler):
-    """One server. ``CallerRule`` answers its name at once, ``SigtermDelay`` after ``release`` is set."""
+    """One server. ``Who`` answers its name at once, ``Hold`` after ``release`` is set."""
 
     def __init__(self, name: str, credentials: grpc.ServerCredentials | None = None) -> None:
         self.name = name
