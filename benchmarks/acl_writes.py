@@ -100,8 +100,8 @@ def main() -> None:
         leaders = [distant_leader(fleet) for fleet in fleets]
         followers = [fleet.followers()[0] for fleet in fleets]
         clients = [fleet.nodes["client"] for fleet in fleets]
-        for place, nodes in (("leader", leaders), ("follower", followers), ("client agent", clients)):
-            compare(f"KV write, {place}", fleets, nodes, put_key, options.rounds)
+        for target, nodes in (("leader", leaders), ("follower", followers), ("client agent", clients)):
+            compare(f"KV write, {target}", fleets, nodes, put_key, options.rounds)
         compare("registration, client agent", fleets, clients, register, options.rounds)
 
 

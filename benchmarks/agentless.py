@@ -188,8 +188,8 @@ class Results:
 
     def note(self, name: str, value: float, unit: str = "", limit: float | None = None) -> None:
         self._rows.append(Row(name=name, unit=unit, ours=[value], more_is_better=False, limit=limit))
-        verdict = "" if limit is None else f"limit {limit:g}{', EXCEEDED' if value > limit else ''}"
-        print(f"{name:56} {value:10.3f} {unit:9} {verdict}", flush=True)
+        remark = "" if limit is None else f"limit {limit:g}{', EXCEEDED' if value > limit else ''}"
+        print(f"{name:56} {value:10.3f} {unit:9} {remark}", flush=True)
 
     def finish(self, file: Path | None) -> int:
         """Writes the rows, and returns the exit status."""

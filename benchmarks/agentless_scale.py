@@ -86,12 +86,12 @@ class SimulatedReplica:
 
 
 class Fleet:
-    """Instance ``number + count`` replaces instance ``number``, and takes its place in the fixed schedule of heartbeats."""
+    """Instance ``number + count`` replaces instance ``number``, and takes its slot in the fixed schedule of heartbeats."""
 
     def __init__(self, cluster: Cluster, count: int) -> None:
         self.count = count
         self.alive: dict[int, int] = {}
-        """The running instance for each place."""
+        """The running instance for each slot."""
         self.failed = 0
         self.lag_s = 0.0
         """The most by which this process was behind the schedule."""

@@ -87,7 +87,7 @@ def passing(http: str) -> int:
 
 
 def processes_started() -> int:
-    """On this machine, whoever did it: near enough on one that is otherwise idle."""
+    """On this machine, whoever did it: accurate enough on one that is otherwise idle."""
     with open("/proc/stat", encoding="ascii") as lines:
         return next(int(line.split()[1]) for line in lines if line.startswith("processes "))
 
@@ -135,10 +135,10 @@ def measure(
 
 
 def _rows(what: str, ours: tuple[float, ...], theirs: tuple[float, ...]) -> Iterator[Row]:
-    for place, (whose, limit) in enumerate((("the agent's own", LIMIT_PERCENT), ("its scripts'", None))):
-        if ours[place]:
-            peers = [theirs[place]] if theirs else []
-            yield Row(name=f"{what}: CPU, {whose}", unit="% of a core", ours=[ours[place]], peers=peers, more_is_better=False, limit=limit)
+    for column, (whose, limit) in enumerate((("the agent's own", LIMIT_PERCENT), ("its scripts'", None))):
+        if ours[column]:
+            peers = [theirs[column]] if theirs else []
+            yield Row(name=f"{what}: CPU, {whose}", unit="% of a core", ours=[ours[column]], peers=peers, more_is_better=False, limit=limit)
 
 
 def main() -> int:

@@ -2,7 +2,7 @@
 ``rostra`` is the built-in Raft; ``on etcd``, the same servers with their log on an etcd cluster; ``etcd``, puts into etcd itself.
 
 Servers run as processes of their own on 127.0.0.1 and keep their logs below a temporary directory; proposals of 256 bytes come from another
-process over gRPC to the leader. Samples of them alternate. Where the machine is busy with other things, the figure to look at is the
+process over gRPC to the leader. Samples of them alternate. Where the machine is busy with other things, the figure that counts is the
 CPU time that the servers spend on one proposal: it hardly depends on who else is there.
 """
 

@@ -56,8 +56,8 @@ class Leader:
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            for place, call in enumerate(self._calls, 1):
-                tasks.create_task(self._hear(place, call))
+            for position, call in enumerate(self._calls, 1):
+                tasks.create_task(self._hear(position, call))
             while True:
                 await self._arrived.wait()
                 self._arrived.clear()
@@ -83,12 +83,12 @@ class Leader:
             self._waiting.append((data, partial(answer, len(data))))
             self._arrived.set()
 
-    async def _hear(self, place: int, call: Any) -> None:
+    async def _hear(self, position: int, call: Any) -> None:
         while await call.read() == ACKNOWLEDGED:
-            self._reach(place)
+            self._reach(position)
 
-    def _reach(self, place: int) -> None:
-        self._reached[place] += 1
+    def _reach(self, position: int) -> None:
+        self._reached[position] += 1
         reached = sorted(self._reached)[len(self._reached) // 2]
         while self._decided and self._decided[0][0] <= reached:
             self._decided.popleft()[1]()

@@ -43,7 +43,7 @@ SETTLED_MS: Final = 1000
 BYTES_PER_S: Final = 10_000_000 / 8
 ROW: Final = "main tbody tr a"
 STEPS: Final = (
-    *(link for place in (0, 2, 3, 4) for link in (f"header nav a >> nth={place}", ".submenu a >> nth=1")),
+    *(link for position in (0, 2, 3, 4) for link in (f"header nav a >> nth={position}", ".submenu a >> nth=1")),
     "header nav a >> nth=1",
     ROW,
     ROW,

@@ -66,9 +66,9 @@ async def registrations(nodes: Sequence[Node]) -> Figures:
     """Each new service gets two instances. A sample includes the work that follows the responses, without the idle usage."""
     figures: Figures = {}
     numbers = itertools.count()
-    for place, registration in (("agent", _agent_registration), ("catalog", catalog_registration)):
+    for target, registration in (("agent", _agent_registration), ("catalog", catalog_registration)):
         for connections in (CONNECTIONS, 1):
-            samples = figures[f"{place} registration, {connections} at a time", "µs"] = [[] for _ in nodes]
+            samples = figures[f"{target} registration, {connections} at a time", "µs"] = [[] for _ in nodes]
             for _ in range(REGISTRATION_ROUNDS):
                 requests = [registration(f"new-{each // 2}", each) for each in itertools.islice(numbers, ROUND_SIZE)]
                 for own, cpu_s in zip(samples, await _costs_s(nodes, requests, connections), strict=True):
@@ -134,8 +134,8 @@ async def dns_memory(nodes: Sequence[Node]) -> Figures:
     for node in nodes:
         await store_all(node.listener, iter([data.http("PUT", "/v1/snapshot", backup, token="")]), 1)
     await layouts.until_quiet(nodes)
-    place = COMMANDS[CONTAINERS].index("dns")
-    return {("memory of DNS at 100,000 instances", "MB"): [[memory_mb(node.processes[place])] for node in nodes]}
+    target = COMMANDS[CONTAINERS].index("dns")
+    return {("memory of DNS at 100,000 instances", "MB"): [[memory_mb(node.processes[target])] for node in nodes]}
 
 
 PARTS: Final[dict[str, tuple[Callable[[Sequence[Node]], Awaitable[Figures]], Sequence[str]]]] = {

@@ -20,7 +20,7 @@ NUMBER: Final = 4
 STARTS: Final = 3
 COMMAND_RUNS: Final = 15
 LIMIT_S: Final = 60.0
-LOOK_S: Final = 0.01
+POLL_INTERVAL_S: Final = 0.01
 KEY: Final = 1
 
 Samples = list[list[float]]
@@ -111,7 +111,7 @@ def wait_for_response(agent: Agent) -> None:
                 connection.request("GET", f"/v1/kv/{data.key(KEY)}?raw", headers=headers)
                 if connection.getresponse().read().startswith(data.key(KEY).encode()):
                     return
-            time.sleep(10 * LOOK_S)
+            time.sleep(10 * POLL_INTERVAL_S)
         except ConnectionError:
-            time.sleep(LOOK_S)
+            time.sleep(POLL_INTERVAL_S)
     raise RuntimeError(f"the new agent at {agent.host} does not answer")

@@ -108,9 +108,9 @@ def stages() -> Iterator[tuple[str, Iterator[Http]]]:
     """The requests of a stage may be sent in any order."""
     nodes = ({"Node": f"node-{node}", "Address": address(node), "Meta": {"rack": f"r{node % 40}"}} for node in range(NODES))
     yield "nodes", transactions({"Node": {"Verb": "set", "Node": node}} for node in nodes)
-    placed = [(service(number), node) for number in range(SERVICE_SETS * SERVICES) for node in nodes_of(number)]
-    placed += [(name, node) for name, count in LARGE.items() for node in range(count)]
-    yield "instances", transactions(operation for name, node in placed for operation in instance(name, node))
+    assigned = [(service(number), node) for number in range(SERVICE_SETS * SERVICES) for node in nodes_of(number)]
+    assigned += [(name, node) for name, count in LARGE.items() for node in range(count)]
+    yield "instances", transactions(operation for name, node in assigned for operation in instance(name, node))
     yield "keys", transactions(map(set_key, range(KEYS)))
     yield "policies", (http("PUT", "/v1/acl/policy", {"Name": f"team-{team}", "Rules": _rules(team)}) for team in range(TEAMS))
     tokens = ({"SecretID": token(number), "Policies": [{"Name": f"team-{number % TEAMS}"}]} for number in range(TOKENS))

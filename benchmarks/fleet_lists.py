@@ -50,7 +50,7 @@ def lists() -> dict[str, list[ListRead]]:
 
 
 class FirstLists:
-    """Each list can be measured once in each place. The new clients run until ``stack`` is closed."""
+    """Each list can be measured once at each agent. The new clients run until ``stack`` is closed."""
 
     def __init__(self, sides: Sequence[Side], stack: ExitStack) -> None:
         self._sides = sides

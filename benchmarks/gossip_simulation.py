@@ -140,14 +140,14 @@ def measure(members: int, loss: float, minutes: float, crashes: int, seed: int) 
         f"\n{crashes} crashes: median (range). {simulation.now - 1000:.0f} s simulated in {time.perf_counter() - began:.0f} s.", flush=True
     )
     gc.unfreeze()
-    detect, verdict = math.e / (math.e - 1) * LAN.probe_interval_s, minimum
+    detect, confirm = math.e / (math.e - 1) * LAN.probe_interval_s, minimum
     spread = spreading_s(members)
     return [
         _row("packets per member per second, at rest", "1/s", members, [packets_s], expected_packets_s(loss)),
         _row("bytes per member per second, at rest", "B/s", members, [datagrams_s + streams_s], None),
         _row("crash to first suspicion", "s", members, [each.first_suspected_s for each in found], detect),
         _row("first suspicion to everyone's", "s", members, [each.suspicion_spread_s for each in found], spread),
-        _row("crash to full knowledge", "s", members, [each.all_know_s for each in found], detect + verdict + spread),
+        _row("crash to full knowledge", "s", members, [each.all_know_s for each in found], detect + confirm + spread),
         _row("living members declared failed", "", members, [float(wrong)], None, 0.0),
     ]
 

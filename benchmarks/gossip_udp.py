@@ -50,7 +50,7 @@ from tests.support.waiting import eventually
 
 TARGET = "127.19.0.1"
 STARTED_WITHIN_S = 20.0
-TOLD_WITHIN_S = 300.0
+SPREAD_WITHIN_S = 300.0
 REST_PACKETS_S = 5.0
 KEY = bytes(range(32))
 TAGS = {"role": "node", "dc": "dc1", "id": "0d6c6d4e-9a49-4f3f-8c8a-0d6c6d4e9a49", "vsn": "2", "build": "1.0.0"}
@@ -208,7 +208,7 @@ def measure_member(
             peers.introduce()
             eventually(lambda: living(peers) == members, 30, "it knows all members")
             sample = {"CPU to learn of them, s": cpu_s(process) - before}
-            eventually(lambda: is_at_rest(peers), TOLD_WITHIN_S, "it has told everyone of everyone")
+            eventually(lambda: is_at_rest(peers), SPREAD_WITHIN_S, "it has told everyone of everyone")
             sample["CPU to tell everyone of everyone, s"] = cpu_s(process) - before
             sample |= at_work(process, peers, "at rest", seconds)
             sample["memory alone (PSS), MiB"] = alone
@@ -231,7 +231,7 @@ def measure_member(
 
 
 def is_at_rest(peers: Peers) -> bool:
-    """It has no news left to tell: a joining node passes on whom it meets, each so often that it takes minutes."""
+    """It has no news left to send: a joining node passes on whom it meets, each so often that it takes minutes."""
     packets = peers.counters["packets"]
     time.sleep(3.0)
     return peers.counters["packets"] - packets < 3 * REST_PACKETS_S
@@ -287,7 +287,7 @@ def ask(process: subprocess.Popen[str], *, reset: bool = True) -> dict[str, floa
 
 
 async def be_member(port: int, key: bytes) -> None:
-    """A member that measures its own loop, and tells when it is asked on standard input. What one callback costs says how long the loop
+    """A member that measures its own loop, and reports on request on standard input. What one callback costs says how long the loop
     stands still on a machine of our own; how late a timer comes says it on this one, with all else that it does."""
     gc.set_threshold(10_000, 20, 1_000_000)  # as an agent has it
     pool = Pool(PoolConfig("lan", "target", TARGET, port, TAGS, keys=[key] if key else []))

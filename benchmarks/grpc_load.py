@@ -161,7 +161,7 @@ def elapsed_ms(costs: Sequence[Sequence[Cost]]) -> Samples:
 
 
 def new_marker() -> str:
-    """Returns a unique text. A write stores it, and readers look for it."""
+    """Returns a unique text. A write stores it, and readers search for it."""
     return uuid.uuid4().hex
 
 

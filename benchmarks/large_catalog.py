@@ -56,7 +56,7 @@ def key_name(number: int) -> str:
 def addresses_of(size: Size, service: int) -> frozenset[bytes]:
     """The IPv4 addresses that the instances of a service may have."""
     on_each = size.instances // size.nodes
-    return frozenset(socket.inet_aton(_address(place // on_each)) for place in range(service, size.instances, size.services))
+    return frozenset(socket.inet_aton(_address(slot // on_each)) for slot in range(service, size.instances, size.services))
 
 
 def large_catalog(size: Size) -> CatalogState:
@@ -78,11 +78,11 @@ def _registrations(size: Size) -> Iterator[Registration]:
         name = node_name(number)
         node = Node(name, _address(number), meta={"zone": f"eu-{number % 3}"})
         yield Registration(node, checks=(_check(chance, name, "disk", "disk usage"),))
-        for place in range(on_each):
-            which = (number * on_each + place) % size.services
-            named = WIDE if place == 0 and number < size.wide else service_name(which)
+        for slot in range(on_each):
+            which = (number * on_each + slot) % size.services
+            named = WIDE if slot == 0 and number < size.wide else service_name(which)
             service = Service(
-                id=f"{named}-{place}",
+                id=f"{named}-{slot}",
                 name=named,
                 tags=("http", f"v{which % 7}", f"zone-{number % 3}"),
                 meta={"team": TEAMS[which % len(TEAMS)]},

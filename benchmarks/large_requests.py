@@ -114,7 +114,7 @@ def health_of(number: int) -> Http:
 
 
 def ask_dns(size: Size, chance: random.Random) -> Dns:
-    """Leaves out the services that gave their places to ``WIDE``: the only instance of such a service may be critical."""
+    """Leaves out the services that gave their slots to ``WIDE``: the only instance of such a service may be critical."""
     number = chance.randrange(1, size.services, 2)
     return Dns(f"{service_name(number)}.service.consul", addresses_of(size, number))
 

@@ -5,10 +5,10 @@ three services, drawn by Zipf's law, and reads one, and the changes begin: the c
 follower is killed and the others stall, while the changes go on. Then every watcher must have seen the last status of each instance. Only
 the cost of one agent at rest has something subtracted. Each step has a time limit, and a run that meets one says which.
 
-The last line is the verdict. PASSED (exit code 0): after the kill, all agents had a server within 30 s, there was no election, and at most
+The last line is the result. PASSED (exit code 0): after the kill, all agents had a server within 30 s, there was no election, and at most
 1 % of the reads failed; after the stall, all heard of a leader within 30 s; no watch missed a change. FAILED (1): one of these did not
 hold. STARVED (2): the same, but the simulator lacked CPU time, so the run says nothing about the product.
-The limits of CPU time and memory depend on the machine: a row says MISSED, and the verdict stays.
+The limits of CPU time and memory depend on the machine: a row says MISSED, and the result stays.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class Simulation:
         self.add(Row(name=name, unit=unit, ours=ours, more_is_better=False, limit=limit))
 
     def require(self, name: str, unit: str, value: float, limit: float) -> None:
-        """``note`` for a result that decides the verdict."""
+        """``note`` for a figure that decides whether the run passes."""
         self.note(name, unit, [value], limit)
         if value > limit:
             self.failures.append(f"{name}: {value:.3g} {unit} (limit: {limit:g})")
@@ -233,7 +233,7 @@ def measure(simulation: Simulation, options: argparse.Namespace) -> None:
     simulation.check_watchers()
 
 
-def verdict(agents: int, failures: Sequence[str], lateness_s: float) -> tuple[int, str]:
+def run_result(agents: int, failures: Sequence[str], lateness_s: float) -> tuple[int, str]:
     """The exit code and the last line."""
     is_starved = lateness_s > LATE_S
     simulator = f"the simulator was {'starved' if is_starved else 'not starved'}: at most {lateness_s:.2f} s late"
@@ -244,7 +244,7 @@ def verdict(agents: int, failures: Sequence[str], lateness_s: float) -> tuple[in
 
 
 def run(fleet: Fleet, directory: Path, options: argparse.Namespace) -> tuple[int, str]:
-    """Returns the verdict."""
+    """Returns the exit code and the last line."""
     context, pipes = multiprocessing.get_context("spawn"), []
     with ExitStack() as stack:
         for _ in range(PROCESSES):
@@ -268,7 +268,7 @@ def run(fleet: Fleet, directory: Path, options: argparse.Namespace) -> tuple[int
                 simulation.lateness_s = max(simulation.ask("lateness_s"))
                 for text, count in simulation.total("troubles").most_common(20):
                     print(f"{count} times in the agents: {text}")
-        return verdict(options.agents, simulation.failures, simulation.lateness_s)
+        return run_result(options.agents, simulation.failures, simulation.lateness_s)
 
 
 def stages(agents: int) -> Iterator[tuple[str, Iterator[Http]]]:

@@ -56,11 +56,11 @@ WATCHED: Final = 3
 READ_EVERY_S: Final = 20.0
 STARTING: Final = 3
 """Agents of one process that start at the same time. More would only wait, because they share the cores with the servers."""
-LOOK_S: Final = 0.05
+POLL_INTERVAL_S: Final = 0.05
 DESCRIBED: Final = 5
-"""Agents that describe their process at each look. The gossip role of a real one asks for that every second."""
+"""Agents that describe their process at each poll. The gossip role of a real one asks for that every second."""
 LATE_S: Final = 0.5
-"""A process whose look is later than this is starved: its agents may take their own delay for silence of their servers."""
+"""A process whose poll is later than this is starved: its agents may take their own delay for silence of their servers."""
 CHECK: Final = "alive"
 WAIT_S: Final = 300.0
 """That of a blocking query by default."""
@@ -235,17 +235,17 @@ class Group(logging.Handler):
         self._agents: list[SimulatedAgent] = []
         self._warnings: Counter[str] = Counter()
         self._latest_s = 0.0
-        tasks.create_task(self._keep_looking())
+        tasks.create_task(self._keep_polling())
 
     def emit(self, record: logging.LogRecord) -> None:
         if (record.levelno >= logging.WARNING and not hasattr(record, "check")) or hasattr(record, "error"):
             self._warnings[f"{record.getMessage()}: {getattr(record, 'reason', getattr(record, 'error', ''))!s:.80}"] += 1
 
-    async def _keep_looking(self) -> None:
+    async def _keep_polling(self) -> None:
         turns = itertools.count()
         while True:
-            due = time.monotonic() + LOOK_S
-            await asyncio.sleep(LOOK_S)
+            due = time.monotonic() + POLL_INTERVAL_S
+            await asyncio.sleep(POLL_INTERVAL_S)
             self._latest_s = max(self._latest_s, time.monotonic() - due)
             for turn in itertools.islice(turns, min(DESCRIBED, len(self._agents))):
                 self._agents[turn % len(self._agents)].process.describe()
@@ -268,7 +268,7 @@ class Group(logging.Handler):
             self._agents.append(agent)
             self._tasks.create_task(agent.run())
             while not agent.is_ready:  # noqa: ASYNC110
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
 
     async def registered(self) -> int:
         disable_full_collections()

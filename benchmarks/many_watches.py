@@ -153,7 +153,7 @@ async def measure(servers: Sequence[Agent], client: Agent, count: int, over_http
         await all_have(GONE)
 
     await set_keys(0)
-    for kind in ("DNS", "DNS", "DNS", "health"):  # the first reads of a name are questions to the server, and slower
+    for kind in ("DNS", "DNS", "DNS", "health"):  # the first reads of a name are one-shot reads at the server, and slower
         await send_all(listener_of(client), map(KINDS[kind], map(data.service, range(NAMES))), 64)
     index = int((await asyncio.to_thread(servers[0].get, "/v1/agent/self"))["Stats"]["raft"]["applied_index"])
     print(f"{over_http:,} blocking queries, {count - over_http:,} subscriptions on gRPC streams")

@@ -54,8 +54,8 @@ class Traffic:
         return self._random.choices(range(SERVICES), cum_weights=_WEIGHTS, k=count)
 
     async def store(self) -> None:
-        placed = ((_name(service), (service + each) % NODES) for service in range(SERVICES) for each in range(INSTANCES))
-        await store_all(self._node.listener, data.transactions(step for name, node in placed for step in data.instance(name, node)), 4)
+        assigned = ((_name(service), (service + each) % NODES) for service in range(SERVICES) for each in range(INSTANCES))
+        await store_all(self._node.listener, data.transactions(step for name, node in assigned for step in data.instance(name, node)), 4)
 
     async def run(self, seconds: float) -> tuple[float, ...]:
         """Returns the ``FIGURES``."""

@@ -161,7 +161,7 @@ def members_s(program: Sequence[str], http: str) -> tuple[float, float]:
 
 
 def measure(name: str, commands: Sequence[Sequence[str]], http: int, program: Sequence[str], idle_s: float) -> dict[str, float]:
-    """One round: start, settle, look."""
+    """One round: start, settle, measure."""
     with agent(commands, http) as running:
         time.sleep(3.0)
         asked = [members_s(program, running.http) for _ in range(5)]

@@ -27,13 +27,13 @@ def ratios(title: str, rows: Sequence[Row]) -> str:
     shown = [(row, advantage(row)) for row in rows if row.ratio]
     values = [value for _, value in shown]
     low, high = _ends(values)
-    place: Callable[[float], float] = lambda value: (  # noqa: E731
+    x_of: Callable[[float], float] = lambda value: (  # noqa: E731
         LEFT + (WIDTH - LEFT - RIGHT) * (math.log(value) - math.log(low)) / (math.log(high) - math.log(low))
     )
     bottom = TOP + LINE * len(shown)
-    parts = [_text(12, 20, title, weight="bold", size=14), *_scale(low, high, place, bottom)]
+    parts = [_text(12, 20, title, weight="bold", size=14), *_scale(low, high, x_of, bottom)]
     for number, (row, value) in enumerate(shown):
-        parts += _bar(row, value, TOP + LINE * number, place)
+        parts += _bar(row, value, TOP + LINE * number, x_of)
     note = "Performance relative to the baseline (log scale, right is better)."
     parts.append(_text(12, bottom + 24, note, fill=GREY))
     return _svg(WIDTH, bottom + 36, parts)
@@ -51,17 +51,17 @@ def _ends(values: Sequence[float]) -> tuple[float, float]:
     return max((tick for tick in TICKS if tick <= low), default=low), min((tick for tick in TICKS if tick >= high), default=high)
 
 
-def _scale(low: float, high: float, place: Callable[[float], float], bottom: int) -> list[str]:
+def _scale(low: float, high: float, x_of: Callable[[float], float], bottom: int) -> list[str]:
     parts = []
     for tick in (tick for tick in TICKS if low <= tick <= high):
-        x, stroke = place(tick), "#111827" if tick == 1 else "#e5e7eb"
+        x, stroke = x_of(tick), "#111827" if tick == 1 else "#e5e7eb"
         parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP - 6}" y2="{bottom}" stroke="{stroke}"/>')
         parts.append(_text(x, TOP - 10, f"{tick:g}", anchor="middle", fill=GREY))
     return parts
 
 
-def _bar(row: Row, value: float, y: int, place: Callable[[float], float]) -> list[str]:
-    start, end = sorted((place(1), place(value)))
+def _bar(row: Row, value: float, y: int, x_of: Callable[[float], float]) -> list[str]:
+    start, end = sorted((x_of(1), x_of(value)))
     title = f"<title>{escape(row.name)}: {row.value:,.4g} {escape(row.unit)}, {escape(row.peer)} {row.peer_value or 0:,.4g}</title>"
     return [
         _text(LEFT - 10, y + 14, _shortened(row.name), anchor="end"),

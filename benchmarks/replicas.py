@@ -1,6 +1,6 @@
 """The start and the memory of a replica of the gateway and of DNS, beside a new client agent, in an open and in a secure cluster.
 
-Each pair is a replica and a client agent, one after the other, which get the same question. The order alternates, and the first pair does
+Each pair is a replica and a client agent, one after the other, which get the same request. The order alternates, and the first pair does
 not count. Both start without files, so in a secure cluster the time includes their admission. Everything listens on loopback addresses.
 """
 
@@ -37,7 +37,7 @@ PEER: Final = "client agent"
 SERVER: Final = "server"
 FIGURES: Final = (("first answer", "ms"), ("processor time until then", "ms"), ("memory at rest", "MB"))
 LIMIT_S: Final = 60.0
-LOOK_S: Final = 0.005
+POLL_INTERVAL_S: Final = 0.005
 
 
 class Cluster:
@@ -87,8 +87,8 @@ def _wait_for(responses: Callable[[], bool], running: Running) -> None:
         with suppress(ConnectionError, httpx.ConnectError):
             if responses():
                 return
-            time.sleep(3 * LOOK_S)
-        time.sleep(LOOK_S)
+            time.sleep(3 * POLL_INTERVAL_S)
+        time.sleep(POLL_INTERVAL_S)
     raise SystemExit(f"rostra {running.arguments[0]} does not answer:\n{running.output}")
 
 

@@ -217,9 +217,9 @@ class Run:
             yield from _shared(names, partial(_run, fleet_delays.one_change, sides, query))
         yield "client agent: startup CPU time", "ms", partial(fleet_agent.first_answer_ms, fleets)
         lists = fleet_lists.FirstLists(sides, stack)
-        for place, measure in (("server", lists.at_servers), ("via client", lists.through_clients)):
+        for target, measure in (("server", lists.at_servers), ("via client", lists.through_clients)):
             for title, reads in fleet_lists.lists().items():
-                yield f"first list, {title}, {place}", "ms", partial(_run, measure, reads)
+                yield f"first list, {title}, {target}", "ms", partial(_run, measure, reads)
 
     def keep(self, row: Row) -> None:
         ours, peers = ([round(float(value), 2) for value in own] for own in (row.ours, row.peers))

@@ -17,9 +17,9 @@ CONSUL: Final = "Consul"
 class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One thing that was measured.
 
-    ``ours`` and ``peers`` are the samples, in ``unit``; where both are as long, those of one place are a pair, one taken right after the
+    ``ours`` and ``peers`` are the samples, in ``unit``; where both are as long, those of one index are a pair, one taken right after the
     other. ``peer`` is who is beside us (a program, or a formula). ``wanted``: our ratio to the peer, at least where more is better, at most
-    where less is. ``limit``: the same of our own value. ``at``: the place on a curve (how many members) of the name. ``turn_ms``:
+    where less is. ``limit``: the same of our own value. ``at``: the point on a curve (how many members) of the name. ``turn_ms``:
     the longest turn of our event loop meanwhile.
     """
 

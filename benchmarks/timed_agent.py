@@ -24,7 +24,7 @@ from rostra.common.telemetry import garbage
 
 START, STOP, COLLECT = range(signal.SIGRTMIN, signal.SIGRTMIN + 3)
 TICK_S: Final = 0.001
-LOOK_S: Final = 0.01
+POLL_INTERVAL_S: Final = 0.01
 RESPONSE_S: Final = 60.0
 FULL: Final = 2
 """The generation of a full collection."""
@@ -62,7 +62,7 @@ class Clock:
         while not self.file.exists():
             if time.monotonic() > end:
                 raise TimeoutError(f"the clock of process {self.pid} does not answer")
-            time.sleep(LOOK_S)
+            time.sleep(POLL_INTERVAL_S)
         return Longest(*map(float, self.file.read_text().split()))
 
 

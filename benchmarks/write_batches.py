@@ -41,7 +41,7 @@ from tests.process.harness.etcd import Etcd
 from tests.process.harness.fleet import ROLES_APART, Fleet
 from tests.support.ports import Ports
 
-PLACES: Final = ("servers", "distant")
+TARGETS: Final = ("servers", "distant")
 FIGURES: Final = ("lone write, median", "moderate, write p99", "moderate, read p99", "busy, write p99", "busy, read p99")
 PATIENT: Final = ("-log-level=warn", "-hcl=performance { raft_multiplier = 6 } gossip_lan { suspicion_mult = 600 }")
 """A cluster has a low priority between its rounds, which must not cause an election."""
@@ -162,10 +162,10 @@ async def sample(cluster: Cluster, listener: Listener, round_number: int) -> lis
     return figures
 
 
-async def listeners_at(place: str, cluster: Cluster) -> list[Listener]:
+async def listeners_at(target: str, cluster: Cluster) -> list[Listener]:
     """Returns the gateways that take turns from round to round, after a warm-up."""
     nodes: list[Deployment] = [cluster.fleet.leader(), *cluster.fleet.followers()]
-    if place == "distant":
+    if target == "distant":
         await asyncio.start_unix_server(partial(relay, nodes[0]), cluster.relay_socket)
         await asyncio.to_thread(cluster.distant.bring_back, "gateway")
         nodes = [cluster.distant]
@@ -177,8 +177,8 @@ async def listeners_at(place: str, cluster: Cluster) -> list[Listener]:
     return listeners
 
 
-async def compare(place: str, clusters: Sequence[Cluster], commits: Sequence[str], rounds: int) -> list[rows.Row]:
-    listeners = [await listeners_at(place, cluster) for cluster in clusters]
+async def compare(target: str, clusters: Sequence[Cluster], commits: Sequence[str], rounds: int) -> list[rows.Row]:
+    listeners = [await listeners_at(target, cluster) for cluster in clusters]
     samples: list[list[list[float]]] = [[] for _ in clusters]
     for cluster in clusters:
         cluster.set_niceness(19)
@@ -189,7 +189,7 @@ async def compare(place: str, clusters: Sequence[Cluster], commits: Sequence[str
     found = []
     for field, figure in enumerate(FIGURES):
         base, *others = ([each[field] for each in own] for own in samples)
-        row = partial(rows.Row, name=f"{place}: {figure}", unit="ms", peers=base, peer=commits[0], more_is_better=False)
+        row = partial(rows.Row, name=f"{target}: {figure}", unit="ms", peers=base, peer=commits[0], more_is_better=False)
         found += (beside := [row(ours=own) for own in others])
         ratios = (statistics.geometric_mean(map(operator.truediv, own, base)) for own in others)
         print(f"{beside[0].name:32} {statistics.median(base):6.1f} ms", *(f"{ratio:8.2f}" for ratio in ratios), flush=True)
@@ -199,7 +199,7 @@ async def compare(place: str, clusters: Sequence[Cluster], commits: Sequence[str
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("commits", nargs="+", help="at least two commit IDs")
-    parser.add_argument("-places", nargs="+", choices=PLACES, default=PLACES, help="the gateways that get the requests")
+    parser.add_argument("-places", nargs="+", choices=TARGETS, default=TARGETS, help="the gateways that get the requests")
     parser.add_argument("-acl", action="store_true", help="enforce ACLs")
     parser.add_argument("-etcd", action="store_true", help="store the log in etcd")
     parser.add_argument("-rounds", type=int, default=9)
@@ -224,7 +224,7 @@ def main() -> None:
                     server.start_one(name)
         for cluster in clusters:
             cluster.fleet.wait_until_whole()
-        found = [row for place in options.places for row in uvloop.run(compare(place, clusters, options.commits, options.rounds))]
+        found = [row for target in options.places for row in uvloop.run(compare(target, clusters, options.commits, options.rounds))]
     rows.write(options.json, found)
 
 

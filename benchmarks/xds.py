@@ -2,7 +2,7 @@
 until the last has a change, and the agent's memory and CPU time for each.
 
 The first part is a real client with gRPC's own resolver. In the second, each client is a stream on a connection of its own, as gRPC would
-open it. All are in this process, whose part in the time cannot be told from the agent's. Consul has no such service without a mesh.
+open it. All are in this process, whose part in the time cannot be split from the agent's. Consul has no such service without a mesh.
 """
 
 from __future__ import annotations

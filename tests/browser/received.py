@@ -31,6 +31,6 @@ class Received:
         self._bytes[event["requestId"]] = self._bytes.get(event["requestId"], 0) + int(count)
 
     def _finish(self, event: Mapping[str, Any]) -> None:
-        """The whole length, which is the only one that the browser tells of the page itself."""
+        """The whole length, which is the only one that the browser reports for the page itself."""
         if event["requestId"] in self._bytes:
             self._bytes[event["requestId"]] = int(event["encodedDataLength"])

@@ -92,7 +92,7 @@ def test_why_a_request_is_refused(visitor: Visitor) -> None:
     visitor.check_accessibility()
 
 
-def test_a_mistake_in_the_rules_is_shown_at_its_place(visitor: Visitor, guarded: Deployment) -> None:
+def test_a_mistake_in_the_rules_is_shown_at_its_position(visitor: Visitor, guarded: Deployment) -> None:
     enter(visitor, MANAGEMENT)
     expect(visitor.page.get_by_text("In use:")).to_be_visible()
     visitor.open("dc1/acls/policies/shop")
@@ -158,8 +158,8 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
 def test_the_addresses_of_consuls_console(visitor: Visitor) -> None:
     enter(visitor, MANAGEMENT)
     expect(visitor.page.get_by_text("In use:")).to_be_visible()
-    places = (("policies/shop", "shop", "Policies"), ("tokens/create", "Access", "Tokens"), ("auth-methods", "Access", "Auth methods"))
-    for address, heading, tab in places:
+    locations = (("policies/shop", "shop", "Policies"), ("tokens/create", "Access", "Tokens"), ("auth-methods", "Access", "Auth methods"))
+    for address, heading, tab in locations:
         visitor.open(f"dc1/acls/{address}")
         expect(visitor.page.get_by_role("heading", level=1)).to_have_text(heading)
         expect(visitor.page.get_by_role("link", name=tab, exact=True)).to_have_attribute("aria-current", "page")

@@ -36,7 +36,7 @@ LATE_S = 10.0
     ],
 )
 def test_the_page_has_its_first_answer_and_does_not_ask_for_it(visitor: Visitor, path: str, asked: str) -> None:
-    """Fails if a module in ``static/pages`` and ``rostra.gateway.console.initial_data`` disagree about the question."""
+    """Fails if a module in ``static/pages`` and ``rostra.gateway.console.initial_data`` disagree about the request."""
     requests: list[str] = []
     visitor.page.on("request", lambda request: requests.append(request.url))
     for _ in range(MOST_TRIES):

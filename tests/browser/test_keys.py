@@ -129,7 +129,7 @@ def test_a_key_that_was_deleted_meanwhile_is_not_created_unseen(visitor: Visitor
     assert stored.value("config/gone") == b"new"
 
 
-def test_an_unfinished_text_survives_a_look_at_another_page(visitor: Visitor, stored: Stored) -> None:
+def test_an_unfinished_text_survives_a_visit_to_another_page(visitor: Visitor, stored: Stored) -> None:
     stored.write("config/draft", "old")
     visitor.open("dc1/kv/config/draft")
     visitor.click("Edit")

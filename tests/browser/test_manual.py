@@ -72,14 +72,14 @@ def test_the_search_leads_to_a_guide(reader: Page) -> None:
     expect(reader.locator("article.md-content__inner h1")).to_contain_text("DNS")
 
 
-def first_pages(reader: Page, question: str) -> list[str]:
+def first_pages(reader: Page, search_text: str) -> list[str]:
     """The first three pages that the search shows, without ``.html``."""
     field, results = reader.get_by_role("textbox", name="Search"), reader.locator(".md-search-result__item > a:first-child")
     field.fill("")
     field.press("End")  # the theme waits for a key
     outcome = results.or_(reader.locator(".md-search-result__meta", has_text="No matching documents")).first
     outcome.wait_for(state="detached")
-    field.fill(question)
+    field.fill(search_text)
     field.press("End")
     outcome.wait_for()
     links = results.evaluate_all("links => links.map(link => link.pathname)")
@@ -87,12 +87,12 @@ def first_pages(reader: Page, question: str) -> list[str]:
 
 
 @pytest.mark.parametrize(("file", "total", "required"), [("questions.txt", 30, 27), ("topics.txt", 40, 36)])
-def test_the_search_answers_everyday_questions(reader: Page, file: str, total: int, required: int) -> None:
+def test_the_search_finds_everyday_topics(reader: Page, file: str, total: int, required: int) -> None:
     lines = Path(__file__).with_name(file).read_text().splitlines()
     fitting = dict(line.split(": ") for line in lines if not line.startswith("#"))
     reader.goto("index.html")
-    found = {question: first_pages(reader, question) for question in fitting}
-    missed = {question: pages for question, pages in found.items() if set(pages).isdisjoint(fitting[question].split())}
+    found = {search_text: first_pages(reader, search_text) for search_text in fitting}
+    missed = {search_text: pages for search_text, pages in found.items() if set(pages).isdisjoint(fitting[search_text].split())}
     print("missed:", missed)
     assert len(fitting) == total
     assert total - len(missed) >= required
@@ -106,10 +106,10 @@ def test_the_search_takes_an_unfinished_word_and_another_form_of_a_word(reader: 
 
 
 def test_the_search_has_no_internals(reader: Page) -> None:
-    places = [each["location"] for each in reader.request.get("search/search_index.json").json()["docs"]]
-    assert "concepts.html" in places
+    locations = [each["location"] for each in reader.request.get("search/search_index.json").json()["docs"]]
+    assert "concepts.html" in locations
     internals = ("design/", "contributing/", "benchmarks/", "architecture")
-    assert [each for each in places if each.startswith(internals)] == []
+    assert [each for each in locations if each.startswith(internals)] == []
 
 
 def test_a_link_to_a_source_file_leads_to_the_repository(reader: Page) -> None:

@@ -55,7 +55,7 @@ def rows(visitor: Visitor, table: str, text: str = "") -> Locator:
     return visitor.page.get_by_role("table", name=table).locator("tbody tr", has_text=text)
 
 
-def check_look(visitor: Visitor) -> None:
+def check_appearance(visitor: Visitor) -> None:
     page, wide = visitor.page, visitor.page.viewport_size
     visitor.check_accessibility()
     page.set_viewport_size({"width": NARROW, "height": 640})
@@ -69,7 +69,7 @@ def test_a_person_follows_a_link_signs_on_breaks_a_key_and_undoes_it(visitor: Vi
     open_with(visitor, cluster.alice, f"dc1/kv/{KEY}")
     visitor.click("Enable history …")
     page.get_by_label("Versions of each key").fill("5")
-    check_look(visitor)
+    check_appearance(visitor)
     visitor.click("Enable history")
     expect(page.get_by_text("It keeps 5 versions")).to_be_visible()
     assert [each["Prefix"] for each in api.get("/v1/operator/kv-history").json()["Prefixes"]] == ["config/"]
@@ -115,11 +115,11 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
         dialog.get_by_label(label).fill(good)
     dialog.get_by_label("Invite servers").check()
     expect(dialog).to_contain_text("gives full control of the cluster")
-    check_look(visitor)
+    check_appearance(visitor)
     dialog.get_by_label("Invite servers").uncheck()
     visitor.click("Create the invitation")
     expect(dialog).to_contain_text("is shown only now")
-    check_look(visitor)
+    check_appearance(visitor)
     invitation, command = dialog.locator("pre").all_inner_texts()
     visitor.click("Close")
     expect(page.locator("body")).not_to_contain_text(invitation)
@@ -130,7 +130,7 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
     expect(rows(visitor, "Members", "web-1")).to_contain_text(re.compile("alive.*client.*web-machines"), timeout=SOON_MS)
     made = rows(visitor, "Invitations", "web-machines")
     expect(made).to_contain_text("1 of 2", timeout=SOON_MS)
-    check_look(visitor)
+    check_appearance(visitor)
     visitor.click(made.get_by_role("button"))
     visitor.click("Revoke the invitation")
     expect(made).to_have_count(0)
@@ -162,7 +162,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     dialog.get_by_label("Also revoke its invitation").check()
     expect(dialog.get_by_role("button", name="Remove desk")).to_be_disabled()
     dialog.get_by_role("textbox").fill("desk")
-    check_look(visitor)
+    check_appearance(visitor)
     with visitor.page.expect_response("**/force-leave/desk", timeout=SOON_MS):
         visitor.click("Remove desk")
         expect(dialog).to_contain_text("Revoked its invitation", timeout=SOON_MS)
@@ -220,7 +220,7 @@ def test_many_members_a_change_that_waits_bad_backups_and_no_answer(visitor: Vis
     expect(page.get_by_text("21 to 40 of 5,000")).to_be_visible()
     page.get_by_role("searchbox").fill("app-4321")
     expect(rows(visitor, "Members")).to_have_count(1)
-    check_look(visitor)
+    check_appearance(visitor)
 
     visitor.allow("status of 500")
     page.route("**/v1/operator/secrets", lambda route: route.fulfill(status=500, body="No cluster leader"))

@@ -45,8 +45,8 @@ class Operator:
 
     def choose(self, name: str, within: Locator | None = None) -> None:
         """Clicks a link or button, or goes there with Tab and presses Enter."""
-        place = self.page if within is None else within
-        target = place.get_by_role("link", name=name, exact=True).or_(place.get_by_role("button", name=name, exact=True))
+        scope = self.page if within is None else within
+        target = scope.get_by_role("link", name=name, exact=True).or_(scope.get_by_role("button", name=name, exact=True))
         if self.has_mouse:
             self.visitor.click(target)
             return

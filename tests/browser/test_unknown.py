@@ -60,8 +60,8 @@ def show(visitor: Visitor, token: str, path: str) -> Locator:
     return visitor.page.get_by_role("main")
 
 
-def ticks(place: Locator) -> int:
-    return place.locator(".mark").evaluate_all(TICKS)
+def ticks(scope: Locator) -> int:
+    return scope.locator(".mark").evaluate_all(TICKS)
 
 
 def alter(visitor: Visitor, name: str, **fields: object) -> None:

@@ -58,8 +58,8 @@ def the_example_starts(operator):
     assert type_in(operator, start).count(" alive ") == 3
     wait_for_voters(operator)
     assert "<title>rostra" in ask(operator, "GET", "/ui/").text
-    places = {(pod["metadata"]["name"][-1], pod["spec"]["nodeName"]) for pod in pods(operator, SERVER_PODS)}
-    assert len(places) == len({node for _, node in places}) == 3, places
+    assignments = {(pod["metadata"]["name"][-1], pod["spec"]["nodeName"]) for pod in pods(operator, SERVER_PODS)}
+    assert len(assignments) == len({node for _, node in assignments}) == 3, assignments
     operator.shell(f"{KUBECTL} wait --for=jsonpath={{.status.disruptionsAllowed}}=1 --timeout={CHANGE_S}s poddisruptionbudgets --all")
     wait_for_runners(operator)
     assert "external checks are enabled, but not run" not in operator.shell(f"{KUBECTL} logs {SERVER_PODS} --all-containers --tail=-1")

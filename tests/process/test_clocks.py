@@ -105,7 +105,7 @@ def test_steps_and_a_new_leader_neither_stop_nor_shorten_a_lock_delay(cluster: t
     blamed = others if "-consensus-engine=etcd" in servers.flags else [leader]
 
     def is_reported() -> bool:
-        leader.api.put("/v1/kv/written")  # with etcd, only batches tell the clock
+        leader.api.put("/v1/kv/written")  # with etcd, only batches carry the clock
         shown = {server.name: troubles(server.api) for server in servers.machines}
         assert {name for name, kinds in shown.items() if "clock_off" in kinds} == {each.name for each in blamed}, shown
         return all("log_ahead" in shown[each.name] for each in others)

@@ -60,9 +60,9 @@ def installed_in(directory: Path) -> Program:
     (directory / "rostra").mkdir(parents=True)
     for root in dict.fromkeys(rostra.__path__):
         for entry in Path(root).iterdir():
-            place = directory / "rostra" / entry.name
-            if entry.name != "__pycache__" and not place.exists():
-                (shutil.copy if entry.name == "version.py" else os.symlink)(entry, place)
+            target = directory / "rostra" / entry.name
+            if entry.name != "__pycache__" and not target.exists():
+                (shutil.copy if entry.name == "version.py" else os.symlink)(entry, target)
     return Program([sys.executable, "-c", START], {"PYTHONPATH": str(directory)})
 
 

@@ -1,6 +1,6 @@
 """No connection stays silent for as long as a firewall may remember it (docs/design/connecting.md#idle-connections).
 
-One scene has every kind of connection. The kernel then tells when each last carried a packet, so a new kind is judged too.
+One scene has every kind of connection. The kernel then reports when each last carried a packet, so a new kind is judged too.
 """
 
 from __future__ import annotations

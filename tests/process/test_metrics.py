@@ -49,8 +49,8 @@ def test_no_metric_of_the_last_release_has_lost_its_name(tmp_path):
     def names(server):
         texts = {"port": ask(server, "agent", "/metrics").text, "route": server.api.get("/v1/agent/metrics?format=prometheus").text}
         found = {
-            (place, family.type, each.name)
-            for place, text in texts.items()
+            (source, family.type, each.name)
+            for source, text in texts.items()
             for family in text_string_to_metric_families(text)
             for each in (family, *family.samples)
         }

@@ -181,7 +181,7 @@ def test_a_process_that_is_killed_is_named_by_the_list_and_by_each_command(six: 
         assert any("missed=dns" in line for line in monitor.iter_lines())
 
 
-def test_a_server_without_its_catalog_tells_the_others_and_does_not_deny_the_leader(six: Deployment) -> None:
+def test_a_server_without_its_catalog_notifies_the_others_and_does_not_deny_the_leader(six: Deployment) -> None:
     six.running["catalog"].kill()
     eventually(lambda: own_member(six)["Tags"].get("down") == "catalog", LIMIT_S, "the tag is set")
     refused = six.api.put("/v1/kv/a", "b")

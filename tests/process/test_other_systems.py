@@ -15,7 +15,7 @@ from .harness.deployment import Deployment
 
 pytestmark = pytest.mark.process
 
-# The standard library and the other packages are imported first: they would look for the real modules of that system.
+# The standard library and the other packages are imported first: they would search for the real modules of that system.
 PRELUDE = """\
 import asyncio, getpass, multiprocessing, os, select, shutil, signal, socket, ssl, subprocess, sys, sysconfig, tempfile, uuid
 import grpc.aio, httpx, pytest

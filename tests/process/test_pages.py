@@ -56,7 +56,7 @@ def test_a_guide_plays_each_part_of_its_scene(parts: Path) -> None:
 
 @pytest.mark.ci
 @pytest.mark.parametrize("page", TRANSLATED, ids=named)
-def test_a_translation_tells_to_do_the_same(page: Path) -> None:
+def test_a_translation_gives_the_same_instructions(page: Path) -> None:
     def without_lines(page: Path) -> list[tuple[str, str, str]]:
         return [(step.kind, step.name, step.text) for step in steps(page)]
 

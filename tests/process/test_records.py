@@ -30,10 +30,10 @@ PROXY = {
     ],
 }  # fmt: skip
 PORTS = [{"Name": "http", "Port": 80, "Default": False}, {"Name": "Admin", "Port": 81, "Default": True}]
-PLACE = {"Region": "eu", "Zone": "eu-1"}
+LOCALITY = {"Region": "eu", "Zone": "eu-1"}
 FIELDS = {
     "Kind": "connect-proxy", "Address": "https://192.0.2.7/x", "Proxy": PROXY, "Connect": {"Native": True}, "Ports": PORTS,
-    "Locality": PLACE,
+    "Locality": LOCALITY,
 }  # fmt: skip
 FILE = """
 locality { region = "eu" zone = "eu-1" }
@@ -64,7 +64,7 @@ def shown(record: dict[str, Any], prefix: str = "") -> dict[str, Any]:
 def assert_kept(agent: Deployment, name: str, fields: dict[str, Any]) -> None:
     (instance,) = eventually(lambda: agent.api.get(f"/v1/health/service/{name}").json(), 10)
     assert (shown(instance["Service"]), instance["Service"]["Port"]) == (fields, 81)
-    eventually(lambda: agent.api.get(f"/v1/catalog/node/{instance['Node']['Node']}").json()["Node"].get("Locality") == PLACE, 10)
+    eventually(lambda: agent.api.get(f"/v1/catalog/node/{instance['Node']['Node']}").json()["Node"].get("Locality") == LOCALITY, 10)
     assert shown(agent.api.get(f"/v1/catalog/service/{name}").json()[0], "Service") == fields
 
 
@@ -74,7 +74,7 @@ def test_the_fields_of_a_service_read_back_everywhere_and_last(start_durable: St
     agent, filed = start_durable(f"-config-file={file}"), {**FIELDS, "Proxy": {**PROXY, "Config": {"snake_case": 1}}}
     api = agent.api
     assert api.put("/v1/agent/service/register", {"Name": "own", **FIELDS}).status_code == 200
-    api.register("far", "[2001:db8::1]", Locality=PLACE, Service={"Service": "told", **FIELDS})
+    api.register("far", "[2001:db8::1]", Locality=LOCALITY, Service={"Service": "told", **FIELDS})
     (tmp_path / "sent.hcl").write_text(FILE.replace('"filed"', '"sent"'))
     agent.cli("services", "register", str(tmp_path / "sent.hcl"))
 

@@ -98,7 +98,7 @@ def test_a_broken_configuration_file_is_named_with_the_line(
         assert culprit in line
 
 
-def test_all_problems_are_told_at_once(program: Program, tmp_path: Path) -> None:
+def test_all_problems_are_reported_together(program: Program, tmp_path: Path) -> None:
     done = program.run(tmp_path, "agent", "-dev", "-nonsense=1", "-http-port=x", "-datacenter=")
     assert done.returncode == 1
     for culprit in ("-nonsense", "-http-port"):
@@ -112,7 +112,7 @@ def test_a_security_setting_is_refused_and_never_ignored(program: Program, tmp_p
     assert "5cT+" not in line
 
 
-def test_a_server_without_a_data_directory_is_told_what_to_add(program: Program, tmp_path: Path) -> None:
+def test_a_server_without_a_data_directory_says_what_to_add(program: Program, tmp_path: Path) -> None:
     assert "-data-dir" in refusal(program.run(tmp_path, "agent", "-server", "-bootstrap", f"-bind={HOST}"))
 
 

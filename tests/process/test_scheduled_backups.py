@@ -31,7 +31,7 @@ def with_bucket(variables: dict[str, str], name: str):
     return s3
 
 
-def test_backups_begin_when_the_bucket_exists_and_the_status_tells(variables: dict[str, str], tmp_path: Path) -> None:
+def test_backups_begin_when_the_bucket_exists_and_the_status_reports_it(variables: dict[str, str], tmp_path: Path) -> None:
     node = six_processes(tmp_path, "-backup-to=s3://safe/east", '-hcl=backup { interval = "2s" keep = 2 }', "-log-level=debug")
     node.program = replace(node.program, environment={**node.program.environment, **variables})
 
@@ -65,22 +65,24 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_tells(variables: di
 
 
 def test_after_each_total_loss_the_command_asks_and_the_restored_cluster_continues(tmp_path: Path) -> None:
-    place, cluster = tmp_path / "place", ""
+    destination, cluster = tmp_path / "place", ""
     for life in range(3):
         (directory := tmp_path / str(life)).mkdir()
-        node = durable_agent(directory, f"-backup-to={place}")
+        node = durable_agent(directory, f"-backup-to={destination}")
         try:
             node.start()
-            eventually(lambda life=life: len({each.name[:12] for each in place.glob("*.snap")} - {"by-hand.snap"}) == life + 1, SOON_S)
+            eventually(
+                lambda life=life: len({each.name[:12] for each in destination.glob("*.snap")} - {"by-hand.snap"}) == life + 1, SOON_S
+            )
             if life:
-                refusal = node.program.run(directory, "snapshot", "inspect", str(place))
+                refusal = node.program.run(directory, "snapshot", "inspect", str(destination))
                 assert (refusal.returncode, "2 unrelated clusters" in refusal.stderr) == (1, True), refusal.stderr
                 (lost,) = (line.split()[-1] for line in refusal.stderr.splitlines() if f"cluster {cluster[:8]}" in line)
                 node.cli("snapshot", "restore", lost)
             assert node.api.put(f"/v1/kv/{life}", "value").is_success
-            node.cli("snapshot", "save", str(place / "by-hand.snap"))
-            cluster = json.loads(node.cli("snapshot", "inspect", "-format=json", str(place)))["Meta"]["Cluster"]
-            node.cli("snapshot", "restore", str(place))
+            node.cli("snapshot", "save", str(destination / "by-hand.snap"))
+            cluster = json.loads(node.cli("snapshot", "inspect", "-format=json", str(destination)))["Meta"]["Cluster"]
+            node.cli("snapshot", "restore", str(destination))
             assert node.api.get("/v1/kv/?keys").json() == [str(each) for each in range(life + 1)]
         finally:
             node.stop()

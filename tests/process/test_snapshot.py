@@ -215,11 +215,11 @@ def test_a_new_cluster_of_three_takes_over_what_another_one_had(start_durable: S
     assert client.put("/v1/agent/service/register", {"Name": "edge-app", "Port": 80}).status_code == 200
     eventually(lambda: "edge-app" in services(servers["s3"].api), 10.0, "the client's service is in the catalog")
 
-    with Watcher(client, "db") as far, Watcher(servers["s2"].api, "db") as near:
+    with Watcher(client, "db") as at_client, Watcher(servers["s2"].api, "db") as at_server:
         assert put(client, saved).status_code == 200
         assert len(client.get("/v1/catalog/service/db").json()) == COUNT, "who restored reads what was restored"
         assert client.get("/v1/operator/autopilot/configuration").json()["MaxTrailingLogs"] == 300, "and how servers are kept"
-        for watcher in (far, near):
+        for watcher in (at_client, at_server):
             eventually(partial(watcher.shows, COUNT), 20.0, "a watcher sees the restore")
 
     for server in servers.machines:

@@ -52,7 +52,7 @@ def test_signals_that_come_when_it_has_stopped_make_no_failure_of_it(start_dev: 
     assert process.wait() == 0
 
 
-def test_ctrl_c_tells_the_others_that_the_node_left(start_dev: Start) -> None:
+def test_ctrl_c_notifies_the_others_that_the_node_left(start_dev: Start) -> None:
     """As in Serf, a node that takes all others for failed leaves without a message."""
     stays, goes = start_dev(TRUSTING, node="stays"), start_dev(TRUSTING, node="goes")
     stays.cli("join", f"{HOST}:{goes.ports.serf_lan}")

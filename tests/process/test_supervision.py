@@ -1,4 +1,4 @@
-"""What a service manager is told (systemd's protocol), by real processes and a socket of ours."""
+"""The notifications to a service manager (systemd's protocol), by real processes and a socket of ours."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ class Manager:
 
         def found() -> int:
             self._listen()
-            places = (place for place, message in enumerate(self.heard[after:], after + 1) if name in message)
-            return next((place for place in places if self.heard[place - 1][name].startswith(begins)), 0)
+            positions = (position for position, message in enumerate(self.heard[after:], after + 1) if name in message)
+            return next((position for position in positions if self.heard[position - 1][name].startswith(begins)), 0)
 
         return eventually(found, 60.0, f"{name}={begins} is told")
 
@@ -84,19 +84,19 @@ def test_an_agent_says_when_it_serves_reloads_and_stops(manager: Manager, tmp_pa
     try:
         manager.hears("READY")
         socket.create_connection((HOST, ports.http), timeout=30.0).close()
-        place = manager.hears("STATUS", "Serving")
+        position = manager.hears("STATUS", "Serving")
         with socket.create_connection((HOST, ports.http), timeout=30.0) as client:
             client.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             assert f":{ports.server}".encode() in client.makefile("rb").read(), "an agent that serves has a leader and answers"
-        assert manager.heard[place - 1]["STATUS"].endswith(": gossip, consensus, catalog, dns, gateway, local")
+        assert manager.heard[position - 1]["STATUS"].endswith(": gossip, consensus, catalog, dns, gateway, local")
         alive = manager.hears("WATCHDOG")
         manager.hears("WATCHDOG", after=alive)
         agent.send(signal.SIGHUP)
-        place = manager.hears("RELOADING", after=place)
-        assert 0 < int(manager.heard[place - 1]["MONOTONIC_USEC"]) <= time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
-        place = manager.hears("READY", after=place)
+        position = manager.hears("RELOADING", after=position)
+        assert 0 < int(manager.heard[position - 1]["MONOTONIC_USEC"]) <= time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
+        position = manager.hears("READY", after=position)
         agent.send(signal.SIGTERM)
-        manager.hears("STOPPING", after=place)
+        manager.hears("STOPPING", after=position)
         assert agent.wait() == 0
     finally:
         agent.kill()
@@ -112,9 +112,9 @@ def test_a_server_alone_is_ready_and_its_status_follows_the_quorum(manager: Mana
         join = f"-retry-join={HOST}:{ports.serf_lan}"
         other = Running(this_rostra(), tmp_path, [*flags, "-node=b", f"-data-dir={tmp_path}/b", join, *Ports.free().flags()])
         stack.callback(other.kill)
-        place = manager.hears("STATUS", "Serving a in dc1")
+        position = manager.hears("STATUS", "Serving a in dc1")
         other.kill()
-        manager.hears("STATUS", "Waiting for consensus", after=place)
+        manager.hears("STATUS", "Waiting for consensus", after=position)
 
 
 def test_a_client_without_servers_is_ready(manager: Manager, tmp_path: Path) -> None:

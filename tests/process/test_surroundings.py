@@ -29,7 +29,7 @@ from .faults.surroundings import FIREWALL_LIMIT_S, HANG_S, UNNOTICED, Surroundin
 TROUBLE_S = sized(HANG_S, full=60.0)
 RECURSOR_PORTS = (5301, 5302)
 OUTSIDE_QUESTIONS_PER_S = 400
-"""Each waits 2 s for each recursor, so together they would take all of an agent's 1,024 places."""
+"""Each waits 2 s for each recursor, so together they would take all of an agent's 1,024 slots."""
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
@@ -80,7 +80,7 @@ async def play(fleet, holder):
             else:
                 woken_s, _ = await asyncio.gather(surroundings.idle_behind_firewall(FIREWALL_LIMIT_S), troubles())
     print(f"From the start of the write until the last watch had it: {woken_s:.3f} s")
-    return history.verdicts[UNNOTICED]
+    return history.findings[UNNOTICED]
 
 
 @contextlib.asynccontextmanager

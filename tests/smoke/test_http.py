@@ -149,12 +149,12 @@ def test_indexes_are_log_indexes_that_grow_with_each_change(node: Deployment) ->
     assert second["CreateIndex"] == first["CreateIndex"]
     assert second["ModifyIndex"] > first["ModifyIndex"]
     node.api.deregister("indexed")
-    if "raft" in answer(node, "/v1/agent/self")["Stats"]:  # which the catalog tells consensus every 10 ms
+    if "raft" in answer(node, "/v1/agent/self")["Stats"]:  # which the catalog reports to consensus every 10 ms
 
-        def is_told() -> bool:
+        def is_reported() -> bool:
             return int(answer(node, "/v1/agent/self")["Stats"]["raft"]["applied_index"]) >= int(second["ModifyIndex"])
 
-        eventually(is_told, 3.0, "consensus knows what is applied")
+        eventually(is_reported, 3.0, "consensus knows what is applied")
 
 
 @pytest.mark.parametrize("path", BLOCKING_READS)
@@ -242,7 +242,7 @@ def test_a_wrong_method_answers_405_with_allow_and_options_lists_the_methods(nod
         ("/v1/catalog/nodes?dc=elsewhere", 500, "No path to datacenter"),
     ],
 )
-def test_a_bad_request_is_told_in_consuls_words(node: Deployment, path: str, status: int, text: str) -> None:
+def test_a_bad_request_is_rejected_in_consuls_words(node: Deployment, path: str, status: int, text: str) -> None:
     found = node.api.get(path)
     assert (found.status_code, found.text) == (status, text)
 

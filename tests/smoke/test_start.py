@@ -83,7 +83,7 @@ def test_the_banner_says_where_the_listeners_are_and_what_is_encrypted(agent: De
     assert re.search(r"Encrypt: Gossip: false, TLS-Outgoing: false, TLS-Incoming: false", banner)
 
 
-def test_the_log_tells_the_election_step_by_step(agent: Deployment) -> None:
+def test_the_log_reports_the_election_step_by_step(agent: Deployment) -> None:
     assert_in_order(
         agent.only.lines,
         "==> Log data",
@@ -100,7 +100,7 @@ def test_the_log_tells_the_election_step_by_step(agent: Deployment) -> None:
 
 
 @pytest.mark.parametrize(("pool", "member"), [("lan", NAME), ("wan", f"{NAME}.dc1")])
-def test_the_log_tells_the_join_and_the_server_found_between_election_and_office(agent: Deployment, pool: str, member: str) -> None:
+def test_the_log_reports_the_join_and_the_server_found_between_election_and_office(agent: Deployment, pool: str, member: str) -> None:
     assert_in_order(
         agent.only.lines,
         "entering leader state",
@@ -110,7 +110,7 @@ def test_the_log_tells_the_join_and_the_server_found_between_election_and_office
     )
 
 
-def test_the_log_tells_the_joins_and_the_servers_found_on_lan_and_wan(agent: Deployment) -> None:
+def test_the_log_reports_the_joins_and_the_servers_found_on_lan_and_wan(agent: Deployment) -> None:
     lines, ports = agent.only.lines, agent.ports
     position(lines, rf"member joined.*\blan\b.*{NAME} .*{HOST}:{ports.serf_lan}")
     position(lines, rf"member joined.*\bwan\b.*{NAME}\.dc1 .*{HOST}:{ports.serf_wan}")
@@ -122,13 +122,13 @@ def test_the_log_tells_the_joins_and_the_servers_found_on_lan_and_wan(agent: Dep
         assert "dc1" in line
 
 
-def test_the_log_tells_which_listeners_are_open(agent: Deployment) -> None:
+def test_the_log_reports_which_listeners_are_open(agent: Deployment) -> None:
     ports = agent.ports
     for listener, port in (("HTTP", ports.http), ("DNS", ports.dns), ("gRPC port", ports.grpc), ("server port", ports.server)):
         position(agent.only.lines, rf"{listener} listening: address={HOST}:{port}")
 
 
-def test_the_log_tells_that_the_own_service_was_synced(agent: Deployment) -> None:
+def test_the_log_reports_that_the_own_service_was_synced(agent: Deployment) -> None:
     position(agent.only.lines, "synced service 'consul'")
 
 

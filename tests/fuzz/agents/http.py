@@ -152,8 +152,8 @@ class Http:
             name = rng.choice(list(value))
             return {**value, name: self._with_odd_part(value[name], rng)}
         if isinstance(value, list) and value and rng.random() < 0.7:
-            place = rng.randrange(len(value))
-            return [*value[:place], self._with_odd_part(value[place], rng), *value[place + 1 :]]
+            position = rng.randrange(len(value))
+            return [*value[:position], self._with_odd_part(value[position], rng), *value[position + 1 :]]
         return rng.choice(odd.STRINGS) if isinstance(value, str) and rng.random() < 0.7 else odd.json_value(rng, self._names)
 
 

@@ -14,8 +14,8 @@ STORE_ID = "44444444-4444-4444-8444-444444444444"
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """``listener`` is a name from ``pair.LISTENERS``. Of a gRPC call, which has a ``method``, the ``parts`` are requests; else they are written
-    one after the other."""
+    """``listener`` is a name from ``pair.LISTENERS``. Of a gRPC call, which has a ``method``, the ``parts`` are requests; else they are
+    written one after the other."""
 
     agent: str
     listener: str

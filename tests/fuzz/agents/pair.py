@@ -82,7 +82,7 @@ class Pair:
             process.kill()
         self._others.close()
 
-    def place(self, message: Message) -> tuple[str, int]:
+    def address_for(self, message: Message) -> tuple[str, int]:
         return ADDRESSES[message.agent], LISTENERS[message.listener]
 
     def socket_path(self, message: Message) -> str:
@@ -114,12 +114,12 @@ class Pair:
             for protocol, ask in PROTOCOLS.items():
                 watch = Stopwatch()
                 while not self._answers(ask, name):
-                    self.look_at(name)
+                    self.inspect(name)
                     if not watch.is_within(RESPONSE_LIMIT_S):
                         raise Broken(f"the {name} does not answer {protocol}:\n{_last(process)}")
-            self.look_at(name)
+            self.inspect(name)
 
-    def look_at(self, name: str) -> None:
+    def inspect(self, name: str) -> None:
         """The part of it that takes no time."""
         process = self._running[name]
         if not process.is_running:

@@ -47,10 +47,10 @@ class Sender:
         for start in range(0, len(packets), DATAGRAMS):
             for message in packets[start : start + DATAGRAMS]:
                 for part in message.parts:
-                    self._packets.sendto(self._pair.with_ids(part), self._pair.place(message))
+                    self._packets.sendto(self._pair.with_ids(part), self._pair.address_for(message))
             for address in ADDRESSES.values():
                 for protocol in ("gossip", "DNS"):
-                    with contextlib.suppress(Exception):  # the agents are looked at afterwards
+                    with contextlib.suppress(Exception):  # the agents are inspected afterwards
                         PROTOCOLS[protocol](address)
         others = [message for message in messages if not message.listener.endswith("packet")]
         for message in others:
@@ -71,7 +71,7 @@ class Sender:
             stream.recv(65_536)
 
     def _connected(self, message: Message) -> socket.socket:
-        stream = socket.create_connection(self._pair.place(message), timeout=5)
+        stream = socket.create_connection(self._pair.address_for(message), timeout=5)
         if message.listener not in ENCRYPTED:
             return stream
         with contextlib.ExitStack() as undo:
@@ -84,7 +84,7 @@ class Sender:
             pass
 
     def _channel(self, message: Message) -> grpc.Channel:
-        host, port = self._pair.place(message)
+        host, port = self._pair.address_for(message)
         target = f"{host}:{port}" if port else self._pair.socket_path(message)
         if target not in self._channels:
             self._channels[target] = grpc.insecure_channel(target)

@@ -16,7 +16,7 @@ from tests.support.consul import knows_token, running_consul
 
 HOST = "127.51.0.10"
 MANAGEMENT = "management"
-QUESTIONS_MAX = 64
+MAX_CHECKS = 64
 """Consul refuses more in one request."""
 
 
@@ -43,14 +43,14 @@ class Consul:
                 return error.read().decode()
         return ""
 
-    def answers(self, texts: list[str], questions: list[tuple[str, str, str]], **links: object) -> list[bool]:
+    def answers(self, texts: list[str], checks: list[tuple[str, str, str]], **links: object) -> list[bool]:
         """Asks with a new token that has these policies."""
         names = [f"p{next(self._numbers)}" for _ in texts]
         for name, text in zip(names, texts, strict=True):
             self.ask("PUT", "acl/policy", {"Name": name, "Rules": text})
         token = self.ask("PUT", "acl/token", {"Policies": [{"Name": name} for name in names], **links})["SecretID"]
-        asked = [{"Resource": resource, "Segment": name, "Access": access} for resource, access, name in questions]
-        parts = (asked[start : start + QUESTIONS_MAX] for start in range(0, len(asked), QUESTIONS_MAX))
+        asked = [{"Resource": resource, "Segment": name, "Access": access} for resource, access, name in checks]
+        parts = (asked[start : start + MAX_CHECKS] for start in range(0, len(asked), MAX_CHECKS))
         return [response["Allow"] for part in parts for response in self.ask("POST", "internal/acl/authorize", part, token)]
 
 

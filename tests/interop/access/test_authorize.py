@@ -1,4 +1,4 @@
-"""The same policies and questions for a real Consul and for ``rostra.common.access``. Consul answers them at
+"""The same policies and checks for a real Consul and for ``rostra.common.access``. Consul answers them at
 ``/v1/internal/acl/authorize``."""
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ LEVELS = {"read": Level.READ, "list": Level.LIST, "write": Level.WRITE}
 
 
 def ours(granted: Permissions, resource: str, access: str, name: str) -> bool:
-    """Answers a question of Consul's endpoint."""
+    """Decides an authorization check of Consul's endpoint."""
     if access == "write-prefix":
         return granted[Resource(resource)].allows_all(name, Level.WRITE)
     return granted.allows(Resource(resource), LEVELS[access], name)
 
 
-def all_questions(names: list[str]) -> list[tuple[str, str, str]]:
+def all_checks(names: list[str]) -> list[tuple[str, str, str]]:
     """Each resource with each access to each name."""
     return [
         (resource.value, access, name)
@@ -70,25 +70,25 @@ def random_policy(source: random.Random) -> str:
 def test_random_policies_grant_the_same(consul: Consul) -> None:
     source = random.Random(1)
     names = ["", "*", "c", *("".join(letters) for length in (1, 2, 3) for letters in itertools.product("ab", repeat=length))]
-    questions = all_questions(names)
+    checks = all_checks(names)
     for _ in range(TOKENS):
         texts = [random_policy(source) for _ in range(source.randint(0, 3))]
         policies = [Policy("p", read_rules(text).rules) for text in texts]
         granted = Permissions(policies, datacenter="dc1", default=consul.default)
-        responses = dict(zip(questions, consul.answers(texts, questions), strict=True))
-        different = {question: allowed for question, allowed in responses.items() if ours(granted, *question) is not allowed}
+        responses = dict(zip(checks, consul.answers(texts, checks), strict=True))
+        different = {check: allowed for check, allowed in responses.items() if ours(granted, *check) is not allowed}
         assert not different, texts
 
 
 def test_identities_grant_the_same(consul: Consul) -> None:
-    questions = all_questions(["web", "web-sidecar-proxy", "n1", "x", "*"])
+    checks = all_checks(["web", "web-sidecar-proxy", "n1", "x", "*"])
     for link, policy in (
         ({"ServiceIdentities": [{"ServiceName": "web"}]}, service_identity("web")),
         ({"NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc1"}]}, node_identity("n1", "dc1")),
         ({"NodeIdentities": [{"NodeName": "n1", "Datacenter": "dc2"}]}, node_identity("n1", "dc2")),
     ):
         granted = Permissions([policy], datacenter="dc1", default=consul.default)
-        assert consul.answers([], questions, **link) == [ours(granted, *question) for question in questions]
+        assert consul.answers([], checks, **link) == [ours(granted, *check) for check in checks]
 
 
 @pytest.mark.parametrize(

@@ -138,15 +138,15 @@ def test_a_prefix_stands_for_its_newest_file_and_an_object_needs_no_list(variabl
 
 
 def test_a_put_over_https_is_plain(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only over HTTPS does botocore choose aws-chunked. The request is looked at before it is sent."""
+    """Only over HTTPS does botocore choose aws-chunked. The request is inspected before it is sent."""
     monkeypatch.setenv("AWS_ENDPOINT_URL", variables["AWS_ENDPOINT_URL"].replace("http:", "https:"))
     bucket, sent = BucketDestination("plain", ""), {}
 
-    def look(request, **_):
+    def inspect_request(request, **_):
         sent.update({name.lower(): value for name, value in request.headers.items()})
         raise InterruptedError
 
-    bucket._connect().meta.events.register("before-send.s3.PutObject", look)
+    bucket._connect().meta.events.register("before-send.s3.PutObject", inspect_request)
     with bucket.draft("") as draft, pytest.raises(InterruptedError):  # noqa: PT012 (the draft is the body)
         draft.write(b"abc")
         bucket.publish(draft, "name")

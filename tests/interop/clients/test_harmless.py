@@ -56,7 +56,7 @@ def dig(agent, *words):
 
 
 def follow(read, change, is_seen):
-    """Makes the change, and then looks only at answers with a higher index, as a watch does."""
+    """Makes the change, and then considers only answers with a higher index, as a watch does."""
     index, value = read()
     assert not is_seen(value)
     change()

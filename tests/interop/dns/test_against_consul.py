@@ -48,9 +48,9 @@ def describe_section(section: Iterable[dns.rrset.RRset]) -> list[str]:
             if "consul-network-segment" in text or "consul-version" in text:
                 continue  # an agent's own metadata; Consul 1.8.7 has only the first key
             if rrset.rdtype == dns.rdatatype.SOA:
-                text = " ".join("serial" if place == 2 else word for place, word in enumerate(text.split()))
+                text = " ".join("serial" if position == 2 else word for position, word in enumerate(text.split()))
             if rrset.rdtype == dns.rdatatype.SRV and str(rrset.name).lower().startswith("consul.service."):
-                text = " ".join("port" if place == 2 else word for place, word in enumerate(text.split()))
+                text = " ".join("port" if position == 2 else word for position, word in enumerate(text.split()))
             # Consul gives reverse names TTL 0, whatever the node's is (docs/reference/differences.md).
             ttl = "ttl" if rrset.rdtype == dns.rdatatype.PTR else rrset.ttl
             texts.append(f"{rrset.name} {ttl} {dns.rdatatype.to_text(rrset.rdtype)} {text}")
@@ -143,7 +143,7 @@ def test_within_any_size_we_give_at_least_as_many_instances(agents: Agents, serv
     assert len(describe_section(own.answer)) >= len(describe_section(theirs.answer))
 
 
-def test_what_consul_cuts_in_silence_carries_tc_unless_told_not_to(agents: Agents) -> None:
+def test_what_consul_cuts_in_silence_carries_tc_unless_configured_not_to(agents: Agents) -> None:
     query = dns.message.make_query("crowd.service.consul", "SRV", use_edns=0, payload=512)
     assert [bool(ask(agent, query).flags & dns.flags.TC) for agent in (agents.plain, agents.quirky, agents.consul)] == [True, False, False]
 
@@ -165,6 +165,6 @@ def test_other_opcodes_get_the_same_code(agents: Agents, opcode: dns.opcode.Opco
 def test_both_keep_the_order_of_instances_moving(agents: Agents) -> None:
     seen: list[set[str]] = [set(), set()]
     for _ in range(40):
-        for place, agent in enumerate((agents.quirky, agents.consul)):
-            seen[place].update(describe_section(ask(agent, plain_query("crowd.service.consul", "A")).answer))
+        for position, agent in enumerate((agents.quirky, agents.consul)):
+            seen[position].update(describe_section(ask(agent, plain_query("crowd.service.consul", "A")).answer))
     assert min(len(each) for each in seen) > 30

@@ -19,9 +19,15 @@ from .conftest import ALL_QUIRKS, HOST, Agent
 
 pytestmark = [pytest.mark.ci, pytest.mark.interop("consul")]
 
-PLACES = ("", ".east", ".west", ".nowhere")
+DATACENTER_SUFFIXES = ("", ".east", ".west", ".nowhere")
 TARGETS = ("db.service", "blue.db.service", "db.node", "db.query", "missing.service", "hop.service", "c0000207.addr")
-ADDRESSES = ("", "192.0.2.{}", "2001:db8::{}", "db{}.example.com", *(f"{name}{place}.consul" for name, place in product(TARGETS, PLACES)))
+ADDRESSES = (
+    "",
+    "192.0.2.{}",
+    "2001:db8::{}",
+    "db{}.example.com",
+    *(f"{name}{suffix}.consul" for name, suffix in product(TARGETS, DATACENTER_SUFFIXES)),
+)
 NAMES = ("s{}.service", "blue.s{}.service", "_s{}._tcp.service", "_s{}._blue", "s{}.query", "n{}.node", "on-n{}.service", "far{}.query")
 
 
@@ -80,8 +86,8 @@ def types_for(pattern):
 @pytest.mark.parametrize("address", ADDRESSES)
 def test_answers_are_those_of_consul_except_for_the_documented_differences(ports, address):
     consul, rostra = ports
-    for pattern, place in product(NAMES, PLACES):
-        name = f"{pattern.format(ADDRESSES.index(address))}{place}.consul"
+    for pattern, suffix in product(NAMES, DATACENTER_SUFFIXES):
+        name = f"{pattern.format(ADDRESSES.index(address))}{suffix}.consul"
         for qtype in types_for(pattern):
             code, answer, additional = ask(consul, name, qtype)
             if answer and qtype != "SRV" and address.endswith(".consul"):

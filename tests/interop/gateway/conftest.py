@@ -1,6 +1,6 @@
 """A real Consul and a gateway of ours, with the same catalog.
 
-Consul's own node is copied, so that lists are of equal length; everything else both are told by the same requests.
+Consul's own node is copied, so that lists are of equal length; everything else both get from the same requests.
 """
 
 from __future__ import annotations

@@ -216,7 +216,7 @@ GET token/$t1
 """
 
 
-def tell(server: Server) -> dict[str, tuple[int, Any]]:
+def send_requests(server: Server) -> dict[str, tuple[int, Any]]:
     """Sends all requests, and returns the response to each."""
     first = bootstrap(server)
     names = {"first": first["AccessorID"]}
@@ -268,8 +268,8 @@ def as_before(line: str, response: tuple[int, Any]) -> tuple[int, Any]:
 async def test_every_answer_is_that_of_consul(guarded_consul: Server, tmp_path: Path) -> None:
     async with guarded_gateway(tmp_path) as world:
         host, _, port = world.role.addresses[0].rpartition(":")
-        ours = await asyncio.to_thread(tell, Server(host, int(port)))
+        ours = await asyncio.to_thread(send_requests, Server(host, int(port)))
     ours = {line: as_before(line, response) for line, response in ours.items()}
-    theirs = await asyncio.to_thread(tell, guarded_consul)
+    theirs = await asyncio.to_thread(send_requests, guarded_consul)
     different = [f"{line}\n  rostra {response}\n  consul {theirs[line]}" for line, response in ours.items() if response != theirs[line]]
     assert not different, "\n".join(different)

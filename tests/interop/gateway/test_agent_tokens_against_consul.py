@@ -65,7 +65,7 @@ def own_token(server: Server, secret: str = "") -> str:
     return str(json.loads(response.body)["Description"]) if response.status == 200 else ""
 
 
-def tell(server: Server) -> dict[str, tuple[int, str]]:
+def send_requests(server: Server) -> dict[str, tuple[int, str]]:
     """Sends all requests, and returns the response to each."""
     responses = {}
     for line in REQUESTS.strip().split("\n"):
@@ -84,12 +84,12 @@ async def test_every_answer_and_the_file_are_those_of_consul(tmp_path: Path) -> 
     for directory in directories:
         directory.mkdir()
     with consul(directories[0]) as server:
-        theirs = await asyncio.to_thread(tell, server)
+        theirs = await asyncio.to_thread(send_requests, server)
     async with guarded_gateway(directories[2]) as world:
         world.may_write_agent = True
         world.agent.tokens = AgentTokens(acl(), directories[1])
         host, _, port = world.role.addresses[0].rpartition(":")
-        ours = await asyncio.to_thread(tell, Server(host, int(port)))
+        ours = await asyncio.to_thread(send_requests, Server(host, int(port)))
     different = [f"{line}\n  rostra {response}\n  consul {theirs[line]}" for line, response in ours.items() if response != theirs[line]]
     assert not different, "\n".join(different)
     assert json.loads((directories[1] / FILE).read_text()) == json.loads((directories[0] / FILE).read_text())

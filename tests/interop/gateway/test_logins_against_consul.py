@@ -59,7 +59,7 @@ TIMES: list[dict[str, Any]] = [
     {"iat": None, "exp": -40}, {"iat": -3600, "exp": -40}, {"iat": -3600}, {"iat": None, "nbf": -3600, "exp": 3600},
 ]  # fmt: skip
 
-QUESTIONS = [
+QUERIES = [
     "", "[]", "[{}]", '[{"Resource":"key","Segment":"a","Access":"read","Foo":1}]',
     '[{"Resource":"key","Segment":"a","Access":"read"}]', '[{"Resource":"key","Segment":"a","Access":"foo"}]',
     '[{"Resource":"KEY","Access":"read"}]', '[{"Resource":"acl","Access":"read"}]', '[{"Resource":"node","Access":"list"}]',
@@ -105,9 +105,9 @@ def log_in(server: Server) -> dict[str, Any]:
             body = {"AuthMethod": method, "BearerToken": token, "Meta": {"b": "1", "a": "<é>"}}
             response = server.ask("POST", "/v1/acl/login", json.dumps(body))
             results[f"{method}: {case}"] = granted(json.loads(response.body)) if response.status == 200 else "refused"
-    for question in QUESTIONS:
-        response = server.ask("POST", "/v1/internal/acl/authorize", question, header)
-        results[question[:80]] = (response.status, response.body.decode().partition(": json:")[0])
+    for query in QUERIES:
+        response = server.ask("POST", "/v1/internal/acl/authorize", query, header)
+        results[query[:80]] = (response.status, response.body.decode().partition(": json:")[0])
     return results
 
 

@@ -146,7 +146,7 @@ async def test_kubernetes_selects_the_same_and_names_the_right_that_the_reviewer
 
 @pytest.mark.parametrize("mappings", ["ClaimMappings", "ListClaimMappings"])
 async def test_claims_of_every_type_are_the_same_by_name_and_by_pointer(both: Both, mappings: str) -> None:
-    places: dict[str, Callable[[Any], dict[str, Any]]] = {
+    builders: dict[str, Callable[[Any], dict[str, Any]]] = {
         "g": lambda value: {"g": value},
         "/g/0": lambda value: {"g": [value]},
         "/g/1": lambda value: {"g": [value]},
@@ -156,8 +156,8 @@ async def test_claims_of_every_type_are_the_same_by_name_and_by_pointer(both: Bo
     rules = {name: selector for name, selector in RULES.items() if selector or mappings == "ClaimMappings"}
 
     def work(manager: Manager) -> dict[str, Any]:
-        methods = {path: manager.method({**KEYS, mappings: {path: "g"}}, rules) for path in places}
-        return {f"{path} {value!r}": manager.granted(methods[path], place(value)) for path, place in places.items() for value in VALUES}
+        methods = {path: manager.method({**KEYS, mappings: {path: "g"}}, rules) for path in builders}
+        return {f"{path} {value!r}": manager.granted(methods[path], build(value)) for path, build in builders.items() for value in VALUES}
 
     results = await both.same(work)
     assert ("other" if mappings == "ClaimMappings" else "no-guest") in results["/g/0 7"] - results["/g/0 'guest'"]
@@ -175,7 +175,7 @@ async def test_a_large_number_keeps_its_digits_only_here(both: Both) -> None:
     assert names == [{f"u{2**53 + 1}"}, {f"u{2**53}"}]
 
 
-async def test_the_rules_of_nomad_tell_services_from_tasks(both: Both) -> None:
+async def test_the_rules_of_nomad_distinguish_services_from_tasks(both: Both) -> None:
     names = ("nomad_namespace", "nomad_job_id", "nomad_task", "nomad_service")
     async with provider() as nomad:
         nomad.pages["/.well-known/jwks.json"] = key_set(one=CURVE)

@@ -47,12 +47,12 @@ async def test_user_events_cross_both_ways(cluster: Cluster) -> None:
     body = msgpack.unpackb(event.payload, raw=False)
     assert (body["n"], body["p"]) == ("deploy", b"v7")
 
-    told = {"ID": str(uuid.uuid4()), "n": "rebuild", "p": b"now", "v": 1}
-    ours.user_event("consul:event:rebuild", msgpack.packb(told, use_bin_type=True))
+    announced = {"ID": str(uuid.uuid4()), "n": "rebuild", "p": b"now", "v": 1}
+    ours.user_event("consul:event:rebuild", msgpack.packb(announced, use_bin_type=True))
 
     async def listed() -> bool:
         shown = await asyncio.to_thread(httpx.get, f"{api}/v1/event/list?name=rebuild", **PLAIN)
-        return [(each["ID"], each["Payload"]) for each in shown.json()] == [(told["ID"], base64.b64encode(b"now").decode())]
+        return [(each["ID"], each["Payload"]) for each in shown.json()] == [(announced["ID"], base64.b64encode(b"now").decode())]
 
     await until(listed, 10, "it lists our event")
 

@@ -40,7 +40,7 @@ ACCUSATION = re.compile(r"EventMemberFailed: (\S+)|member failed: pool=lan membe
 
 
 class Member:
-    """An agent on a host of its own. Those with an even number tell others an IPv6 address."""
+    """An agent on a host of its own. Those with an even number advertise an IPv6 address."""
 
     def __init__(self, kind: str, number: int, host: Host, ipv6: str, directory: Path) -> None:
         self.name = host.name
@@ -161,7 +161,7 @@ def test_agents_of_every_kind_agree_while_members_come_fail_and_leave(require: C
     rng, watch = random.Random(SEED), Stopwatch()
     names = [f"{kind}{number}" for number in (1, 2, 3) for kind in COMMANDS]
     with Lan(names).running() as lan:
-        crowd = Crowd([_settle(lan, place, name, tmp_path) for place, name in enumerate(names, 1)])
+        crowd = Crowd([_settle(lan, position, name, tmp_path) for position, name in enumerate(names, 1)])
         try:
             crowd.start(crowd.members[:1], rng)
             crowd.wait_until_all_agree()
@@ -188,9 +188,9 @@ def test_agents_of_every_kind_agree_while_members_come_fail_and_leave(require: C
     assert crowd.wrongly_accused() == {}
 
 
-def _settle(lan: Lan, place: int, name: str, directory: Path) -> Member:
-    """Gives the host what a machine has that real agents look for: one private address, a default route, and IPv6."""
-    host, ipv6 = lan.hosts[name], f"fd00::{place}"
+def _settle(lan: Lan, position: int, name: str, directory: Path) -> Member:
+    """Gives the host what a machine has that real agents expect: one private address, a default route, and IPv6."""
+    host, ipv6 = lan.hosts[name], f"fd00::{position}"
     for change in (
         ["address", "flush", "dev", "eth1"],
         ["address", "add", f"{ipv6}/64", "dev", "eth0", "nodad"],

@@ -202,7 +202,7 @@ async def test_a_name_belongs_to_whom_the_pool_knows_by_it_be_it_theirs_or_ours(
     theirs = await plain.serf("ours", join=first.address)  # a real one that calls itself as we do
     assert theirs.process is not None
     async with asyncio.timeout(60):
-        await theirs.process.wait()  # it asked, was told where "ours" lives, and went
+        await theirs.process.wait()  # it asked, learned where "ours" lives, and went
     assert ours.ready.is_set()
     assert (await first.members())["ours"]["addr"] == str(ours.address)
 

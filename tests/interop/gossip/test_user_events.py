@@ -94,9 +94,9 @@ async def test_events_reach_agents_of_all_kinds(cluster: Cluster) -> None:
     rng = random.Random(3)
     for _ in range(30):  # arguments of a command have no zero bytes
         await serf_sends(serf, "consul:event:odd", rng.randbytes(rng.randrange(300)).replace(b"\0", b"\1"))
-    told = {"ID": str(uuid.uuid4()), "n": "of-serf", "p": os.urandom(9).replace(b"\0", b"\1"), "v": 1}
-    await serf_sends(serf, "consul:event:of-serf", msgpack.packb(told))
-    await until(partial(arrived, "of-serf", told["ID"]), 20, "the event of Serf is everywhere, and what was odd has stopped nobody")
+    announced = {"ID": str(uuid.uuid4()), "n": "of-serf", "p": os.urandom(9).replace(b"\0", b"\1"), "v": 1}
+    await serf_sends(serf, "consul:event:of-serf", msgpack.packb(announced))
+    await until(partial(arrived, "of-serf", announced["ID"]), 20, "the event of Serf is everywhere, and what was odd has stopped nobody")
     assert await listed(server, "odd") == []
 
 

@@ -41,11 +41,11 @@ class ApiServer(NamedTuple):
 
     def kubeconfig(self, user: Mapping[str, Any], **cluster: Any) -> str:
         """Writes a file whose second context is the current one."""
-        place = {"server": f"https://{HOST}:{self.port}", "certificate-authority": "ca.crt", **cluster}
+        endpoint = {"server": f"https://{HOST}:{self.port}", "certificate-authority": "ca.crt", **cluster}
         document = {
             "current-context": "b",
             "contexts": [{"name": "a", "context": {"cluster": "none"}}, {"name": "b", "context": {"cluster": "c", "user": "u"}}],
-            "clusters": [{"name": "c", "cluster": place}],
+            "clusters": [{"name": "c", "cluster": endpoint}],
             "users": [{"name": "u", "user": dict(user)}],
         }
         (self.directory / "kubeconfig").write_text(yaml.safe_dump(document))

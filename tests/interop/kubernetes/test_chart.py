@@ -112,7 +112,7 @@ def test_helm_finds_no_fault_and_the_version_is_this_one() -> None:
 
 
 def test_the_same_values_give_the_same_objects() -> None:
-    """Argo CD renders without a cluster, and again at each look. That counts as an install, even if it is an upgrade."""
+    """Argo CD renders without a cluster, and again at each poll. That counts as an install, even if it is an upgrade."""
     unsteady = re.compile(r"\{\{[^}]*\b(lookup|rand[A-Z]\w+|uuidv4|now|gen[A-Z]\w+)\b")
     found = [each[0] for file in (CHART / "templates").iterdir() for each in unsteady.finditer(file.read_text())]
     assert sorted(each.split()[1] for each in found) == ["$installed", "$isNew", "$running"]
@@ -193,11 +193,11 @@ def agents(variant: str, secrets: Secrets, directory: Path) -> Iterator[tuple[st
     """Yields the component, each of its containers, and the settings that rostra starts with there."""
     objects = objects_of(variant)
     for component, pod in pods_in(objects).items():
-        places = {path: f"{directory}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
+        replacements = {path: f"{directory}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
         for container in pod["containers"]:
             start = started(
                 objects, pod, container, secrets, "rostra-server-0" if component == "server" else "node-0", "10.1.0.7"
-            ).replaced(places)
+            ).replaced(replacements)
             start.write_files()
             role, *words = start.arguments
             yield component, container, load(words, start.environment, role=None if role == "agent" else role)

@@ -40,7 +40,7 @@ class Both:
 
 
 @pytest.fixture(scope="module")
-def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
+def server_addresses(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
     """Where the servers are, by name."""
     sock = tmp_path_factory.mktemp("docker") / "docker.sock"
     with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
@@ -51,7 +51,7 @@ def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, st
 
 
 @pytest.fixture(scope="module")
-def both(require: Callable[..., None], places: Mapping[str, str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
+def both(require: Callable[..., None], server_addresses: Mapping[str, str], tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
     require("consul")
     rostra = dev_agent(tmp_path_factory.mktemp("rostra"), *SCRIPTS, node=NODE)
     rostra.program = Program(rostra.program.command, {**rostra.program.environment, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
@@ -117,9 +117,9 @@ OTHER_WORDS: dict[str, dict[str, Any]] = {
 
 
 @pytest.fixture(scope="module")
-def checked(both: Both, places: Mapping[str, str]) -> Both:
+def checked(both: Both, server_addresses: Mapping[str, str]) -> Both:
     """Both, after all checks have run."""
-    filled = {**places, "closed_port": places["closed"].partition(":")[2]}
+    filled = {**server_addresses, "closed_port": server_addresses["closed"].partition(":")[2]}
     for name, check in {**CHECKS, **OTHER_WORDS}.items():
         body = {key: value.format(**filled) if isinstance(value, str) else value for key, value in check.items()}
         assert both.put("/v1/agent/check/register", {"Name": name, "Interval": "1s", **body}) == (200, 200), name
@@ -178,7 +178,7 @@ def clean(both: Both) -> Iterator[Both]:
     clear()
 
 
-def look(both: Both, *check_ids: str) -> list[tuple[Any, ...]]:
+def check_states(both: Both, *check_ids: str) -> list[tuple[Any, ...]]:
     """What both say of these checks; asserts that it is the same."""
     theirs, ours = both.checks()
     fields = ("Status", "Output", "Notes", "Type")
@@ -187,26 +187,26 @@ def look(both: Both, *check_ids: str) -> list[tuple[Any, ...]]:
     return shown[0]
 
 
-def test_ttl_checks_are_told_alike_and_expire_alike(clean: Both) -> None:
-    def register_and_tell(ttl: str) -> None:
+def test_ttl_checks_are_updated_alike_and_expire_alike(clean: Both) -> None:
+    def register_and_report(ttl: str) -> None:
         for name in ("told", "untold"):
             assert clean.put("/v1/agent/check/register", {"Name": name, "TTL": ttl}) == (200, 200)
         assert clean.put("/v1/agent/check/warn/told?note=" + "x" * 5000) == (200, 200)
 
-    register_and_tell("1h")  # a short TTL could expire before the comparison
-    assert len(look(clean, "told", "untold")[0][1]) == 4130
+    register_and_report("1h")  # a short TTL could expire before the comparison
+    assert len(check_states(clean, "told", "untold")[0][1]) == 4130
     for name in ("told", "untold"):
         assert clean.put(f"/v1/agent/check/deregister/{name}") == (200, 200)
-    register_and_tell("1s")
+    register_and_report("1s")
     eventually(lambda: all("TTL expired" in check["Output"] for checks in clean.checks() for check in checks.values()), 5.0)
-    look(clean, "told", "untold")
+    check_states(clean, "told", "untold")
 
 
 def test_registering_again_keeps_the_state_alike(clean: Both) -> None:
     for status in ("critical", "warning"):
         clean.put("/v1/agent/service/register", {"Name": "web", "Checks": [{"TTL": "60s"}, {"TTL": "60s", "Name": "n", "Status": status}]})
         clean.put("/v1/agent/check/pass/service:web:1?note=well")
-        look(clean, "service:web:1", "service:web:2")
+        check_states(clean, "service:web:1", "service:web:2")
 
 
 def test_aliases_follow_alike(clean: Both) -> None:
@@ -236,7 +236,7 @@ def test_maintenance_is_alike(clean: Both) -> None:
     clean.put("/v1/agent/service/register", {"Name": "web"})
     clean.put("/v1/agent/maintenance?enable=true")
     clean.put("/v1/agent/service/maintenance/web?enable=true&reason=moving")
-    look(clean, "_node_maintenance", "_service_maintenance:web")
+    check_states(clean, "_node_maintenance", "_service_maintenance:web")
     clean.put("/v1/agent/maintenance?enable=false")
     assert [sorted(checks) for checks in clean.checks()] == [["_service_maintenance:web"]] * 2
 

@@ -42,11 +42,11 @@ def both(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory)
         rostra.stop()
 
 
-def same(both: tuple[Deployment, Deployment], question: Callable[[Deployment], Any]) -> Any:
+def same(both: tuple[Deployment, Deployment], query: Callable[[Deployment], Any]) -> Any:
     """What both answer; they are given time to agree, since each pushes what it has read in its own time."""
 
     def agreed() -> tuple[Any]:
-        theirs, ours = map(question, both)
+        theirs, ours = map(query, both)
         assert ours == theirs
         return (ours,)
 

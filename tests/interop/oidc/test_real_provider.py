@@ -303,8 +303,8 @@ def test_the_account_of_an_author_outlives_the_token_and_a_restore(other: Compan
     for number, token in enumerate((ada, eve)):
         ask(server, token["SecretID"], "/v1/kv/kept/key", number, method="PUT").raise_for_status()
         ask(server, token["SecretID"], "/v1/acl/logout", method="POST").raise_for_status()
-    for place in (lambda: server.api.get("/v1/console/changes").text, other.audit, lambda: other.fleet.output):
-        eventually(lambda read=place: eve["Account"] in read(), 20, "the account is recorded")
+    for read_text in (lambda: server.api.get("/v1/console/changes").text, other.audit, lambda: other.fleet.output):
+        eventually(lambda read=read_text: eve["Account"] in read(), 20, "the account is recorded")
     for verb in ("save", "restore"):
         server.cli("snapshot", verb, str(tmp_path / "backup"))
     old = prepared_version(commit_of("0.4.0"))

@@ -111,7 +111,7 @@ class Member:
         return {member["name"]: (member["role"], member["state"]) for member in members}
 
     def switch_to(self, other: Member) -> None:
-        """Asks this member, which leads, to give up its place."""
+        """Asks this member, which leads, to step down."""
         wish = {"leader": self.name, "candidate": other.name}
         response = httpx.post(f"http://{self._api}/switchover", json=wish, timeout=60, **PLAIN)
         assert response.status_code == httpx.codes.OK, response.text

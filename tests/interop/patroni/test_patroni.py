@@ -87,15 +87,15 @@ def names_of(api: Api, tag: str) -> Sequence[str]:
 
 
 def wait_until(api: Api, condition: Callable[[], bool], within_s: float, what: str) -> None:
-    """Looks when Patroni has written to the agent, or after a second. To be asked all the time costs members more than what they do."""
+    """Polls when Patroni has written to the agent, or after a second. To be asked all the time costs members more than what they do."""
     index = 0
 
-    def look() -> bool:
+    def poll() -> bool:
         nonlocal index
         index = index_of(api.get(f"/v1/kv/service/demo/?recurse&wait=1s&index={index}", within_s=10))
         return condition()
 
-    eventually(look, within_s, what)
+    eventually(poll, within_s, what)
 
 
 def wait_for(api: Api, member: Member, roles: Mapping[str, Sequence[str]]) -> None:

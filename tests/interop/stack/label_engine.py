@@ -106,8 +106,8 @@ class StandIn:
             if host := box.ports[port]:
                 outer = 10_000 + next(self._numbers)
                 bindings[port] = [{"HostIp": host, "HostPort": str(outer)}]
-                place, note = (self.machines[box.machine][0], "") if host == "0.0.0.0" else (host, PRIVATE)
-                self.listeners.add(name, place, f"{outer}/{port[-3:]}", note)
+                bind_host, note = (self.machines[box.machine][0], "") if host == "0.0.0.0" else (host, PRIVATE)
+                self.listeners.add(name, bind_host, f"{outer}/{port[-3:]}", note)
         return {
             "Id": hashlib.sha256(str(number).encode()).hexdigest(),
             "Name": f"/{box.name}",

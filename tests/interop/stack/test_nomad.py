@@ -119,12 +119,12 @@ def instances(api: Api, name: str = "web") -> Sequence[Json]:
 def wait_for(api: Api, tags: Sequence[str]) -> Sequence[Json]:
     """Until there is one healthy instance for each tag, and no other."""
 
-    def look() -> Sequence[Json]:
+    def poll() -> Sequence[Json]:
         found = instances(api)
         assert [each["Tags"] for each in found] == [[tag] for tag in tags]
         return found
 
-    return eventually(look, LIMIT_S)
+    return eventually(poll, LIMIT_S)
 
 
 def page_of(instance: Json) -> str:

@@ -137,11 +137,11 @@ def print_limits(agent: Machine, judges: Mapping[str, Judge]) -> None:
     watch, leading = Stopwatch(), dict(judges)
     agent.stop(signal.SIGUSR2)
 
-    def look() -> bool:
+    def poll() -> bool:
         for name in [name for name, leads in leading.items() if not leads()]:
             print(f"{name} gives up after {watch.elapsed_s:.1f} s")
             del leading[name]
         return watch.elapsed_s > 30
 
-    eventually(look, LIMIT_S)
+    eventually(poll, LIMIT_S)
     assert list(leading) == ["Nomad"]

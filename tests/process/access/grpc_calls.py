@@ -44,8 +44,8 @@ def found(response: DiscoveryResponse) -> list[str] | str:
     if response.resource_errors:
         assert not response.resources
         return response.resource_errors[0].error_detail.message
-    places = ClusterLoadAssignment.FromString(response.resources[0].value).endpoints
-    return [each.endpoint.address.socket_address.address for place in places for each in place.lb_endpoints]
+    localities = ClusterLoadAssignment.FromString(response.resources[0].value).endpoints
+    return [each.endpoint.address.socket_address.address for locality in localities for each in locality.lb_endpoints]
 
 
 def call(address: str, path: str, request: Any = None, *, token: str = "", certificate: Certificate | None = None) -> str:

@@ -71,7 +71,7 @@ class Marked:
         return response.status_code
 
     def assert_clean(self) -> None:
-        """Searches everything that the agent has told."""
+        """Searches everything that the agent has output."""
         last = f"/v1/status/leader?last={len(self.errors)}"
         self.node.api.get(last)
         eventually(lambda: last in self.node.output, 20, "the log is complete")

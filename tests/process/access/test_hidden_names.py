@@ -55,7 +55,7 @@ def pair(request: pytest.FixtureRequest, node: Deployment) -> tuple[str, str]:
     return tokens
 
 
-def test_lists_of_services_do_not_tell_of_hidden_ones(node: Deployment) -> None:
+def test_lists_of_services_do_not_reveal_hidden_ones(node: Deployment) -> None:
     secret = token(node, 'service "open" { policy = "read" } node_prefix "" { policy = "read" }')
 
     def index_after(name: str, port: int) -> str:
@@ -113,11 +113,11 @@ def test_transactions_and_watches_need_the_right_to_list(node: Deployment, pair:
 
 def test_reserved_ids_in_the_catalog_need_the_right_on_the_node(node: Deployment) -> None:
     web, tool = token(node, 'service "web" { policy = "write" }'), token(node, 'node "outside" { policy = "write" }')
-    place = {"Node": "outside", "Address": "127.0.0.9"}
+    outside_node = {"Node": "outside", "Address": "127.0.0.9"}
     node.api.register("outside", "127.0.0.9", Service={"Service": "web"})
 
     def register(secret: str, **check: str) -> int:
-        return ask(node, secret, "/v1/catalog/register", {**place, "Check": {"Name": "c", **check}}, method="PUT").status_code
+        return ask(node, secret, "/v1/catalog/register", {**outside_node, "Check": {"Name": "c", **check}}, method="PUT").status_code
 
     for check_id in ("serfHealth", "SERFHEALTH", "_node_maintenance", "_service_maintenance:db"):
         assert register(web, CheckID=check_id, ServiceID="web") == REFUSED

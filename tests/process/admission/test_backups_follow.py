@@ -20,18 +20,18 @@ def verdict(machine: Machine) -> str:
 
 
 def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) -> None:
-    place, key = tmp_path / "backups", tmp_path / "backup.key"
+    destination, key = tmp_path / "backups", tmp_path / "backup.key"
     with site_in(tmp_path) as site:
-        first = site.first("first", f"-backup-to={place}")
+        first = site.first("first", f"-backup-to={destination}")
         invitation = first.invite(Server=True)
-        second = site.machine("second").start(f"-invite={invitation}", f"-backup-to={place}", '-hcl=backup { seal_to = "off" }')
+        second = site.machine("second").start(f"-invite={invitation}", f"-backup-to={destination}", '-hcl=backup { seal_to = "off" }')
         client, gone = (site.machine(name).start(f"-invite={first.invite()}").serves() for name in ("client", "gone"))
         eventually(lambda: client.voters() == {"first", "second"}, SOON_S)
         eventually(lambda: "comes before it on second" in client.cli("rotate", "status"), SOON_S)
         assert ("remove it on second" in client.run("rotate", "backup-key", str(key)).stderr, key.exists()) == (True, False)
 
         second.kill()
-        second.start(f"-invite={invitation}", f"-backup-to={place}").serves()
+        second.start(f"-invite={invitation}", f"-backup-to={destination}").serves()
         eventually(lambda: "comes before" not in client.cli("rotate", "status"), SOON_S)
         # There was no leader during that restart, so a backup may have failed. The command reports such a failure instead of waiting.
         eventually(lambda: all(each["Current"] for each in client.api.get("/v1/operator/secrets").json()["Backups"]["Servers"]), SOON_S)
@@ -47,7 +47,7 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
         for server in (first, second):
             server.destroy()
 
-        first.start("-server", f"-init-from={place}", f"-backup-key-file={key}").serves()
+        first.start("-server", f"-init-from={destination}", f"-backup-key-file={key}").serves()
         now = client.serves().api.get("/v1/operator/secrets").json()
         assert (now["Fingerprint"], now["Backups"]["Key"]) == (before, recipient)
         assert "gone" not in client.cli("node", "list")

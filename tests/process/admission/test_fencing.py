@@ -32,7 +32,7 @@ def released(version="0.5.0"):
 def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_path: Path, saved_by: str) -> None:
     """The steps of recovery.md."""
     with site_in(tmp_path) as site:
-        present, store, place = site.program, Store(), tmp_path / "saved"
+        present, store, destination = site.program, Store(), tmp_path / "saved"
         old, new = ([site.machine(f"{name}-{number}") for number in (1, 2, 3)] for name in ("old", "new"))
         if saved_by == "the released version":
             site.program = released()
@@ -42,15 +42,15 @@ def test_all_servers_are_lost_and_start_from_the_backup_at_new_addresses(tmp_pat
             server.start(*as_always)
         desk = site.machine("desk").start(f"-invite-file={secrets}/invite").serves()
         store.is_written_by_holder(desk, "saved", site.token)
-        place.mkdir()
-        desk.cli("snapshot", "save", str(place / "last.snap"))
+        destination.mkdir()
+        desk.cli("snapshot", "save", str(destination / "last.snap"))
         store.is_written_by_many(desk, site.token, LOST_S)
         index = desk.api.get("/v1/kv/newer").headers["X-Consul-Index"]
         for server in old:
             server.destroy()
 
         site.program = present
-        first = new[0].start("-server", f"-init-from={place}", f"-backup-key-file={secrets}/backup.key").serves()
+        first = new[0].start("-server", f"-init-from={destination}", f"-backup-key-file={secrets}/backup.key").serves()
         first.cli("secrets", "export", "-servers=" + ",".join(f"{each.host}:{site.admission_port}" for each in new), str(secrets))
         for server in new[1:]:
             server.start(*as_always)

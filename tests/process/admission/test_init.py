@@ -81,7 +81,7 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and
         three.start(*line)
         eventually(lambda: voter_ids(client) == set(map(node_id, (one, two, three))), 3 * SOON_S, "the new server has replaced the old one")
 
-        # The secrets of the file get out of date. One server misses the cluster at its first look, and one finds it.
+        # The secrets of the file get out of date. One server misses the cluster at its first poll, and one finds it.
         for secret in ("gossip-key", "authority"):
             client.serves().cli("rotate", secret)
         one.destroy()

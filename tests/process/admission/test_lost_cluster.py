@@ -1,4 +1,4 @@
-"""Servers that have lost their disks begin an empty cluster, and everybody is told."""
+"""Servers that have lost their disks begin an empty cluster, and everybody is notified."""
 
 from __future__ import annotations
 
@@ -25,9 +25,11 @@ def says(machine: Machine, subject: str, words: str) -> str:
 @pytest.mark.parametrize("changes_key", [True, False])
 def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, changes_key: bool) -> None:
     with site_in(tmp_path) as site:
-        secrets, place = init(site, "secrets"), tmp_path / "place"
+        secrets, destination = init(site, "secrets"), tmp_path / "place"
         site.token = token_in(secrets)
-        server = site.machine("server").start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1", f"-backup-to={place}").serves()
+        server = (
+            site.machine("server").start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1", f"-backup-to={destination}").serves()
+        )
         client = site.machine("client").start(f"-invite={server.invite()}").serves()
         if changes_key:
             server.cli("rotate", "gossip-key")
@@ -43,10 +45,12 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
         joining_node = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
         assert says(joining_node, "identity", "has begun empty").startswith("critical")
 
-        server.cli("snapshot", "restore", f"-key-file={secrets}/backup.key", str(place / re.findall(r"last backup is (\S+)\.", said)[0]))
+        server.cli(
+            "snapshot", "restore", f"-key-file={secrets}/backup.key", str(destination / re.findall(r"last backup is (\S+)\.", said)[0])
+        )
         for machine in (server, client.serves(), joining_node):
             says(machine, "identity", "passing")
-        assert not list(place.glob("*.txt"))
+        assert not list(destination.glob("*.txt"))
 
         if not changes_key:  # the same machines show that a token is missed
             token = server.api.put("/v1/acl/token", {"ServiceIdentities": [{"ServiceName": "web"}]}).json()

@@ -47,13 +47,13 @@ def first_program(request: pytest.FixtureRequest) -> Program:
 
 
 def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> None:
-    secrets, stolen_files, place = (site.directory / name for name in ("secrets", "stolen-files", "backups"))
+    secrets, stolen_files, destination = (site.directory / name for name in ("secrets", "stolen-files", "backups"))
     s1, s2, stolen, web, away, early, again = site.machines
     made = first_program.run(site.directory, "init", "-servers", ",".join(site[name].host for name in SERVERS), str(secrets))
     assert made.returncode == 0, made.stderr
     shutil.copytree(secrets, stolen_files)
     site.token = stolen_token = token_in(secrets)
-    saves = f"-backup-to={place}"
+    saves = f"-backup-to={destination}"
     for server, files in ((s1, secrets), (s2, secrets), (stolen, stolen_files)):
         server.start(f"-init-from={files}/cluster.json", "-bootstrap-expect=3", saves, program=first_program)
     for client in (web, away):
@@ -81,7 +81,7 @@ def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> No
         server.kill()
     for server in (s1, s2):
         shutil.rmtree(server.data)
-    s1.start("-server", f"-init-from={place}", f"-backup-key-file={secrets}/backup.key", saves).serves()
+    s1.start("-server", f"-init-from={destination}", f"-backup-key-file={secrets}/backup.key", saves).serves()
     s2.start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3", saves)
     away.start()
     for client in (web, away):

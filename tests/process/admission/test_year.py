@@ -138,9 +138,9 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
     with traffic(web, site.token) as responses:
         offer(late.start(f"-invite={invitation}").serves(), honest["SecretID"])
         known_keys = gossip_keys(stolen)
-        told = desk.run("node", "remove", "-revoke-invitation", "stolen")
-        assert told.returncode == 0, told.stderr
-        assert "shop" in told.stdout + told.stderr
+        removal = desk.run("node", "remove", "-revoke-invitation", "stolen")
+        assert removal.returncode == 0, removal.stderr
+        assert "shop" in removal.stdout + removal.stderr
         eventually(lambda: stolen.host not in responses[-1], REMOVAL_S)
         since_removal = len(responses)
         gets_nothing(site, stolen, lost["SecretID"], known_keys)  # although the token of its service is still valid
@@ -176,7 +176,7 @@ def live_through_the_year(site: Site, invitation: str, server_flags: list[str]) 
         assert desk.voters() == set(NEW)
         last.start(f"-invite={invitation}", f"-retry-join={desk.host}").serves()
 
-        # The thief starts it again, and tells it where the servers are. Then he asks for a new admission.
+        # The thief starts it again, and gives it the servers' addresses. Then he asks for a new admission.
         stolen.kill()
         stolen.start(*(each for each in stolen.process.arguments if each.startswith("-invite")), f"-retry-join={desk.host}")
         gets_nothing(site, stolen, lost["SecretID"], known_keys)
@@ -198,7 +198,7 @@ def gets_nothing(site: Site, stolen: Machine, token: str, known_keys: set[str]) 
         try:
             response = stolen.api.get("/v1/catalog/nodes?consistent", headers=headers, within_s=2)
         except httpx.TimeoutException:
-            continue  # it still looks for a server
+            continue  # it still searches for a server
         assert not response.is_success, response.text
     assert gossip_keys(stolen) == known_keys
     assert not known_keys & gossip_keys(site["web"])

@@ -56,7 +56,7 @@ async def test_a_lost_lock_cancels_its_block(client: Client) -> None:
     assert task.cancelling() == 0
 
 
-async def test_a_loss_is_told_to_a_block_that_goes_on_and_hides_no_other_error(client: Client) -> None:
+async def test_a_loss_is_reported_to_a_block_that_goes_on_and_hides_no_other_error(client: Client) -> None:
     async def work(error: Exception | None) -> None:
         async with client.lock("jobs/late", lock_delay=0):
             deleted = asyncio.create_task(client.keys.delete("jobs/late"))  # the loss may be known before the response

@@ -13,7 +13,7 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.process
 
 
-def test_a_program_gets_what_its_agent_knows_and_is_told_that_it_is_old(rostra_cluster: StartCluster) -> None:
+def test_a_program_gets_what_its_agent_knows_and_learns_that_it_is_old(rostra_cluster: StartCluster) -> None:
     cluster = rostra_cluster(2, clients=1)
     (agent,), leader = cluster.clients, cluster.leader
     (follower,) = (server for server in cluster.servers if server is not leader)

@@ -10,7 +10,7 @@ from ..harness.program import Program
 
 
 def build() -> Program:
-    """Services that have been critical for half a second may be deregistered, and are looked for five times a second."""
+    """Services that have been critical for half a second may be deregistered, and are checked for five times a second."""
     return Program([], is_prepared=True, module="tests.process.cluster.hasty")
 
 

@@ -27,13 +27,13 @@ def main() -> int:
     def is_planted(fault):
         return Path(fault).exists()
 
-    def faulty_start(self, command, tell, **more):
+    def faulty_start(self, command, on_done, **more):
         """The server never answers the writes about one service, or answers them with an error of its own invention."""
         if LOSES in repr(command) and is_planted(LOSES):
             return None
         if REJECTS in repr(command) and is_planted(REJECTS):
             raise RostraError("the moon is in the wrong phase")
-        return start(self, command, tell, **more)
+        return start(self, command, on_done, **more)
 
     def deaf(method):
         """The hub receives all messages, so its server seems alive, but it acts on none."""

@@ -85,15 +85,15 @@ def test_local_tokens_stay_in_their_datacenter(joined: tuple[Node, Fleet]) -> No
     assert not reads_keys(one, token)
 
 
-def test_questions_about_permissions_are_answered_by_the_datacenter_that_they_name(joined: tuple[Node, Fleet]) -> None:
+def test_authorization_checks_are_answered_by_the_datacenter_that_they_name(joined: tuple[Node, Fleet]) -> None:
     one, two = joined
     made(one, "policy", Name="only-there", Rules=RULES, Datacenters=["dc2"])
     token = made(one, "token", Policies=[{"Name": "only-there"}])
     eventually(lambda: all(reads_keys(server, token) for server in two.servers), SOON_S, "the copies")
     headers = {"X-Consul-Token": token["SecretID"]}
     for datacenter, is_allowed in (("dc1", False), ("dc2", True)):
-        question = [{"Resource": "key", "Access": "read"}]
-        (response,) = one.api.ask("POST", f"/v1/internal/acl/authorize?dc={datacenter}", question, headers=headers).json()
+        checks = [{"Resource": "key", "Access": "read"}]
+        (response,) = one.api.ask("POST", f"/v1/internal/acl/authorize?dc={datacenter}", checks, headers=headers).json()
         explained = one.api.ask("PUT", f"/v1/acl/explain?dc={datacenter}", {"Path": "/v1/kv/x"}, headers=headers).json()
         assert (response["Allow"], explained["Allowed"]) == (is_allowed, is_allowed)
 

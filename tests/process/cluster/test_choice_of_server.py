@@ -121,7 +121,7 @@ def test_clients_leave_a_server_that_is_cut_off_from_the_others(fleet: Fleet, la
     put(lonely, key, "old")
     with ThreadPoolExecutor() as pool:
         with only_with(lonely, clients, fleet, lan):
-            for _ in range(3):  # the third question subscribes
+            for _ in range(3):  # the third read subscribes
                 all_show(clients, service, OLD)
             eventually(lambda: all(read_with(client, token).status_code == 200 for client in clients), SOON_S, "the token works")
             index = index_of(busy.api.get(key))
@@ -152,7 +152,7 @@ def test_a_removed_address_does_not_return_while_two_servers_are_well(fleet: Fle
     client, service = fleet.nodes["busy"], f"db-{uuid.uuid4()}"
     deploy(client, service, OLD)
     all_show(fleet.servers, service, OLD)
-    all_show([client], service, OLD)  # a question, whose response is kept
+    all_show([client], service, OLD)  # a one-shot read, whose response is kept
     deploy(client, service, NEW)
     all_show(fleet.servers, service, NEW)
     stopped = server_of(client, fleet)

@@ -1,4 +1,4 @@
-"""A client of three servers: what it is told by files, by commands and over HTTP, every server, the real consul, dig and curl see."""
+"""A client of three servers: what it is given by files, by commands and over HTTP, every server, the real consul, dig and curl see."""
 
 from __future__ import annotations
 

@@ -31,9 +31,9 @@ def mix_versions(fleet, releases):
     except NoHistory as reason:
         pytest.skip(str(reason))
     return {
-        (server, role): programs[(first + place) % len(programs)]
+        (server, role): programs[(first + position) % len(programs)]
         for first, server in enumerate(fleet.servers)
-        for place, role in enumerate(("gossip", "local", "dns", "consensus", "catalog", "gateway"))
+        for position, role in enumerate(("gossip", "local", "dns", "consensus", "catalog", "gateway"))
     }
 
 

@@ -66,9 +66,9 @@ def test_addresses_of_another_datacenter_are_translated(name: str, tmp_path: Pat
     program = Program(["consul"]) if name == "consul" else None
     one = servers_in(tmp_path / "1", 1, ["-hcl=translate_wan_addrs = true"], 11, network=NETWORK, program=program)
     two = servers_in(tmp_path / "2", 1, ["-datacenter=dc2"], 12, network=NETWORK, program=program)
-    near, far = one.machines[0], two.machines[0]
-    near.flags += [f"-serf-wan-port={near.ports.serf_wan}"]
-    far.flags += [f"-serf-wan-port={far.ports.serf_wan}", f"-retry-join-wan={near.host}:{near.ports.serf_wan}", "-retry-interval-wan=1s"]
+    local, far = one.machines[0], two.machines[0]
+    local.flags += [f"-serf-wan-port={local.ports.serf_wan}"]
+    far.flags += [f"-serf-wan-port={far.ports.serf_wan}", f"-retry-join-wan={local.host}:{local.ports.serf_wan}", "-retry-interval-wan=1s"]
     tagged = {"lan": "10.2.0.1", "wan": "203.0.113.1"}
     web = {"Service": "web", "Address": "10.2.0.2", "Port": 80, "TaggedAddresses": {"wan": {"Address": "203.0.113.2", "Port": 8080}}}
     try:
@@ -76,20 +76,22 @@ def test_addresses_of_another_datacenter_are_translated(name: str, tmp_path: Pat
         two.start()
         for service in (web, {"Service": "db", "Port": 5432}):
             far.api.register("n", "10.2.0.1", TaggedAddresses=tagged, Service=service)
-        near.api.register("n", "10.2.0.1", TaggedAddresses=tagged)
+        local.api.register("n", "10.2.0.1", TaggedAddresses=tagged)
         query = {"Name": "q", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}}
-        assert near.api.ask("POST", "/v1/query", query).status_code == 200
-        eventually(lambda: near.api.get("/v1/catalog/nodes?dc=dc2").is_success and far.api.get("/v1/catalog/nodes?dc=dc1").is_success, 30.0)
+        assert local.api.ask("POST", "/v1/query", query).status_code == 200
+        eventually(
+            lambda: local.api.get("/v1/catalog/nodes?dc=dc2").is_success and far.api.get("/v1/catalog/nodes?dc=dc1").is_success, 30.0
+        )
 
-        node = near.api.get("/v1/catalog/node/n?dc=dc2").json()
+        node = local.api.get("/v1/catalog/node/n?dc=dc2").json()
         assert (node["Node"]["Address"], node["Node"]["TaggedAddresses"]["lan"]) == ("203.0.113.1", "10.2.0.1")
         assert (node["Services"]["web"]["Address"], node["Services"]["web"]["Port"]) == ("203.0.113.2", 8080)
-        assert near.api.get("/v1/catalog/nodes?dc=dc2").json()[0]["Address"] == "203.0.113.1"
-        (listed,) = near.api.get("/v1/catalog/service/web?dc=dc2").json()
+        assert local.api.get("/v1/catalog/nodes?dc=dc2").json()[0]["Address"] == "203.0.113.1"
+        (listed,) = local.api.get("/v1/catalog/service/web?dc=dc2").json()
         assert (listed["Address"], listed["ServiceAddress"], listed["ServicePort"]) == ("203.0.113.1", "203.0.113.2", 8080)
-        for (found,) in (near.api.get("/v1/health/service/web?dc=dc2").json(), near.api.get("/v1/query/q/execute").json()["Nodes"]):
+        for (found,) in (local.api.get("/v1/health/service/web?dc=dc2").json(), local.api.get("/v1/query/q/execute").json()["Nodes"]):
             assert (found["Node"]["Address"], found["Service"]["Address"], found["Service"]["Port"]) == ("203.0.113.1", "203.0.113.2", 8080)
-        dns = Resolver(near.host, near.ports.dns)
+        dns = Resolver(local.host, local.ports.dns)
         names = ("n.node.dc2", "db.service.dc2", "web.service.dc2", "q.query", "n.node")
         assert [dns.addresses(f"{each}.consul")[0] for each in names] == [*["203.0.113.1"] * 2, *["203.0.113.2"] * 2, "10.2.0.1"]
         assert dns.ask("web.service.dc2.consul", "SRV").answer[0][0].port == 8080
@@ -97,7 +99,7 @@ def test_addresses_of_another_datacenter_are_translated(name: str, tmp_path: Pat
         far.api.register("n", "10.2.0.1", TaggedAddresses=tagged | {"wan": "203.0.113.9", "lan_ipv6": "fd00::1", "wan_ipv6": "2001:db8::1"})
         eventually(lambda: dns.addresses("n.node.dc2.consul") == ["203.0.113.9"], 30.0)
         assert dns.addresses("n.node.dc2.consul", "AAAA") == ["2001:db8::1"]
-        for server, path, header in ((near, "", "true"), (far, "?dc=dc1", None)):
+        for server, path, header in ((local, "", "true"), (far, "?dc=dc1", None)):
             response = server.api.get(f"/v1/catalog/node/n{path}")
             assert (response.json()["Node"]["Address"], response.headers.get("X-Consul-Translate-Addresses")) == ("10.2.0.1", header)
     finally:

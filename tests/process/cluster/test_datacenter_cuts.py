@@ -162,7 +162,7 @@ def is_well(node) -> bool:
     return node.api.get("/v1/console/status").json()["state"] == "passing"
 
 
-def tells_stale_copies(node) -> bool:
+def reports_stale_copies(node) -> bool:
     status = node.api.get("/v1/console/status")
     return status.json()["state"] in ("warning", "critical") and "a deleted token may still work" in status.text
 
@@ -176,7 +176,7 @@ def test_west_leaves_a_server_that_is_cut_off_or_hangs_and_says_when_it_gets_no_
             eventually(lambda node=node: is_well(node), SOON_S, f"{node.node} is well")
         assert is_done(east.servers[0].api.ask("DELETE", f"/v1/acl/token/{COPYING['AccessorID']}"))
         for node in west.nodes.values():
-            eventually(lambda node=node: tells_stale_copies(node), 2 * SOON_S, f"the status of {node.node}")
+            eventually(lambda node=node: reports_stale_copies(node), 2 * SOON_S, f"the status of {node.node}")
         west.servers[0].cli("acl", "set-agent-token", "replication", made(east.servers[0], "token", **MANAGES)["SecretID"])
         for node in west.nodes.values():
             eventually(lambda node=node: is_well(node), SOON_S, f"{node.node} is well again")

@@ -42,17 +42,17 @@ def test_a_client_agent_estimates_wan_round_trips(nodes) -> None:
 
 
 def test_a_removed_gossip_key_is_gone_in_every_datacenter(nodes) -> None:
-    near, client, far = nodes
+    local, client, far = nodes
     for asked, old, new in ((client, FIRST, SECOND), (far, SECOND, THIRD)):
         for method, key in (("POST", new), ("PUT", new), ("DELETE", old), ("DELETE", old)):
             response = asked.api.ask(method, KEYRING, {"Key": key}, within_s=SOON_S)
             assert response.status_code == 200, response.text
-        for server in (near, far):
+        for server in (local, far):
             assert [list(pool["Keys"]) for pool in server.api.get(KEYRING).json()] == [[new], [new]]
 
 
 def test_an_unreachable_datacenter_is_neither_absent_nor_healthy(nodes) -> None:
-    near, client, far = nodes
+    local, client, far = nodes
     far.api.register("db-1", "10.2.0.1", Service={"Service": "db"})
 
     def finds_db(node) -> bool:
@@ -60,14 +60,14 @@ def test_an_unreachable_datacenter_is_neither_absent_nor_healthy(nodes) -> None:
         return "10.2.0.1" in over_http.text and node.dns.addresses("db.service.dc2.consul") == ["10.2.0.1"]
 
     for _ in range(3):  # a first read does not create a view
-        eventually(lambda: finds_db(near) and finds_db(client), SOON_S, "before the outage")
+        eventually(lambda: finds_db(local) and finds_db(client), SOON_S, "before the outage")
     far.hang()
     try:
         eventually(lambda: client.api.get("/v1/status/peers?dc=dc2").text == "No path to datacenter", SOON_S, "gossip has noticed")
         assert client.dns.code("other.service.dc2.consul", within_s=SOON_S) == "SERVFAIL"
         fresh = client.api.get("/v1/health/service/db?dc=dc2", within_s=SOON_S)
         assert (fresh.status_code, fresh.text) == (500, "No path to datacenter")
-        for node in (near, client):
+        for node in (local, client):
             eventually(lambda node=node: "It concerns dc2." in network_verdict(node)["text"], SOON_S, f"{node.node} warns")
             assert network_verdict(node)["state"] == "warning"
             assert node.api.get("/v1/catalog/datacenters").json() == ["dc1", "dc2"]
@@ -77,6 +77,6 @@ def test_an_unreachable_datacenter_is_neither_absent_nor_healthy(nodes) -> None:
             assert "dc2 (LAN) error: No path to datacenter" in missed.text
     finally:
         far.go_on()
-    far.cli("join", "-wan", f"{near.address}:{near.ports.serf_wan}")  # gossip itself retries only every 30 s
+    far.cli("join", "-wan", f"{local.address}:{local.ports.serf_wan}")  # gossip itself retries only every 30 s
     eventually(lambda: client.dns.code("other.service.dc2.consul", within_s=SOON_S) == "NXDOMAIN", SOON_S, "dc2 responds again")
     eventually(lambda: "dc2" not in network_verdict(client)["text"], SOON_S, "the warning ends")

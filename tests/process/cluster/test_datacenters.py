@@ -39,8 +39,8 @@ def joined(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     try:
         one.start()
         two.start()
-        near, far = one.servers[0], two.servers[0]
-        near.consul("join", "-wan", f"{far.address}:{far.ports.serf_wan}")
+        local, far = one.servers[0], two.servers[0]
+        local.consul("join", "-wan", f"{far.address}:{far.ports.serf_wan}")
         for node in (*one.nodes.values(), far):
             eventually(lambda node=node: len(node.api.get("/v1/catalog/datacenters").json()) == 2, SOON_S, node.node)
         far.api.register("db-1", "10.2.0.1", Service={"Service": "db", "Port": 5432}, Check={"Name": "up", "Status": "passing"})
@@ -185,19 +185,19 @@ def test_a_datacenter_whose_servers_are_gone_has_no_path_until_they_are_back(joi
 def test_a_server_without_its_catalog_follows_the_other_datacenter(tmp_path):
     one = Fleet(tmp_path, AGENTS, block=178, apart=["dc1-s1"])
     two = Fleet(tmp_path, AGENTS, block=179, servers=1, datacenter="dc2")
-    near, far = one.servers[0], two.servers[0]
+    local, far = one.servers[0], two.servers[0]
 
     def follows(address):
         far.api.register("db-1", address, Service={"Service": "db"})
-        eventually(lambda: near.dns.addresses("db.service.dc2.consul") == [address], 10, "DNS")
-        eventually(lambda: near.api.get("/v1/catalog/service/db?dc=dc2").json()[0]["Address"] == address, 10, "HTTP")
+        eventually(lambda: local.dns.addresses("db.service.dc2.consul") == [address], 10, "DNS")
+        eventually(lambda: local.api.get("/v1/catalog/service/db?dc=dc2").json()[0]["Address"] == address, 10, "HTTP")
 
     with one.running(), two.running():
-        near.cli("join", "-wan", f"{far.address}:{far.ports.serf_wan}")
+        local.cli("join", "-wan", f"{far.address}:{far.ports.serf_wan}")
         for number, fault in enumerate((signal.SIGSTOP, signal.SIGKILL)):
             follows("10.2.0.100")
-            near.running["catalog"].send(fault)
+            local.running["catalog"].send(fault)
             follows(f"10.2.0.{number + 1}")
             if fault == signal.SIGSTOP:
-                near.running["catalog"].send(signal.SIGCONT)
-                near.running["dns"].wait_for_line("trouble ends.*catalog_fallback")
+                local.running["catalog"].send(signal.SIGCONT)
+                local.running["dns"].wait_for_line("trouble ends.*catalog_fallback")

@@ -77,7 +77,7 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
         found = recorder.of(node)
         return len(found) == processes and all(each.is_idle and each.quiet_reports >= QUIET_REPORTS for each in found)
 
-    def ask_and_look() -> bool:
+    def query_and_check() -> bool:
         responses = by_dns.dns.addresses("web.service.consul"), by_http.api.get("/v1/health/service/web?stale").json(), by_status.leader()
         assert all(responses)
         if next(turns) % MONITORED_EVERY == 0:
@@ -90,10 +90,10 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
         for node in (by_dns, by_http, by_status, whole, apart):
             for name in node.commands:
                 node.start_one(name)
-        by_dns.wait_until_live("agent")  # a question to a closed port would wait for its timeout
-        eventually(ask_and_look, SOON_S, "the agents without requests are idle, and send nothing")
+        by_dns.wait_until_live("agent")  # a query to a closed port would wait for its timeout
+        eventually(query_and_check, SOON_S, "the agents without requests are idle, and send nothing")
         for node in (by_dns, by_http, by_status):
-            eventually(lambda node=node: ask_and_look() and not recorder.of(node.node)[-1].is_idle, 5.0, f"{node.node} is active")
+            eventually(lambda node=node: query_and_check() and not recorder.of(node.node)[-1].is_idle, 5.0, f"{node.node} is active")
 
     settings = simulator.client_settings(certificates)
     gossip = simulator.Gossip([fleet.servers[0].server_address])

@@ -93,7 +93,7 @@ def test_an_only_server_that_left_finds_its_clients(site):
 
 
 @pytest.mark.parametrize(("site", "roles"), [("raft", AGENT), ("raft", ROLES), ("etcd", AGENT)], indirect=["site"])
-def test_a_server_that_left_stays_out_until_it_is_told_to_join(site, roles):
+def test_a_server_that_left_stays_out_until_it_is_instructed_to_join(site, roles):
     first, _, last = servers = three_servers(site, roles)
     leave(last)
     assert_stays_out(last.start(roles=roles))

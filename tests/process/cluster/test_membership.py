@@ -178,7 +178,7 @@ def test_no_client_sees_a_failed_write_while_the_leading_server_leaves_and_it_re
     fleet: Fleet, client: Node
 ) -> None:
     leader = fleet.leader()
-    time.sleep(2.5)  # autopilot looks every second: one that left before its first look would be taken in again for a moment
+    time.sleep(2.5)  # autopilot polls every second: one that left before its first poll would be taken in again for a moment
     stop = threading.Event()
     done: list[str] = []
     failed: list[str] = []
@@ -247,7 +247,7 @@ def test_without_a_quorum_members_answers_default_reads_say_no_leader_and_stale_
     assert client.node in left.nodes()
 
 
-def test_two_writers_at_two_nodes_are_seen_by_every_reader_as_soon_as_they_are_told(fleet: Fleet, client: Node) -> None:
+def test_two_writers_at_two_nodes_are_seen_by_every_reader_as_soon_as_they_are_acknowledged(fleet: Fleet, client: Node) -> None:
     """Each write that was acknowledged is in the next default read of any node, and a watch ends with what a direct read shows."""
     wrong: list[str] = []
     readers = [*fleet.servers, client]
@@ -350,8 +350,8 @@ def test_a_clone_of_a_living_node_takes_nothing_from_it(fleet: Fleet, client: No
             clone.start_one(name)
         for server in fleet.servers:
             until_said(server, clone.node, "alive")
-        told = clone.running.get("local") or clone.only
-        eventually(lambda: any("which gossip shows alive" in line for line in list(told.lines)), SOON_S, "it is told why")
+        reporting = clone.running.get("local") or clone.only
+        eventually(lambda: any("which gossip shows alive" in line for line in list(reporting.lines)), SOON_S, "it is told why")
         leader.cli("operator", "raft", "transfer-leader")
         new = eventually(lambda: fleet.leader() if fleet.leader() is not leader else None, SOON_S, "another leads")
         keeper = new.running.get("catalog") or new.only

@@ -39,6 +39,6 @@ def test_an_outage_brings_back_no_former_primary(tmp_path, is_released):
         assert nodes("cached?cached") == ["b"]
         assert nodes("web?stale") == ["a"]
         assert client.dns.addresses("web.service.consul") == ["10.0.0.1"]
-        if not is_released:  # that one tells no changes, and its last answers count
+        if not is_released:  # that one reports no changes, and its last answers count
             assert client.dns.code("primary.db.service.consul") == "SERVFAIL"
             assert client.api.get("/v1/health/service/db?stale").is_server_error

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop
 
 SOON_S = 30.0
 LONG_LOST_S = 5.0
-"""Raft gives up a server after three seconds, and autopilot looks every second: by then it has looked at one that it could remove."""
+"""Raft gives up a server after three seconds, and autopilot polls every second: by then it has checked one that it could remove."""
 WELL_S = 4.0
 STATE = "/v1/operator/autopilot/state"
 HEALTH = "/v1/operator/autopilot/health"

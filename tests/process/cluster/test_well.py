@@ -164,10 +164,10 @@ def test_a_server_that_leaves_is_missed_until_it_returns_or_fewer_are_intended(t
 
 
 def test_old_views_of_another_datacenter_are_a_warning(tmp_path: Path) -> None:
-    near = Fleet(tmp_path, AGENTS, block=BLOCK + 4, servers=1)
+    local = Fleet(tmp_path, AGENTS, block=BLOCK + 4, servers=1)
     far = Fleet(tmp_path, ROLES_APART, block=BLOCK + 5, servers=1, datacenter="dc2")
-    (here,), (there,) = near.servers, far.servers
-    with near.running(), far.running():
+    (here,), (there,) = local.servers, far.servers
+    with local.running(), far.running():
         here.cli("join", "-wan", f"{there.address}:{far.ports.serf_wan}")
         eventually(lambda: here.dns.addresses("consul.service.dc2.consul") == [there.address], BACK_S)
         becomes_well(here, there)

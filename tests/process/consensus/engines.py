@@ -86,8 +86,8 @@ class Server:
     async def read(self, up_to: int, *, cluster_id: str = "", applied_index: int = 0, applied_term: int = 0) -> Seen:
         """What a state machine gets that has applied so much, until it has ``up_to``."""
         async with self.client() as client:
-            place = {"cluster_id": cluster_id, "applied_index": applied_index, "applied_term": applied_term}
-            async with client.attach(**place, command_level=COMMAND_LEVEL) as stream:
+            position = {"cluster_id": cluster_id, "applied_index": applied_index, "applied_term": applied_term}
+            async with client.attach(**position, command_level=COMMAND_LEVEL) as stream:
                 return await follow(stream, up_to)
 
 

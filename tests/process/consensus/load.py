@@ -1,6 +1,6 @@
 """Clients that write and read through every server while servers die, and what they may expect afterwards.
 
-Each write has a name of its own, so that its place in the log tells everything: it must be there if it was acknowledged, once, and
+Each write has a name of its own, so that its index in the log shows everything: it must be there if it was acknowledged, once, and
 a read that began after it (or after another read that saw it) must not see an older one.
 """
 
@@ -51,7 +51,7 @@ class Record:
 
 class Load:
     """Writers of nodes, one writer of the counter, and readers of it, from entering to leaving. ``often``: the number of readers that stay
-    at a server for a while, and read so often that it gets a read grant. ``name`` tells several loads apart."""
+    at a server for a while, and read so often that it gets a read grant. ``name`` distinguishes several loads."""
 
     def __init__(
         self,
@@ -140,7 +140,7 @@ class Load:
             self.record.reads.append(Seen(start, time.monotonic(), value, f"read by {server.name} {mode or 'default'}"))
 
 
-def places(log: Log) -> dict[str, int]:
+def log_indexes(log: Log) -> dict[str, int]:
     """Where each named write took effect: a command that is there twice (a hop tried again) had its effect the first time."""
     found: dict[str, int] = {}
     requests: set[bytes] = set()
@@ -160,7 +160,7 @@ def places(log: Log) -> dict[str, int]:
     return found
 
 
-def check_reads(record: Record, place: Mapping[str, int]) -> None:
+def check_reads(record: Record, index_of: Mapping[str, int]) -> None:
     """No call sees less than what was certain before it began."""
     calls = sorted([*record.reads, *record.counted], key=lambda seen: seen.start)
     ended = sorted(calls, key=lambda seen: seen.end)
@@ -169,8 +169,8 @@ def check_reads(record: Record, place: Mapping[str, int]) -> None:
     for call in calls:
         while ended[position].end < call.start:
             before = ended[position]
-            if place[before.value] > certain:
-                certain, newest = place[before.value], before
+            if index_of[before.value] > certain:
+                certain, newest = index_of[before.value], before
             position += 1
         if call.how.startswith("read"):
-            assert place[call.value] >= certain, f"{call} goes back behind {newest}"
+            assert index_of[call.value] >= certain, f"{call} goes back behind {newest}"

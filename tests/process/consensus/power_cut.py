@@ -21,7 +21,7 @@ CALLS = "openat,pwrite64,pwritev,writev,write,lseek,fdatasync,fsync"
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """Bytes at a place of a file. ``durable``: on disk when the call returned."""
+    """Bytes at an offset of a file. ``durable``: on disk when the call returned."""
 
     file: str
     offset: int
@@ -38,7 +38,7 @@ class Synced:
 
 @dataclass(frozen=True, slots=True)
 class Said:
-    """The process told that something was done: a number, on standard output."""
+    """The process reported that something was done: a number, on standard output."""
 
     number: int
 

@@ -17,7 +17,7 @@ from tests.support.waiting import eventually
 
 from .chaos import ON_ETCD, Chaos, on
 from .committed import Log, log_of
-from .load import Load, check_reads, places
+from .load import Load, check_reads, log_indexes
 
 SECONDS = float(os.environ.get("ROSTRA_CHAOS_S", "10"))
 RAFT = [("raft", 3), ("raft", 5)] if "ROSTRA_CHAOS_S" in os.environ else [("raft", 5)]
@@ -49,9 +49,9 @@ def check_the_log(servers: Site, chaos: Chaos) -> None:
         for name, log in logs.items():
             assert log.base == 0
             assert log.entries == first.entries, f"the log of {name} differs from that of s1"
-        place = places(first)
-        assert [name for name in load.record.acknowledged if name not in place] == []
-        check_reads(load.record, place)
+        index_of = log_indexes(first)
+        assert [name for name in load.record.acknowledged if name not in index_of] == []
+        check_reads(load.record, index_of)
         print(f"seed {SEED}:", describe(load), f"{len(first.entries)} entries, last term {first.entries[-1].term}")
     except BaseException as error:
         error.add_note("\n".join([f"seed {SEED}", *chaos.journal]))

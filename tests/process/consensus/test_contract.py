@@ -41,21 +41,21 @@ async def certain_index(server: Server) -> int:
     return result.index
 
 
-async def test_commands_of_every_server_are_in_one_log_where_they_were_told_to_be(cluster: Cluster) -> None:
+async def test_commands_of_every_server_are_in_one_log_at_their_reported_positions(cluster: Cluster) -> None:
     batches = [[f"{server.name}-{number}".encode() for number in range(20)] for server in cluster.servers]
     responses = await asyncio.gather(*(server.propose(*batch) for server, batch in zip(cluster.servers, batches, strict=True)))
-    told = {}
+    reported = {}
     for batch, results in zip(batches, responses, strict=True):
         assert [result.error for result in results] == [None] * len(batch)
         indexes = [result.index for result in results]
         assert indexes == sorted(indexes), "a batch is committed in order"
-        told |= {(result.index, result.term): data for data, result in zip(batch, results, strict=True)}
-    end = max(index for index, _ in told)
+        reported |= {(result.index, result.term): data for data, result in zip(batch, results, strict=True)}
+    end = max(index for index, _ in reported)
     logs = [(await server.read(end)).entries for server in cluster.servers]
     for log in logs:
         assert [entry.index for entry in log] == list(range(log[0].index, log[-1].index + 1))
         assert [entry.time_ns for entry in log] == sorted(entry.time_ns for entry in log)
-        assert {(entry.index, entry.term): entry.data for entry in log if (entry.index, entry.term) in told} == told
+        assert {(entry.index, entry.term): entry.data for entry in log if (entry.index, entry.term) in reported} == reported
         assert log[:end] == logs[0][:end]
 
 
@@ -217,14 +217,14 @@ async def test_no_kill_loses_or_repeats_a_command(cluster: Cluster) -> None:
     end = await end_of_log(cluster)
     for server in cluster.servers:
         entries = (await server.read(end)).entries
-        places: dict[bytes, tuple[int, int]] = {}
+        positions: dict[bytes, tuple[int, int]] = {}
         for entry in entries:
             if entry.data.startswith(b"load"):
-                assert entry.data not in places, f"seed {SEED}: {entry.data!r} is there twice"
-                places[entry.data] = entry.index, entry.term
-        lost = {data: (place, places.get(data)) for data, place in load.acknowledged.items() if places.get(data) != place}
+                assert entry.data not in positions, f"seed {SEED}: {entry.data!r} is there twice"
+                positions[entry.data] = entry.index, entry.term
+        lost = {data: (position, positions.get(data)) for data, position in load.acknowledged.items() if positions.get(data) != position}
         assert lost == {}, f"seed {SEED}: on {server.name}, commands are missing, or not where they were told to be"
-        assert not load.refused & places.keys(), f"seed {SEED}: a refused command was committed"
+        assert not load.refused & positions.keys(), f"seed {SEED}: a refused command was committed"
 
 
 async def end_of_log(cluster: Cluster) -> int:

@@ -1,4 +1,4 @@
-"""A server whose disk is full, or fails: what a client, an operator and the log of the server are told."""
+"""A server whose disk is full, or fails: what is reported to a client, an operator and the log of the server."""
 
 from __future__ import annotations
 

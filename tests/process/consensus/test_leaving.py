@@ -84,7 +84,7 @@ def test_no_client_of_the_others_sees_a_failed_write_while_the_leader_leaves(ser
     others = [server for server in servers.machines if server is not leader]
     for server in others:
         eventually(_takes_writes(server), 5)
-    time.sleep(2.0)  # autopilot looks every second: a server that left before its first look would be taken in again for a moment
+    time.sleep(2.0)  # autopilot polls every second: a server that left before its first poll would be taken in again for a moment
     stop = threading.Event()
     failed: list[str] = []
     done: list[str] = []

@@ -70,7 +70,7 @@ def id_of(server: Machine) -> str:
 
 
 def peers_in_metrics(server: Machine) -> set[str]:
-    """Of whom the server tells how long replication took."""
+    """The peers for which the server reports how long replication took."""
     samples = server.api.get("/v1/agent/metrics").json()["Samples"]
     return {each["Labels"]["peer_id"] for each in samples if each["Name"] == "consul.raft.replication.appendEntries.rpc"}
 

@@ -73,7 +73,7 @@ def is_as_promised(image: Mapping[str, bytes], done: int, directory: Path, *, is
 
 def cuts(steps: Sequence[Step], rng: Random) -> tuple[list[Step], int]:
     """A history up to a random moment after the store was made, and how many writes were acknowledged in it."""
-    made = next(place for place, step in enumerate(steps) if isinstance(step, Said))
+    made = next(position for position, step in enumerate(steps) if isinstance(step, Said))
     until = list(steps[: rng.randrange(made + 1, len(steps) + 1)])
     return until, max(step.number for step in until if isinstance(step, Said))
 

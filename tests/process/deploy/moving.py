@@ -46,7 +46,7 @@ class Server:
         return f"{self.host}:{self.ports.server}"
 
     def start(self, peers: Sequence[Server], program: Program | None = None, host: str = "") -> None:
-        """Starts it, perhaps at another address; ``peers`` are those whom it is told of."""
+        """Starts it, perhaps at another address; ``peers`` are the addresses that it is given."""
         if host:
             self.api.close()
             token = self.api.token

@@ -93,7 +93,7 @@ def start_pod(directory: Path, pod: Any, start: Callable[[Any], Started], networ
         each.mkdir(parents=True, exist_ok=True)
         os.chown(each, user + 1, user)
         each.chmod(0o2775)
-    places = {"0.0.0.0": address, " 127.0.0.1": "", "127.0.0.1": address, "/etc/": f"{FILES}/etc/", "/run/": f"{FILES}/run/"}
+    replacements = {"0.0.0.0": address, " 127.0.0.1": "", "127.0.0.1": address, "/etc/": f"{FILES}/etc/", "/run/": f"{FILES}/run/"}
     running = []
     for container in pod["containers"]:
         assert container["securityContext"] == {
@@ -102,7 +102,7 @@ def start_pod(directory: Path, pod: Any, start: Callable[[Any], Started], networ
             "capabilities": {"drop": ["ALL"]},
         }
         own = directory / container["name"]
-        started = start(container).replaced(places)
+        started = start(container).replaced(replacements)
         started.write_files(own)
         for path in started.files:
             os.chown(f"{own}{path}", user + 1, user)

@@ -165,7 +165,7 @@ class Rolling:
 
 
 def restart_all(directory: Path, old: Program, new: Program, *, writers: int = 3) -> Writers:
-    """Starts three servers of ``old`` and replaces each by ``new``, the leader last, while ``writers`` write. Returns what they were told,
+    """Starts three servers of ``old`` and replaces each by ``new``, the leader last, while ``writers`` write. Returns their results,
     ``failed`` being also acknowledged writes that are missing at the end."""
     with closing(Rolling(directory)) as cluster:
         cluster.start(old)

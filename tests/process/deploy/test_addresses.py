@@ -51,7 +51,7 @@ def test_a_single_server_comes_back_under_another_address(make: Make) -> None:
 
 
 def test_three_servers_move_one_after_the_other_and_the_cluster_goes_on(make: Make) -> None:
-    """None of the addresses with which the cluster began is left at the end; each is told of the two others only."""
+    """None of the addresses with which the cluster began is left at the end; each is given the two others only."""
     servers = [make(f"s{number}", f"127.0.0.{160 + number}", "-bootstrap-expect=3") for number in (1, 2, 3)]
     for server in servers:
         server.start(others(server, servers))

@@ -35,8 +35,8 @@ def test_the_first_server_starts_as_usual_on_the_volume_that_restore_has_filled(
     shell = Program([*network.prefix, "env", f"PATH={tmp_path}/bin:/usr/bin:/bin"], rostra.environment)
 
     def here(words: list[str], volume: str) -> list[str]:
-        places = {"$$": "$", "0.0.0.0": "127.0.0.1", "/var/lib/rostra": f"{tmp_path}/{volume}", "/secrets/servers": "/secrets/admin"}
-        for old, new in (*places.items(), ("/secrets", str(tmp_path))):
+        replacements = {"$$": "$", "0.0.0.0": "127.0.0.1", "/var/lib/rostra": f"{tmp_path}/{volume}", "/secrets/servers": "/secrets/admin"}
+        for old, new in (*replacements.items(), ("/secrets", str(tmp_path))):
             words = [word.replace(old, new) for word in words]
         return words
 

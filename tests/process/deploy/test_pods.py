@@ -281,9 +281,9 @@ def test_with_ipv6_the_pods_are_ready_and_the_job_creates_its_token_once(tmp_pat
     with Pods(tmp_path, network, objects) as pods:
         for component, port in (("server", 9117), ("client", 9107)):
             pod, rostra = pods_in(objects)[component], this_rostra()
-            places = {path: f"{tmp_path}/{component}{path}" for path in ("/etc/", "/run/")}
-            places["/var/lib/rostra"] = f"{tmp_path}/{port}"  # short, because the path of a socket is limited
-            start = started(objects, pod, pod["containers"][0], pods.secrets, f"rostra-{component}-0", address).replaced(places)
+            replacements = {path: f"{tmp_path}/{component}{path}" for path in ("/etc/", "/run/")}
+            replacements["/var/lib/rostra"] = f"{tmp_path}/{port}"  # short, because the path of a socket is limited
+            start = started(objects, pod, pod["containers"][0], pods.secrets, f"rostra-{component}-0", address).replaced(replacements)
             start.write_files()
             program = Program([*with_names, *rostra.command], {**rostra.environment, **start.environment})
             pods.running[component] = [Running(program, tmp_path / component, start.arguments)]

@@ -25,14 +25,14 @@ pytestmark = pytest.mark.process
 PAGE = Path(__file__).parents[3] / "docs" / "guides" / "use" / "dns-forwarding.md"
 
 
-def told(title: str, agent: int) -> str:
+def documented(title: str, agent: int) -> str:
     """The configuration that the page shows under a title, for an agent on another port."""
     _, _, section = PAGE.read_text().partition(f"\n## {title}\n")
     return section.split("```")[1].partition("\n")[2].replace("8600", str(agent))
 
 
 def dnsmasq(directory: Path, port: int, agent: int) -> list[str]:
-    (directory / "dnsmasq.conf").write_text(told("dnsmasq", agent))
+    (directory / "dnsmasq.conf").write_text(documented("dnsmasq", agent))
     return ["dnsmasq", "--keep-in-foreground", f"--conf-file={directory}/dnsmasq.conf", "--no-resolv", "--no-hosts", "--cache-size=1000",
             f"--pid-file={directory}/pid", "--user=", "--group=", f"--port={port}", f"--listen-address={HOST}",
             "--bind-interfaces"]  # fmt: skip
@@ -51,7 +51,7 @@ server:
   num-threads: 1
 remote-control:
   control-enable: no
-{told("unbound", agent)}
+{documented("unbound", agent)}
 """)
     return ["unbound", "-d", "-p", "-c", str(directory / "unbound.conf")]
 
@@ -143,7 +143,7 @@ dig @127.0.0.53 nobody.service.consul | grep -o 'status: [A-Z]*'
 def test_names_are_found_through_systemd_resolved(program: Program, tmp_path: Path, require: Callable[..., None]) -> None:
     """On a machine of its own: it takes port 53 and the files of the system. That machine already has a global DNS server."""
     require("dig", "dnsmasq", "ip", "unshare")
-    (tmp_path / "consul.conf").write_text(told("systemd-resolved (246 or later)", 8600))
+    (tmp_path / "consul.conf").write_text(documented("systemd-resolved (246 or later)", 8600))
     script = RESOLVES.format(folder=tmp_path, rostra=" ".join(program.command), resolved=RESOLVED, attempts=120)
     environment = {**os.environ, **program.environment_in(tmp_path)}
     done = subprocess.run(

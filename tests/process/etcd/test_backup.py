@@ -59,7 +59,7 @@ def keys(server: Machine, prefix: str) -> set[str] | None:
 
 @pytest.mark.timeout(1800)
 def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tmp_path: Path) -> None:
-    """The restarted server goes on with the older log. Its writes reach and pass the place where the other one has stopped."""
+    """The restarted server goes on with the older log. Its writes reach and pass the position where the other one has stopped."""
     flags = ['-hcl=performance { rpc_hold_timeout = "1s" }']
     with (
         harness.started(harness.Etcd(tmp_path, 1)) as etcd,
@@ -83,7 +83,7 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
             eventually(lambda waiting=waiting, stops=stops: waiting.process.output.count(STOPS) > stops, 30, "the other one stops")
             list(writers.map(partial(store, restarted), new))
             expected, watch = new | {f"{prefix}kept"}, Stopwatch()
-            while watch.elapsed_s < 2 * RESTORED_POLL_INTERVAL_S:  # it looks at etcd again
+            while watch.elapsed_s < 2 * RESTORED_POLL_INTERVAL_S:  # it polls etcd again
                 assert keys(waiting, prefix) in (None, expected), f"round {number}"
             etcd.ctl("del", f"{PREFIX}cluster")
             for server in servers.machines:

@@ -148,8 +148,8 @@ def fill_etcd_while_a_service_fails(scene: Scene) -> None:
     print(f"the status named etcd after {watch.elapsed_s:.1f} s")
     eventually(lambda: any(each["subject"] == "sync" for each in faults(agent)), NOTICE_S, "the status says that the check is not stored")
     print(f"the status named the unstored check after {watch.elapsed_s:.1f} s")
-    told = agent.run("status")
-    assert (told.returncode, "is not well" in told.stdout, "etcd" in told.stdout) == (2, True, True), told.stdout
+    reported = agent.run("status")
+    assert (reported.returncode, "is not well" in reported.stdout, "etcd" in reported.stdout) == (2, True, True), reported.stdout
 
     scene.etcd.make_space()
     agents = scene.site.machines

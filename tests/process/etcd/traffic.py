@@ -12,7 +12,7 @@ from tests.process.consensus.committed import Log, log_of
 from tests.process.harness.machines import Machine, Site
 from tests.support.waiting import eventually
 
-from ..consensus.load import Load, Record, Seen, check_reads, places
+from ..consensus.load import Load, Record, Seen, check_reads, log_indexes
 
 LIMIT_S = 12.0
 """Longer than a server holds a request, so that each one is answered."""
@@ -64,19 +64,19 @@ class Traffic:
         return sum(len(load.record.failed) for load in self._loads.values())
 
     def check(self) -> int:
-        """Everything acknowledged is in the log once and at the same place on every server, and no read was stale. Returns the number of
+        """Everything acknowledged is in the log once and at the same index on every server, and no read was stale. Returns the number of
         calls. Call it after the end."""
         logs = [_whole_log(server) for server in self._servers.machines]
         end = min(log.entries[-1].index for log in logs)
         first, *others = ([entry for entry in log.entries if entry.index <= end] for log in logs)
         assert all(other == first for other in others), "the servers have different logs"
-        place = places(logs[0])
+        index_of = log_indexes(logs[0])
         records = [load.record for load in self._loads.values()]
         whole = Record(
             reads=[seen for record in records for seen in record.reads], counted=[seen for record in records for seen in record.counted]
         )
-        assert [name for record in records for name in record.acknowledged if name not in place] == []
-        check_reads(whole, place)
+        assert [name for record in records for name in record.acknowledged if name not in index_of] == []
+        check_reads(whole, index_of)
         return len(whole.reads) + len(whole.counted)
 
 

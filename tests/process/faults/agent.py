@@ -19,7 +19,7 @@ from ..harness.lan import Host
 from ..harness.program import Program
 from ..harness.volume import Volume
 from . import access
-from .machine import Machine, Place
+from .machine import Location, Machine
 
 DISK_BYTES: Final = 300_000_000
 SETTINGS: Final = (
@@ -48,7 +48,7 @@ class Agent(Machine):
         is_far: bool = False,
     ) -> None:
         self.hardware = {host: Hardware(directory / host.name / "hardware") for host in hosts}
-        own, *others = (Place(host, self.hardware[host].under(host.program(program)), directory / host.name) for host in hosts)
+        own, *others = (Location(host, self.hardware[host].under(host.program(program)), directory / host.name) for host in hosts)
         host = own.host
         super().__init__(host, own.program, own.directory, ["agent", "-retry-interval=1s", *SETTINGS])
         self._elsewhere = dict(zip(self.ELSEWHERE, others, strict=True))
@@ -71,28 +71,28 @@ class Agent(Machine):
     @property
     def server_address(self) -> str:
         """The address with a server's port 8300."""
-        return self.place_of("consensus").host.address
+        return self.location_of("consensus").host.address
 
     def commands(self) -> Mapping[str, Sequence[str]]:
-        command = self._command_at(self._own_place)
+        command = self._command_at(self._own_location)
         return {roles: [*command, f"-roles={roles}"] for roles in self._apart} or {"": command}
 
-    def _command_at(self, place: Place) -> list[str]:
-        where = [f"-data-dir={place.data}", f"-client={place.host.client_address}", f"-bind={place.host.address}"]
+    def _command_at(self, location: Location) -> list[str]:
+        where = [f"-data-dir={location.data}", f"-client={location.host.client_address}", f"-bind={location.host.address}"]
         return [*self._command, f"-node={self.node}", *where, *self._flags()]
 
     @contextlib.contextmanager
     def with_disk(self, *, as_volume: bool) -> Iterator[None]:
         """Mounts the data directories. On leaving, kills the processes and discards the directories."""
         with contextlib.ExitStack() as stack:
-            for place in self.places:
-                place.data.mkdir(parents=True)
+            for location in self.locations:
+                location.data.mkdir(parents=True)
                 if as_volume:
-                    self.volumes.append(Volume(place.data, DISK_BYTES))
+                    self.volumes.append(Volume(location.data, DISK_BYTES))
                 else:
                     options = f"size={DISK_BYTES},mode=0700"
-                    subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", place.data], check=True, timeout=60)
-                stack.callback(subprocess.run, ["umount", "--lazy", place.data], check=False, timeout=60)
+                    subprocess.run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", location.data], check=True, timeout=60)
+                stack.callback(subprocess.run, ["umount", "--lazy", location.data], check=False, timeout=60)
             stack.callback(self.kill)
             yield
 
@@ -117,15 +117,15 @@ class Agent(Machine):
         yield
         self._fills -= 1
         if not self._fills:
-            for place in self.places:
-                self._resize(place.data, DISK_BYTES)
-                (place.data / BALLAST).unlink()
+            for location in self.locations:
+                self._resize(location.data, DISK_BYTES)
+                (location.data / BALLAST).unlink()
 
     def _fill(self) -> None:
         """The disk shrinks first, because to write hundreds of MB takes seconds. If the data has just grown, it keeps its size."""
-        for place in self.places:
-            self._resize(place.data, min(DISK_BYTES, shutil.disk_usage(place.data).used + (1 << 20)), check=False)
-            with (place.data / BALLAST).open("ab", buffering=0) as file:
+        for location in self.locations:
+            self._resize(location.data, min(DISK_BYTES, shutil.disk_usage(location.data).used + (1 << 20)), check=False)
+            with (location.data / BALLAST).open("ab", buffering=0) as file:
                 if self.volumes:
                     with contextlib.suppress(OSError):
                         os.posix_fallocate(file.fileno(), 0, DISK_BYTES)
@@ -134,8 +134,8 @@ class Agent(Machine):
                         pass
 
     def put_data_back(self) -> None:
-        for place in self.places:
-            self._resize(place.data, DISK_BYTES)
+        for location in self.locations:
+            self._resize(location.data, DISK_BYTES)
         super().put_data_back()
         if self._fills:
             self._fill()

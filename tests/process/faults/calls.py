@@ -151,7 +151,7 @@ class Calls:
         """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""
         question = dns.message.make_query(f"{SERVICE}.service.{PRIMARY + '.' if agent.is_far else ''}consul.", qtype, flags=0, use_edns=0)
         try:
-            response = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, port=8600, timeout=DNS_LIMIT_S)
+            response = await dns.asyncquery.udp(question, agent.location_of("dns").host.client_address, port=8600, timeout=DNS_LIMIT_S)
         except (dns.exception.DNSException, OSError) as error:
             return "", type(error).__name__
         records = [record for rrset in response.answer for record in rrset]

@@ -202,11 +202,11 @@ def possible_values(history: History, asked_s: float) -> dict[str, set[str]]:
 
 
 def differences(agent: str, expected: Mapping[str, Collection[str]], seen: Mapping[str, str]) -> list[str]:
-    """``expected``: the right answers to each question. A question without a response is answered wrongly."""
+    """``expected``: the right answers to each query. A query without a response is answered wrongly."""
     return [
-        f"at {agent}, {question}: expected {' or '.join(map(repr, sorted(right)))}, seen {seen.get(question)!r}"
-        for question, right in expected.items()
-        if seen.get(question) not in right
+        f"at {agent}, {query}: expected {' or '.join(map(repr, sorted(right)))}, seen {seen.get(query)!r}"
+        for query, right in expected.items()
+        if seen.get(query) not in right
     ]
 
 
@@ -263,7 +263,7 @@ def renewed_sessions_live(history: History) -> list[str]:
         first, last = calls[0], calls[-1]
         if last.value != ENDED or any(each.copied_s < first.ended_s and first.began_s < each.put_back_s for each in history.rollbacks):
             continue
-        renewed = max(place for place, call in enumerate(calls[:-1]) if call.is_certain)
+        renewed = max(position for position, call in enumerate(calls[:-1]) if call.is_certain)
         if all(after.began_s - before.began_s < SESSION_TTL_S for before, after in itertools.pairwise(calls[renewed:])):
             problems.append(f"{last}, although it was renewed at {calls[renewed].ended_s:.2f}, and asked for ever since")
     return problems

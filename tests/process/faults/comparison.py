@@ -34,7 +34,7 @@ SHOWN: Final = 4
 
 
 class Untrue(AssertionError):
-    """An agent still did not tell the truth when the time was over."""
+    """An agent still did not respond correctly when the time was over."""
 
 
 class Comparison:
@@ -202,7 +202,7 @@ class Comparison:
         seen["the lock delay"] = "goes on" if self._load.timers.delayed_since_s < self._began_s else "has ended"
         possible = checks.possible_values(self._history, asked_s)
         expected = {"a write": {"done"}, "a key without a token": {"" if self._fleet.has_acl else VALID}, "the lock delay": {"has ended"}}
-        expected |= {question: possible[name] for question, name in subjects.items()}
+        expected |= {label: possible[name] for label, name in subjects.items()}
         lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
         return checks.differences(agent.name, expected, seen) + lost
 

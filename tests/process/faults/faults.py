@@ -193,7 +193,7 @@ class Faults:
     @contextlib.contextmanager
     def _parted(self, machine: Machine, process: str, others: Sequence[Machine]) -> Iterator[None]:
         """Cuts the links between the host of one process and the hosts of ``others``."""
-        own = machine.place_of(process).host.name
+        own = machine.location_of(process).host.name
         with self._harming_links():
             self._fleet.lan.partition([own], [host for host in hosts_of(others) if host != own])
             yield
@@ -208,7 +208,7 @@ class Faults:
     async def _swap_addresses(self, strike: Strike, agents: Sequence[Agent]) -> None:
         """No agent keeps its address."""
         ring = strike.rng.sample(agents, len(agents))
-        await self._move(strike, ring, [place.host.address for agent in (*ring[1:], ring[0]) for place in agent.places])
+        await self._move(strike, ring, [location.host.address for agent in (*ring[1:], ring[0]) for location in agent.locations])
 
     async def _move(self, strike: Strike, agents: Sequence[Agent], addresses: Sequence[str]) -> None:
         """The servers start one after the other, so that each calls the old addresses of those that gossip has not found yet.
@@ -264,7 +264,7 @@ class Faults:
             await self._hang_disk(strike, strike.cast.leader)
         else:
             leader = strike.cast.leader
-            await self._stall(strike, leader.hardware[leader.place_of("consensus").host].disk_hanging())
+            await self._stall(strike, leader.hardware[leader.location_of("consensus").host].disk_hanging())
 
     async def _stall(self, strike: Strike, state: AbstractContextManager[object]) -> None:
         """Keeps the leader in a state in which it makes no progress, until another server leads."""

@@ -180,7 +180,7 @@ class Fleet:
 
     def _issuers(self) -> list[str]:
         """Returns the addresses with an admission port, if the servers are split."""
-        return [server.place_of("catalog").host.address for server in self.servers if self.mode.is_split]
+        return [server.location_of("catalog").host.address for server in self.servers if self.mode.is_split]
 
     def _moved_issuers(self) -> list[str]:
         """Returns those that the invitations do not name. A new machine needs them as flags."""

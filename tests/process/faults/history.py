@@ -62,7 +62,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something bad, from its beginning until it was repaired and every agent told the truth again; ``wanting`` is the last thing that was
+    """Something bad, from its beginning until it was repaired and every agent was correct again; ``wanting`` is the last thing that was
     not yet as it should be after repairing. ``agents`` are the victims."""
 
     name: str
@@ -152,7 +152,7 @@ class History:
     rollbacks: list[Rollback] = field(default_factory=list)
     stalls: list[Stall] = field(default_factory=list)
     terms: dict[str, Term] = field(default_factory=dict)
-    verdicts: dict[str, list[str]] = field(default_factory=dict)
+    findings: dict[str, list[str]] = field(default_factory=dict)
     """The problems of each rule that a scene has judged while it ran."""
 
     def now_s(self) -> float:

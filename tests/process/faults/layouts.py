@@ -23,11 +23,11 @@ class SplitServer(Agent):
         return {name: self._command_of(name) for name in SPLIT_ROLES}
 
     def _command_of(self, name: str) -> list[str]:
-        place = self.place_of(name)
-        address = place.host.address
-        siblings = [f"-{other}={self.place_of(other).host.address}:{ROLE_PORT}" for other in SPLIT_ROLES if other != name]
+        location = self.location_of(name)
+        address = location.host.address
+        siblings = [f"-{other}={self.location_of(other).host.address}:{ROLE_PORT}" for other in SPLIT_ROLES if other != name]
         own = [f"-roles={SPLIT_ROLES[name]}", f"-advertise={address}", f"-grpc-addr={address}:{ROLE_PORT}"]
-        return [*self._command_at(place), *own, *siblings]
+        return [*self._command_at(location), *own, *siblings]
 
 
 class Replicas(Agent):
@@ -42,7 +42,7 @@ class Replicas(Agent):
 
     def commands(self) -> Mapping[str, Sequence[str]]:
         flags = [*SETTINGS, *self._flags()]
-        return {role: [role, f"-client={self.place_of(role).host.client_address}", *flags] for role in ("gateway", "dns")}
+        return {role: [role, f"-client={self.location_of(role).host.client_address}", *flags] for role in ("gateway", "dns")}
 
     def note_rollback(self, lost_s: float) -> None:
         """Notes that the servers have lost their last seconds, and with them the record of each replica that started then."""
@@ -61,7 +61,7 @@ class Replicas(Agent):
     def _start(self, name: str, command: Sequence[str]) -> None:
         """Starts a new replica, which has no file of the one before."""
         for directory in ("home", "tmp", "work"):
-            shutil.rmtree(self.place_of(name).directory / directory, ignore_errors=True)
+            shutil.rmtree(self.location_of(name).directory / directory, ignore_errors=True)
         self._started_at[name] = time.monotonic()
         self._forgotten.discard(name)
         super()._start(name, command)

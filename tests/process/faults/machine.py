@@ -20,7 +20,7 @@ from ..harness.running import Running
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Place:
+class Location:
     """A host and a directory in which processes run."""
 
     host: Host
@@ -41,9 +41,9 @@ class Machine:
         self.directory = directory
         self.data = directory / "data"
         self.log = directory / f"{host.name}.log"
-        self._own_place = Place(host, program, directory)
-        self._elsewhere: dict[str, Place] = {}
-        """The places of the processes that have a host of their own."""
+        self._own_location = Location(host, program, directory)
+        self._elsewhere: dict[str, Location] = {}
+        """The locations of the processes that have a host of their own."""
         self._command = command
         self._processes: dict[str, Running] = {}
         self._offs = 0
@@ -51,11 +51,11 @@ class Machine:
         self._kills: Counter[str] = Counter()
 
     @property
-    def places(self) -> list[Place]:
-        return [self._own_place, *self._elsewhere.values()]
+    def locations(self) -> list[Location]:
+        return [self._own_location, *self._elsewhere.values()]
 
-    def place_of(self, process: str) -> Place:
-        return self._elsewhere.get(process, self._own_place)
+    def location_of(self, process: str) -> Location:
+        return self._elsewhere.get(process, self._own_location)
 
     @property
     def is_on(self) -> bool:
@@ -86,8 +86,8 @@ class Machine:
                 self._start(name, command)
 
     def _start(self, name: str, command: Sequence[str]) -> None:
-        place = self.place_of(name)
-        self._processes[name] = Running(place.program, place.directory, command)
+        location = self.location_of(name)
+        self._processes[name] = Running(location.program, location.directory, command)
 
     def kill(self, *only: str) -> None:
         """Kills all processes, or only those with these names."""
@@ -157,21 +157,21 @@ class Machine:
 
     def copy_data(self) -> None:
         """The processes must be paused or off."""
-        for place in self.places:
-            _copy(place.data, place.directory / "copy")
+        for location in self.locations:
+            _copy(location.data, location.directory / "copy")
 
     def put_data_back(self) -> None:
         """The processes must be off."""
-        for place in self.places:
-            for path in place.data.iterdir():
+        for location in self.locations:
+            for path in location.data.iterdir():
                 shutil.rmtree(path) if path.is_dir() else path.unlink()
-            _copy(place.directory / "copy", place.data)
-            shutil.rmtree(place.directory / "copy")
+            _copy(location.directory / "copy", location.data)
+            shutil.rmtree(location.directory / "copy")
 
 
 def hosts_of(machines: Iterable[Machine]) -> list[str]:
     """Returns the names of all their hosts."""
-    return [place.host.name for machine in machines for place in machine.places]
+    return [location.host.name for machine in machines for location in machine.locations]
 
 
 @contextlib.contextmanager

@@ -49,8 +49,8 @@ class Nemesis:
             wanting = "it did not heal"
             try:
                 async with asyncio.TaskGroup() as tasks:
-                    for place, strike in enumerate(strikes):
-                        tasks.create_task(self._strike(strike, place * rng.uniform(0, SECOND_AFTER_S) / self._haste))
+                    for position, strike in enumerate(strikes):
+                        tasks.create_task(self._strike(strike, position * rng.uniform(0, SECOND_AFTER_S) / self._haste))
                 if FILL_ETCD in names:  # only now, because it needs every member
                     await asyncio.to_thread(self._fleet.etcd.make_space)
                 external.change(self._fleet.services)

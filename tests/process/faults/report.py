@@ -1,4 +1,4 @@
-"""One page about a run: faults on a timeline, what was done each second and what failed, and the verdicts."""
+"""One page about a run: faults on a timeline, what was done each second and what failed, and the findings."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ GROUPS: Final[Sequence[tuple[str, tuple[Kind, ...], str]]] = (
 )
 
 
-def render(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) -> str:
+def render(title: str, history: History, findings: Mapping[str, Sequence[str]]) -> str:
     """HTML without anything from elsewhere."""
     return f"""<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title><style>{STYLE}</style>
 <h1>{escape(title)}</h1>
-{_table_of_verdicts(verdicts)}
+{_table_of_findings(findings)}
 <h2>Faults, and what went through in each second</h2>
 <p>{LEGEND}</p>
 {_timeline(history)}
@@ -50,11 +50,11 @@ def render(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) 
 """
 
 
-def _table_of_verdicts(verdicts: Mapping[str, Sequence[str]]) -> str:
+def _table_of_findings(findings: Mapping[str, Sequence[str]]) -> str:
     rows = []
-    for name, problems in verdicts.items():
-        verdict = '<span class="good">holds</span>' if not problems else f'<span class="bad">broken {len(problems)} times</span>'
-        rows.append(f"<tr><td>{escape(name)}</td><td>{verdict}</td><td>{'<br>'.join(map(escape, problems[:10]))}</td></tr>")
+    for name, problems in findings.items():
+        result = '<span class="good">holds</span>' if not problems else f'<span class="bad">broken {len(problems)} times</span>'
+        rows.append(f"<tr><td>{escape(name)}</td><td>{result}</td><td>{'<br>'.join(map(escape, problems[:10]))}</td></tr>")
     return f"<table>{''.join(rows)}</table>"
 
 
@@ -77,52 +77,52 @@ def _table_of_errors(history: History) -> str:
 
 def _timeline(history: History) -> str:
     end_s = max((call.ended_s for call in history.calls), default=1.0)
-    place: Callable[[float], float] = lambda seconds: LEFT + (WIDTH - LEFT - 30) * seconds / end_s  # noqa: E731
+    x_of: Callable[[float], float] = lambda seconds: LEFT + (WIDTH - LEFT - 30) * seconds / end_s  # noqa: E731
     names = sorted({fault.name for fault in history.faults})
-    parts = [_ticks(end_s, place)]
+    parts = [_ticks(end_s, x_of)]
     for row, name in enumerate(names):
         y = 20 + row * ROW
         parts.append(f'<text x="{LEFT - 8}" y="{y + 11}" text-anchor="end">{escape(name)}</text>')
         for fault in (each for each in history.faults if each.name == name):
-            x, repaired, whole = place(fault.began_s), place(fault.repaired_s), place(fault.whole_s)
+            x, repaired, whole = x_of(fault.began_s), x_of(fault.repaired_s), x_of(fault.whole_s)
             title = f"<title>{escape(' '.join(fault.agents))}: {fault.began_s:.1f} s to {fault.repaired_s:.1f} s</title>"
             parts.append(f'<rect x="{x:.1f}" y="{y}" width="{max(1.0, repaired - x):.1f}" height="12" fill="#dc2626">{title}</rect>')
             parts.append(
                 f'<rect x="{repaired:.1f}" y="{y}" width="{max(0.0, whole - repaired):.1f}" height="12" fill="#fca5a5">{title}</rect>'
             )
-    parts.append(_shifts(history, end_s, 20 + len(names) * ROW, place))
+    parts.append(_shifts(history, end_s, 20 + len(names) * ROW, x_of))
     top = 20 + (len(names) + 1) * ROW + 20
     for label, kinds, colour in GROUPS:
-        parts.append(_plot(label, history.of(*kinds), colour, top, place, math.ceil(end_s / BARS)))
+        parts.append(_plot(label, history.of(*kinds), colour, top, x_of, math.ceil(end_s / BARS)))
         top += PLOT + 20
     return f'<svg viewBox="0 0 {WIDTH} {top}" width="100%">{"".join(parts)}</svg>'
 
 
-def _shifts(history: History, end_s: float, y: int, place: Callable[[float], float]) -> str:
+def _shifts(history: History, end_s: float, y: int, x_of: Callable[[float], float]) -> str:
     """Whom most of the load went to, and when that changed."""
     parts = [f'<text x="{LEFT - 8}" y="{y + 11}" text-anchor="end">most calls go to</text>']
     ends = [*(shift.at_s for shift in history.shifts[1:]), end_s]
     for shift, end in zip(history.shifts, ends, strict=False):
-        x, width = place(shift.at_s), max(1.0, place(end) - place(shift.at_s))
+        x, width = x_of(shift.at_s), max(1.0, x_of(end) - x_of(shift.at_s))
         box = f'x="{x:.1f}" y="{y}" width="{width:.1f}" height="12"'
         title = f"<title>{escape(shift.label)}: from {shift.at_s:.1f} s to {end:.1f} s</title>"
         parts.append(f'<rect {box} fill="{SHIFTS.get(shift.label, OTHER)}" stroke="white">{title}</rect>')
     return "".join(parts)
 
 
-def _ticks(end_s: float, place: Callable[[float], float]) -> str:
+def _ticks(end_s: float, x_of: Callable[[float], float]) -> str:
     step = max(1, round(end_s / 12))
     return "".join(
-        f'<text x="{place(second):.1f}" y="12" text-anchor="middle">{second} s</text>' for second in range(0, int(end_s) + 1, step)
+        f'<text x="{x_of(second):.1f}" y="12" text-anchor="middle">{second} s</text>' for second in range(0, int(end_s) + 1, step)
     )
 
 
-def _plot(label: str, calls: Sequence[Call], colour: str, top: int, place: Callable[[float], float], step: int) -> str:
+def _plot(label: str, calls: Sequence[Call], colour: str, top: int, x_of: Callable[[float], float], step: int) -> str:
     """Bars upwards for what was answered in a second, red ones for what was not; each of some seconds where there would be too many."""
     good = Counter(int(call.ended_s / step) for call in calls if call.is_certain)
     bad = Counter(int(call.ended_s / step) for call in calls if not call.is_certain)
     highest = max([*good.values(), *bad.values(), 1])
-    width = max(1.0, place(step) - place(0) - 0.5)
+    width = max(1.0, x_of(step) - x_of(0) - 0.5)
     parts = [
         f'<text x="{LEFT - 8}" y="{top + 12}" text-anchor="end">{label}</text>'
         f'<text x="{LEFT - 8}" y="{top + 26}" text-anchor="end">at most {highest / step:.0f}/s</text>'
@@ -130,6 +130,6 @@ def _plot(label: str, calls: Sequence[Call], colour: str, top: int, place: Calla
     for counts, fill in ((good, colour), (bad, "#dc2626")):
         for number, count in counts.items():
             height = PLOT * count / highest
-            box = f'x="{place(number * step):.1f}" y="{top + PLOT - height:.1f}" width="{width:.1f}" height="{height:.1f}"'
+            box = f'x="{x_of(number * step):.1f}" y="{top + PLOT - height:.1f}" width="{width:.1f}" height="{height:.1f}"'
             parts.append(f'<rect {box} fill="{fill}" fill-opacity="0.75"><title>{count / step:.1f}/s at {number * step} s</title></rect>')
     return "".join(parts)

@@ -125,7 +125,7 @@ class Scenes:
         fleet.lan.repair_all()
         await self._comparison.until_true(AFTER_SPLIT_LIMIT_S)
         if (after := await self.compare_external()) != before:
-            self._history.verdicts[EXTERNAL].append(f"checks that never failed were written: their indexes went from {before} to {after}")
+            self._history.findings[EXTERNAL].append(f"checks that never failed were written: their indexes went from {before} to {after}")
 
     # Servers that are cut off
 
@@ -140,7 +140,7 @@ class Scenes:
         stream of the second datacenter comes from, so ``send`` sends a large text through that stream, and the bytes are counted."""
 
         def count() -> Counter[str]:
-            return sum((place.host.received_bytes() for place in self._fleet.far[0].places), Counter())
+            return sum((location.host.received_bytes() for location in self._fleet.far[0].locations), Counter())
 
         before = count()
         await send(strike.rng.randbytes(MARKER_BYTES).hex())
@@ -345,7 +345,7 @@ class Scenes:
 
     async def _watch_servers_beside(self, restarted: Agent) -> None:
         """A server may refuse to answer. If it answers, it has every write since the restore, and none that was rolled back."""
-        history, problems = self._history, self._history.verdicts.setdefault(ALIKE, [])
+        history, problems = self._history, self._history.findings.setdefault(ALIKE, [])
         until_s = history.now_s() + AFTER_RESTORE_S + extra_s(2.0)
 
         async def write() -> None:
@@ -374,20 +374,20 @@ class Scenes:
 
         await asyncio.gather(*(self._judge(ADMITS, lambda agent=agent: denies(agent), limit_s) for agent in agents))
 
-    async def _judge(self, rule: str, look: Callable[[], Awaitable[str]], limit_s: float) -> None:
-        began_s, problems = self._history.now_s(), self._history.verdicts.setdefault(rule, [])
-        if problem := await self._wait(look, limit_s):
+    async def _judge(self, rule: str, find_problem: Callable[[], Awaitable[str]], limit_s: float) -> None:
+        began_s, problems = self._history.now_s(), self._history.findings.setdefault(rule, [])
+        if problem := await self._wait(find_problem, limit_s):
             problems.append(f"from {began_s:.2f} to {self._history.now_s():.2f} s: {problem}")
 
-    async def _demand(self, look: Callable[[], Awaitable[str]]) -> None:
+    async def _demand(self, find_problem: Callable[[], Awaitable[str]]) -> None:
         """For a step without which the scene cannot go on."""
-        problem = await self._wait(look, LIMIT_S)
+        problem = await self._wait(find_problem, LIMIT_S)
         assert not problem, problem
 
-    async def _wait(self, look: Callable[[], Awaitable[str]], limit_s: float) -> str:
-        """Looks until there is no problem. Returns the last one if the time is over, which takes longer on an overrun machine."""
+    async def _wait(self, find_problem: Callable[[], Awaitable[str]], limit_s: float) -> str:
+        """Polls until there is no problem. Returns the last one if the time is over, which takes longer on an overrun machine."""
         began_s = self._history.now_s()
-        while (problem := await look()) and self._history.now_s() < began_s + limit_s + extra_s(WORK_S):  # noqa: ASYNC110
+        while (problem := await find_problem()) and self._history.now_s() < began_s + limit_s + extra_s(WORK_S):  # noqa: ASYNC110
             await asyncio.sleep(PAUSE_S)
         return problem
 

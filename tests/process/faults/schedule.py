@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 from .mode import INDEPENDENT, TESTED, Mode
 
 Round: TypeAlias = tuple[str, ...]
-"""Faults that happen at once; a seed gives one or two. After each round, every agent must tell the truth again."""
+"""Faults that happen at once; a seed gives one or two. After each round, every agent must respond correctly again."""
 
 PUT_BACK: Final = "put storage back"
 SOME_STAY_OFF: Final = "power cut, some stay off"
@@ -166,7 +166,7 @@ def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:
     The seeds have the scenes in turn."""
     rng, faults, scenes = random.Random(f"{mode} {seed}"), faults_of(mode), scenes_of(mode)
     shared = random.Random(str(mode)).sample(faults, len(faults))
-    deck = [shared[(seed * DEALT + place) % len(shared)] for place in range(DEALT)]
+    deck = [shared[(seed * DEALT + position) % len(shared)] for position in range(DEALT)]
     rounds: list[Round] = []
 
     def draw(beside: str = "") -> str:

@@ -16,7 +16,7 @@ FIRST_PORT: Final = 80
 
 
 class Services:
-    """An instance is named ``MACHINE:PORT``. ``deployed`` are those that an agent was told of; ``failing`` answer their checks with 503."""
+    """An instance is named ``MACHINE:PORT``. ``deployed`` are registered at an agent; ``failing`` answer their checks with 503."""
 
     def __init__(self, address: str) -> None:
         self.deployed: set[str] = set()

@@ -111,7 +111,7 @@ class Surroundings:
             checks = (await self.demand(self._fleet.clients[-1], "GET", "/v1/health/state/any?consistent")).body
             return {(check["Node"], check["ModifyIndex"]) for check in checks if check["CheckID"] == "serfHealth"}
 
-        self._history.verdicts.setdefault(UNNOTICED, [])
+        self._history.findings.setdefault(UNNOTICED, [])
         before = await health()
         yield
         for node, _ in before - await health():
@@ -138,14 +138,14 @@ class Surroundings:
         return response
 
     def _note(self, scene: str, problem: str) -> None:
-        self._history.verdicts.setdefault(UNNOTICED, []).append(f"at {self._history.now_s():.2f} s ({scene}): {problem}")
+        self._history.findings.setdefault(UNNOTICED, []).append(f"at {self._history.now_s():.2f} s ({scene}): {problem}")
 
 
 async def _look_up(agent: Agent, service: str) -> str:
     """Returns the sorted addresses, or why there are none."""
     question = dns.message.make_query(f"{service}.service.consul.", "A")
     try:
-        response = await dns.asyncquery.udp(question, agent.place_of("dns").host.client_address, stretched(RESPONSE_LIMIT_S), port=8600)
+        response = await dns.asyncquery.udp(question, agent.location_of("dns").host.client_address, stretched(RESPONSE_LIMIT_S), port=8600)
     except dns.exception.Timeout:
         return "no answer"
     return " ".join(sorted(record.to_text() for rrset in response.answer for record in rrset)) or response.rcode().name

@@ -218,9 +218,9 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
         ("the holder of the lock", "c2"),
         ("the holder of the lock", ""),
     ]
-    for question, response in wrong:
-        (problem,) = checks.differences("s1", expected, right | {question: response})
-        assert problem.startswith(f"at s1, {question}: expected ")
+    for query, response in wrong:
+        (problem,) = checks.differences("s1", expected, right | {query: response})
+        assert problem.startswith(f"at s1, {query}: expected ")
         assert problem.endswith(f", seen {response!r}")
 
 

@@ -75,9 +75,9 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
     ).running() as fleet:
         history = History()
         title = f"{mode}, seed {seed}, {servers} servers, second 0 at {time.strftime('%H:%M:%S')}"
-        verdicts = asyncio.run(_run(fleet, history, seed, rounds))
-    verdicts |= history.verdicts
-    verdicts |= {
+        findings = asyncio.run(_run(fleet, history, seed, rounds))
+    findings |= history.findings
+    findings |= {
         "reads are linearizable": checks.reads_are_linearizable(history),
         "watches wake in time": checks.watches_wake_in_time(history),
         "DNS forgets the dead": checks.dns_forgets_the_dead(history),
@@ -95,13 +95,13 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed
         "the log leaves room": checks.the_log_leaves_room(history),
         "errors are clear": checks.errors_are_clear(history),
     }
-    summary = _summary(title, history, verdicts)
+    summary = _summary(title, history, findings)
     directory = Path(REPORTS or tmp_path)
     directory.mkdir(parents=True, exist_ok=True)
     name = f"{mode}-seed-{seed}"
-    (directory / f"{name}.html").write_text(render(title, history, verdicts))
+    (directory / f"{name}.html").write_text(render(title, history, findings))
     (directory / f"{name}.txt").write_text(f"{summary}\n")
-    if any(verdicts.values()):
+    if any(findings.values()):
         pytest.fail(f"{summary}\nlogs and calls: {_keep_evidence(fleet, history, directory / name)}", pytrace=False)
     print(summary)
     assert len(history.calls) > 5 * (history.now_s() / history.pressure), "the load was not worth the name"
@@ -114,7 +114,7 @@ def _rounds(mode: Mode, seed: int) -> Sequence[Round]:
 
 
 async def _run(fleet: Fleet, history: History, seed: int, rounds: Sequence[Round]) -> dict[str, Sequence[str]]:
-    """Returns the verdicts that need the living cluster. The first round that does not heal ends the run."""
+    """Returns the findings that need the living cluster. The first round that does not heal ends the run."""
     with contextlib.closing(Calls(history)) as calls:
         load = Load(fleet, history, calls, random.Random(seed), PAUSE_S)
         comparison = Comparison(fleet, history, calls, load)
@@ -142,12 +142,12 @@ def _reasons(error: BaseException) -> list[str]:
     return [str(error) if isinstance(error, AssertionError) else "".join(traceback.format_exception(error))]
 
 
-def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) -> str:
+def _summary(title: str, history: History, findings: Mapping[str, Sequence[str]]) -> str:
     lines = [f"{title}: {len(history.calls)} calls in {history.now_s():.0f} s"]
     for fault in history.faults:
         times = f"{fault.began_s:6.1f} to {fault.repaired_s:5.1f} s, over at {fault.whole_s:5.1f} s"
         lines.append(f"{times}: {fault.name} [{' '.join(fault.agents)}]")
-    for name, problems in verdicts.items():
+    for name, problems in findings.items():
         if problems:
             lines += [f"BROKEN ({len(problems)}): {name}", *(f"  {problem}" for problem in problems[:3])]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""A cluster returns at each other's addresses, meets a namesake and a wrong clock, and still tells the truth. See ``web_cluster``."""
+"""A cluster returns at each other's addresses, meets a namesake and a wrong clock, and still responds correctly. See ``web_cluster``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ DAY_S = 86_400.0
 pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
 
 
-def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wrong_clock(tmp_path: Path) -> None:
+def test_moved_machines_respond_correctly_within_45_s_despite_a_namesake_and_a_wrong_clock(tmp_path: Path) -> None:
     logs = f"the logs are in {tmp_path}"
     with running(tmp_path) as cluster:
         machines = list(cluster.machines)
@@ -34,8 +34,8 @@ def test_moved_machines_tell_the_truth_within_45_s_despite_a_namesake_and_a_wron
         for machine in machines:
             machine.kill()
         addresses = [machine.host for machine in machines]
-        for machine, place in zip(machines, (1, 2, 0, 4, 3), strict=True):  # each server gets the address of another server
-            machine.move_to(addresses[place])
+        for machine, position in zip(machines, (1, 2, 0, 4, 3), strict=True):  # each server gets the address of another server
+            machine.move_to(addresses[position])
         watch = Stopwatch()
         for machine in machines:
             switch_on(machine, servers)

@@ -23,7 +23,7 @@ LABELS = {f"large/{number}": f"large/{number}/500000" for number in range(200)}
 pytestmark = [pytest.mark.guard, pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
 
 
-def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(tmp_path: Path) -> None:
+def test_after_a_power_cut_a_majority_responds_correctly_within_45_s(tmp_path: Path) -> None:
     with running(tmp_path) as cluster:
         *servers, client, dead_client = cluster.machines
         with httpx.Client(base_url=f"http://{client.api.address}", timeout=60, **PLAIN) as http:

@@ -1,4 +1,4 @@
-"""What really runs, and the right answers to the questions about it. ``comparison`` asks every agent."""
+"""What really runs, and the right answers to the queries about it. ``comparison`` asks every agent."""
 
 from __future__ import annotations
 

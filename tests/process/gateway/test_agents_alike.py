@@ -1,7 +1,7 @@
 """A real Consul and a real rostra, each a development agent of the same name, asked the same things in the same order.
 
 What the agent itself answers: its services and checks and their health, maintenance, coordinates, status, operator. Catalog and health
-reads are compared in ``tests/interop/gateway``. Masked is what differs by nature: IDs, indexes, hashes, addresses, places of coordinates.
+reads are compared in ``tests/interop/gateway``. Masked is what differs by nature: IDs, indexes, hashes, addresses, values of coordinates.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.process, pytest.mark.interop("consul"), pytest.mark.ti
 
 NODE = "alike"
 MASKED = {"ID", "CreateIndex", "ModifyIndex", "ContentHash", "Index", "Address", "Vec", "Error", "Adjustment", "Height", "ProtocolVersion"}
-PLACE = re.compile(r"127\.0\.0\.\d+:\d+")
+HOST_AND_PORT = re.compile(r"127\.0\.0\.\d+:\d+")
 
 
 @dataclass(frozen=True)
@@ -64,7 +64,13 @@ def masked(value: Any, name: str = "") -> Any:
     if isinstance(value, list):
         items = [masked(item, name) for item in value]
         return sorted(items, key=str) if name == "Checks" else items  # Consul's order of these is that of a map
-    return f"<{name}>" if name in MASKED and value not in (None, "") else PLACE.sub("<place>", value) if isinstance(value, str) else value
+    return (
+        f"<{name}>"
+        if name in MASKED and value not in (None, "")
+        else HOST_AND_PORT.sub("<place>", value)
+        if isinstance(value, str)
+        else value
+    )
 
 
 def said(response: httpx.Response) -> Any:
@@ -74,7 +80,7 @@ def said(response: httpx.Response) -> Any:
     try:
         return status, masked(without_newer_fields(json.loads(response.text)))
     except ValueError:
-        return status, PLACE.sub("<place>", response.text)
+        return status, HOST_AND_PORT.sub("<place>", response.text)
 
 
 WEB = {
@@ -89,44 +95,44 @@ HEALTH = [
 ]
 AUTOPILOT = "/v1/operator/autopilot/configuration"
 KEPT_AS = {"CleanupDeadServers": False, "LastContactThreshold": "300ms", "MaxTrailingLogs": 100, "ServerStabilizationTime": "5s"}
-LOOK = [
+STATE_READS = [
     ("GET", "/v1/agent/services", None),
     ("GET", "/v1/agent/checks", None),
     ("GET", "/v1/agent/service/web1", None),
     *HEALTH,
 ]
 SCRIPT = [
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/service/register", WEB),
     ("PUT", "/v1/agent/service/register", {"Name": "plain"}),
-    *LOOK,
+    *STATE_READS,
     ("GET", "/v1/agent/services?filter=Service==web", None),
     ("GET", "/v1/agent/services?filter=Service==none", None),
     ("GET", "/v1/agent/checks?filter=Status==critical", None),
     ("GET", "/v1/agent/checks?filter=Status==passing", None),
     ("PUT", "/v1/agent/check/pass/alive?note=well", None),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/check/warn/alive", None),
     *HEALTH,
     ("PUT", "/v1/agent/check/fail/alive?note=ill", None),
     *HEALTH,
     ("PUT", "/v1/agent/check/update/alive", {"Status": "passing", "Output": "told"}),
     ("PUT", "/v1/agent/check/update/alive", {"Status": "odd"}),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/service/maintenance/web1?enable=true&reason=why", None),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/service/maintenance/web1?enable=false", None),
     ("PUT", "/v1/agent/maintenance?enable=true&reason=why", None),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/maintenance?enable=false", None),
     ("PUT", "/v1/agent/check/register", {"Name": "of the node", "TTL": "1h", "Status": "warning"}),
     ("PUT", "/v1/agent/check/register", {"ID": "second", "Name": "second", "ServiceID": "plain", "TTL": "1h"}),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/service/register?replace-existing-checks", {"ID": "web1", "Name": "web", "Check": {"TTL": "2h"}}),
-    *LOOK,
+    *STATE_READS,
     ("PUT", "/v1/agent/check/deregister/second", None),
     ("PUT", "/v1/agent/service/deregister/web1", None),
-    *LOOK,
+    *STATE_READS,
     ("GET", "/v1/coordinate/nodes", None),
     ("GET", f"/v1/coordinate/node/{NODE}", None),
     ("GET", "/v1/coordinate/node/none", None),

@@ -63,7 +63,7 @@ OVER = {
 }
 
 
-def test_what_goes_over_a_limit_is_told_its_name_and_closed(start_dev: Start, tmp_path: Path) -> None:
+def test_what_goes_over_a_limit_gets_the_name_of_the_limit_and_is_closed(start_dev: Start, tmp_path: Path) -> None:
     file = tmp_path / "limits.hcl"
     file.write_text(LIMITS.format(connections=8, body=2048, blocked=1, patience="300ms"))
     node = start_dev(f"-config-file={file}")
@@ -107,7 +107,7 @@ def test_connections_and_blocked_queries_are_bounded_and_a_reload_changes_it(lim
         assert connection.recv(65536).startswith(b"HTTP/1.1 200 ")
 
 
-def test_one_connection_more_than_a_client_may_have_is_told_so(limited: tuple[Deployment, Path]) -> None:
+def test_one_connection_more_than_a_client_may_have_gets_an_explanation(limited: tuple[Deployment, Path]) -> None:
     node, _ = limited
     index = int(node.api.get("/v1/catalog/service/none").headers["X-Consul-Index"])
     with contextlib.ExitStack() as stack:

@@ -18,7 +18,7 @@ from tests.process.consensus.committed import log_of
 from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
-from ..consensus.load import Load, check_reads, places
+from ..consensus.load import Load, check_reads, log_indexes
 from ..harness.defaults import QUICK_ELECTIONS
 from ..harness.http import Api
 from ..harness.machines import Site, servers_in
@@ -86,7 +86,7 @@ def test_no_read_goes_back_behind_an_acknowledged_write_while_leaders_are_killed
             timer.join()
         log = log_of(servers.wait_for_leader())
         assert log.base == 0
-        check_reads(load.record, places(log))
+        check_reads(load.record, log_indexes(log))
         reads = load.record.reads
         print(f"{len(killed)} leaders killed; {len(load.record.acknowledged)} writes acknowledged; {len(reads)} reads")
         assert killed

@@ -120,7 +120,7 @@ def test_encryption_is_turned_on_in_a_running_cluster_one_member_after_the_other
     assert f"{OLD} [2/2]" in server.cli("keyring", "-list", "-local-only")
 
 
-def test_no_keyring_is_kept_or_read_when_told_so(agents: Site) -> None:
+def test_no_keyring_is_kept_or_read_when_so_configured(agents: Site) -> None:
     server = agents.server("s1", f"-encrypt={OLD}", "-disable-keyring-file")
     assert f"{OLD} [1/1]" in server.cli("keyring", "-list")
     assert not keyring(server).exists()

@@ -21,7 +21,7 @@ from .pools import PATIENT, json, metric, try_cli
 pytestmark = pytest.mark.process
 
 
-def test_a_crashed_agent_returns_to_the_peers_it_knew_without_being_told(agents: Site) -> None:
+def test_a_crashed_agent_returns_to_the_peers_it_knew_without_a_join_address(agents: Site) -> None:
     server = agents.server("s1")
     client = agents.agent("c1")
     assert client.cli("join", server.lan) == "Successfully joined cluster by contacting 1 nodes.\n"
@@ -87,7 +87,7 @@ def test_a_failed_member_is_forced_to_leave_and_pruned(agents: Site) -> None:
     first.sees(s1="alive")
 
 
-def test_others_are_told_the_advertised_address(agents: Site) -> None:
+def test_others_learn_the_advertised_address(agents: Site) -> None:
     server = agents.server("s1", PATIENT)
     client, port = agents.machine("c1"), free_port()
     client.start("-bind=0.0.0.0", f"-serf-lan-port={port}", f"-advertise={client.host}", f"-retry-join={server.lan}", PATIENT).responds()
@@ -129,8 +129,8 @@ def test_coordinates_are_learned_and_estimate_round_trips(agents: Site) -> None:
     assert client.api.get("/v1/coordinate/node/nobody").status_code == 404
     assert re.fullmatch(r"Estimated s1 <-> c1 rtt: \d+\.\d{3} ms \(using LAN coordinates\)\n", client.cli("rtt", "s1"))
     eventually(lambda: len(json(server.api.get("/v1/catalog/nodes"))) == 2, 10, "the catalog has both nodes")
-    near = json(server.api.get("/v1/catalog/nodes?near=c1"))
-    assert [node["Node"] for node in near] == ["c1", "s1"]
+    by_distance = json(server.api.get("/v1/catalog/nodes?near=c1"))
+    assert [node["Node"] for node in by_distance] == ["c1", "s1"]
 
 
 def test_a_user_event_reaches_every_agent_once(agents: Site) -> None:

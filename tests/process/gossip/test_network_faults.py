@@ -1,4 +1,4 @@
-"""Faults of a machine's network that gossip survives: each is told, and ends with its cause."""
+"""Faults of a machine's network that gossip survives: each is reported, and ends with its cause."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def on(host: Host, *command: str) -> None:
     subprocess.run(["ip", "netns", "exec", host.namespace, *command], check=True, timeout=60)
 
 
-def test_blocked_udp_a_lost_address_and_another_source_address_are_told(tmp_path: Path) -> None:
+def test_blocked_udp_a_lost_address_and_another_source_address_are_reported(tmp_path: Path) -> None:
     if reason := reason_against() or ("" if shutil.which("nft") else "needs nft"):
         pytest.skip(reason)
     with Lan(["server", "client"]).running() as lan, ExitStack() as stack:

@@ -142,9 +142,9 @@ class Deployment:
             and all(self.is_ready(name) for name in self.running)
         )
 
-    def _health(self, name: str, question: str) -> bool:
+    def _health(self, name: str, probe: str) -> bool:
         """What the process says of itself: ``live`` or ``ready``."""
-        url = f"http://{HOST}:{self.metrics_ports[name]}/health/{question}"
+        url = f"http://{HOST}:{self.metrics_ports[name]}/health/{probe}"
         return httpx.get(url, timeout=stretched(1.0), **PLAIN).status_code == httpx.codes.OK
 
     def assert_running_or_say_why(self) -> None:

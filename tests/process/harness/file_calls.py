@@ -29,14 +29,14 @@ def report_to(path):
     def note(call, target):
         if threading.get_ident() != loop_thread or not _can_wait(target):
             return
-        places, frame = [], sys._getframe()
+        locations, frame = [], sys._getframe()
         while frame := frame.f_back:
             module = frame.f_globals.get("__name__", "")
             if module.startswith(READERS_OF_CODE):
                 return
             if module.startswith("rostra."):
-                places.append(f"{module.removeprefix('rostra.')}:{frame.f_lineno}")
-        if (where := " < ".join(places[:5])) not in seen:
+                locations.append(f"{module.removeprefix('rostra.')}:{frame.f_lineno}")
+        if (where := " < ".join(locations[:5])) not in seen:
             seen.add(where)
             report.write(f"{where}: {call} {target}\n".encode())
 

@@ -275,21 +275,21 @@ class Recipe:
         return [f"-bootstrap-expect={self.expect}"] if self.expect else []
 
     @property
-    def _place(self) -> list[str]:
+    def _location_flags(self) -> list[str]:
         return [f"-bind={self.bound}", f"-advertise={self.address}"]
 
     def agent(self) -> Mapping[str, Sequence[str]]:
         """One process."""
         shared = [f"-data-dir={self.data}", f"-client={self.client}", *self.ports.flags(), *self.flags]
-        return {"agent": ["agent", *self._kind, f"-node={self.name}", *self._place, *shared, *self.join]}
+        return {"agent": ["agent", *self._kind, f"-node={self.name}", *self._location_flags, *shared, *self.join]}
 
     def roles(self) -> Mapping[str, Sequence[str]]:
         """A process for each role, which meet at the sockets in the data directory."""
         client = [f"-client={self.client}", *self.ports.flags("http", "dns", "grpc", "server")]
         gossip_ports = self.ports.flags("serf_lan", "serf_wan", "server")
-        commands = {"gossip": ["gossip", *self._kind, f"-node={self.name}", *self._place, *gossip_ports, *self.join]}
+        commands = {"gossip": ["gossip", *self._kind, f"-node={self.name}", *self._location_flags, *gossip_ports, *self.join]}
         if self.server:
-            commands["consensus"] = ["consensus", *self._together, *self._place, *self.ports.flags("server")]
+            commands["consensus"] = ["consensus", *self._together, *self._location_flags, *self.ports.flags("server")]
             commands["catalog"] = ["catalog"]
         for role in ("local", "dns", "gateway"):
             commands[role] = [role, *client] if self.server else ["agent", f"-roles={role}", *client, *self.join]

@@ -2,7 +2,7 @@
 
 Each host has two addresses. ``address`` is on the network that agents talk over and that faults are made on; ``client_address`` is on
 another, never harmed, by which tests ask every agent at any time. A link is cut by an entry in the neighbour table that leads to
-nobody: what is sent that way is lost in silence, as on a broken wire, and connections that stand are not told. What a host sends is
+nobody: what is sent that way is lost in silence, as on a broken wire, and connections that stand get no error. What a host sends is
 delayed by netem; where the kernel has none, by a link too narrow for it (a token bucket, whose queue delays, and drops what is too much).
 """
 
@@ -92,8 +92,8 @@ class Lan:
         self._has_netem = False
         self._unused = itertools.cycle(range(100, 250))
         self.hosts = {
-            name: Host(name, f"{self._tag}-{name}", *(f"{network}.{place}" for network in self._networks))
-            for place, name in enumerate(names, 1)
+            name: Host(name, f"{self._tag}-{name}", *(f"{network}.{host_number}" for network in self._networks))
+            for host_number, name in enumerate(names, 1)
         }
 
     @contextlib.contextmanager
@@ -123,7 +123,7 @@ class Lan:
     def new_address(self) -> str:
         """An address that no host has."""
         taken = {host.address for host in self.hosts.values()}
-        return next(address for place in self._unused if (address := f"{self._networks[0]}.{place}") not in taken)
+        return next(address for host_number in self._unused if (address := f"{self._networks[0]}.{host_number}") not in taken)
 
     def move(self, addresses: Mapping[str, str]) -> None:
         """Gives these hosts other addresses, which may be each other's. Links that are cut stay so."""
@@ -200,10 +200,10 @@ class Lan:
             _batch(host.namespace, ["neigh flush dev eth0 nud all", *entries])
 
     def _plug(self, host: Host, which: int, address: str) -> None:
-        place = self._place(host.name)
+        host_number = self._host_number(host.name)
         outside = self._outside(host, which)
         inside = f"eth{which}"
-        peer = ("peer", "name", inside, "address", _mac(which, place), "netns", host.namespace)
+        peer = ("peer", "name", inside, "address", _mac(which, host_number), "netns", host.namespace)
         _ip("link", "add", outside, "type", "veth", *peer)
         _ip("link", "set", outside, "master", self._bridges[which], *UNSEEN, "up")
         _ip("-n", host.namespace, "address", "add", f"{address}/24", "dev", inside)
@@ -211,13 +211,13 @@ class Lan:
 
     def _outside(self, host: Host, which: int) -> str:
         """The name of this machine's end of the host's link."""
-        return f"{self._bridges[which]}{self._place(host.name)}"
+        return f"{self._bridges[which]}{self._host_number(host.name)}"
 
     def _entry(self, sender: str, receiver: str) -> str:
-        mac = NOBODY if (sender, receiver) in self._cut else _mac(0, self._place(receiver))
+        mac = NOBODY if (sender, receiver) in self._cut else _mac(0, self._host_number(receiver))
         return f"neigh replace {self.hosts[receiver].address} lladdr {mac} dev eth0 nud permanent"
 
-    def _place(self, name: str) -> int:
+    def _host_number(self, name: str) -> int:
         return list(self.hosts).index(name) + 1
 
 
@@ -238,8 +238,8 @@ def _claim_network() -> tuple[socket.socket, int]:
     raise OSError("every network is taken")
 
 
-def _mac(which: int, place: int) -> str:
-    return f"02:00:00:00:{which:02x}:{place:02x}"
+def _mac(which: int, host_number: int) -> str:
+    return f"02:00:00:00:{which:02x}:{host_number:02x}"
 
 
 def _tc(namespace: str, what: str, *how: str) -> None:

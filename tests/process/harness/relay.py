@@ -33,7 +33,7 @@ class Relay:
         processes: Callable[[], Mapping[int, str]],
     ) -> None:
         """``let_through`` takes the bound address of the sending node, empty for anyone else; ``processes`` gives it by process ID.
-        It takes a look at every socket of the machine to tell whose one is, so that is done only while somebody is cut off."""
+        Finding a socket's owner takes a scan of every socket of the machine, so that is done only while somebody is cut off."""
         self._is_cut = is_cut
         self.outside, self.inside = outside, inside
         self._let_through = let_through
@@ -203,7 +203,7 @@ class Network:
 
     def heal(self) -> None:
         self._cut = frozenset()
-        self._run(self._tell_healed())
+        self._run(self._notify_healed())
 
     def stop(self) -> None:
         for relay in self._relays:
@@ -212,7 +212,7 @@ class Network:
         self._thread.join(10)
         self._loop.close()
 
-    async def _tell_healed(self) -> None:
+    async def _notify_healed(self) -> None:
         for relay in self._relays:
             relay.heal()
 

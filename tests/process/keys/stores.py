@@ -78,7 +78,7 @@ class Store(Protocol):
     def read(self, key: str, *, consistent: bool) -> Seen: ...
 
     def change(self, change: Change) -> tuple[bool, int]:
-        """Whether it was done, and the log index if the protocol tells it."""
+        """Whether it was done, and the log index if the protocol reports it."""
 
     def create_session(self, lock_delay_s: int) -> str:
         """The ID of a session that ends only when a client ends it."""

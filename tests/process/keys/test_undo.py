@@ -85,7 +85,7 @@ def fill(kv: Kv, count: int) -> None:
 
 
 def on_terminal(*words: str, response: str = "", meanwhile: Callable[[], object] = lambda: None) -> tuple[int, str]:
-    """Runs ``rostra kv …`` on a terminal. At its question, calls ``meanwhile`` and types the response."""
+    """Runs ``rostra kv …`` on a terminal. At its prompt, calls ``meanwhile`` and types the response."""
     terminal, theirs = pty.openpty()
     command, environment = [sys.executable, "-m", "rostra.cli", "kv", *words], {**os.environ, "TERM": "xterm"}
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environment) as process:
@@ -330,7 +330,7 @@ def test_odd_names_never_make_a_rollback_write_other_keys(closed: Deployment, kv
     assert (done.err, state(keys)) == ("Warning: keys whose names are not UTF-8 stay as they are.\n", {"c/\ufffd": (b"2", 0)})
 
 
-def test_a_token_that_may_not_read_all_keys_is_told_so(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+def test_a_token_that_may_not_read_all_keys_gets_an_explanation(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
     rules = 'key_prefix "c/" { policy = "write" } key "c/hidden" { policy = "deny" } key "c/fixed" { policy = "read" }'
     assert closed.api.put("/v1/acl/policy", {"Name": "team", "Rules": rules}).is_success
     token = closed.api.put("/v1/acl/token", {"Policies": [{"Name": "team"}]}).json()["SecretID"]

@@ -1,4 +1,4 @@
-"""What a node was told stays told: over restarts, reloads, a full disk and a lost leader."""
+"""A node keeps what was registered with it: over restarts, reloads, a full disk and a lost leader."""
 
 from __future__ import annotations
 

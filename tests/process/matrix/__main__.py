@@ -47,14 +47,14 @@ def run_cells(cells, options):
                     break
 
 
-def report(result, place):
+def report(result, location):
     named = "-" if result.named_s is None else f"{result.named_s:.0f}"
     figures = f"outage {result.outage_s:4.1f} s  at repair {result.repair_outage_s:4.1f} s  named {named:>2} s"
     lines = [f"{'FAILED' if result.problems else 'passed'}  {result.cell:<58} {figures}"]
     if result.status:
         lines.append(f"status: {result.status}")
     if result.problems:
-        lines += [*result.problems, place]
+        lines += [*result.problems, location]
     print("\n        ".join(lines), flush=True)
 
 

@@ -67,12 +67,12 @@ class Layout:
         return self.lan.hosts[host].address
 
     def start(self, host):
-        place = self.lan.hosts[host]
+        lan_host = self.lan.hosts[host]
         if host == "balancer":
-            program = Program(["nsenter", f"--net=/run/netns/{place.namespace}", "haproxy"])
+            program = Program(["nsenter", f"--net=/run/netns/{lan_host.namespace}", "haproxy"])
             arguments = ["-f", str(self.directory / "haproxy.cfg")]
         else:
-            program = place.program()
+            program = lan_host.program()
             arguments = self._arguments(host)
         self.processes[host] = Running(program, self.directory / host, arguments)
 

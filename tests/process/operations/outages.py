@@ -43,10 +43,10 @@ class Outages(steps.Procedures):
                 container.process.send(signal.SIGCONT)
         server.status_says(0)
 
-    def _place(self, position):
+    def _set_position(self, position):
         """Makes the first server the leader or a follower."""
 
-        def is_placed():
+        def is_in_position():
             if (self.own.until(self.leader, "a leader") is self.own) == (position == "leader"):
                 return True
             wanted = self.own if position == "leader" else self.servers[1]
@@ -54,19 +54,19 @@ class Outages(steps.Procedures):
             self.own.run("operator", "raft", "transfer-leader", *successor)
             return False
 
-        self.own.until(is_placed, f"the first server is a {position}")
+        self.own.until(is_in_position, f"the first server is a {position}")
         self.own.status_says(0)
 
     def cell(self, role, fault, position="leader"):
         """Checks each sentence of the guide's cell."""
-        self._place(position)
+        self._set_position(position)
         with Outage(self.own, self.servers[1:], role) as outage, self._down(self.own, role, fault):
             outage.check(claims_of(role, len(self.servers)))
 
     def unused(self, role, fault, position):
         """Without any request, DNS must notice the fault from the catalog's rare reports alone."""
         own = self.own
-        self._place(position)
+        self._set_position(position)
         time.sleep(DEFAULT_LIMITS.idle_after_s + 2)  # the absence of requests
         before, began = len(own["dns"].output), time.monotonic()
         with self._down(own, role, fault):
@@ -97,7 +97,7 @@ class Outages(steps.Procedures):
 
             for role in ("catalog", "consensus"):
                 for fault in FAULTS:
-                    self._place("leader")
+                    self._set_position("leader")
                     if own.hints:
                         own.uses_hints("barrier")
                     with self._down(own, role, fault):
@@ -149,7 +149,7 @@ class Outages(steps.Procedures):
         """All preloaded views move to another server in time."""
         own, names = self.own, self._fill()
         self._await_preloading(len(names))
-        self._place("follower")
+        self._set_position("follower")
         with self._down(own, "catalog", fault):
             began = time.monotonic()
             self.servers[1].ask("catalog/deregister", "PUT", {"Node": "host-0"}).raise_for_status()
@@ -168,7 +168,7 @@ class Outages(steps.Procedures):
     def stall(self):
         """A short stall of the catalog ends no leadership, and fails no write."""
         own = self.own
-        self._place("follower")
+        self._set_position("follower")
         with grpc.insecure_channel(f"{own['gateway'].address}:8502") as channel:
             elect = sessions_pb2_grpc.SessionServiceStub(channel).Elect
             with open_stream(elect, sessions_pb2.ElectRequest(key=b"stalled")) as election:

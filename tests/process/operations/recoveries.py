@@ -162,7 +162,7 @@ class Recoveries(steps.Procedures):
 
     def names_lead_to_copy(self):
         """All names lead to another copy of the deployment, for a running DNS and gateway and then for starting ones. The copy has never
-        had DNS, so only its age tells it from a rebuilt server."""
+        had DNS, so only its age distinguishes it from a rebuilt server."""
         own, copy = self.own, self._stranger("namesake")
         self._stop([copy], ["gossip", "dns"])
         copy.replace("gossip", new_volume(), address=copy["gossip"].address)

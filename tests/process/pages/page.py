@@ -1,4 +1,4 @@
-"""What a page tells its reader to do. A comment that nobody sees marks each block of a page:
+"""What a page instructs its reader to do. A comment that nobody sees marks each block of a page:
 
     <!-- run -->                  starts something that goes on: a reader gives it a terminal of its own
     <!-- run each -->             the same for each line of the block

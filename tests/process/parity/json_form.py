@@ -99,11 +99,11 @@ def to_json(message: Any, *without: str) -> dict[str, Any]:
         if is_header or field.name in without or name_of(field) in WITHOUT_EFFECT:
             continue
         *outer, last = _json_path(field)
-        place = body.setdefault(outer[0], {}) if outer else body
+        target = body.setdefault(outer[0], {}) if outer else body
         if is_map(field):
-            place[last] = {key: _written(field.message_type.fields_by_name["value"], value[key]) for key in sorted(value)}
+            target[last] = {key: _written(field.message_type.fields_by_name["value"], value[key]) for key in sorted(value)}
         else:
-            place[last] = [_written(field, item) for item in value] if field.is_repeated else _written(field, value)
+            target[last] = [_written(field, item) for item in value] if field.is_repeated else _written(field, value)
     return body
 
 

@@ -87,13 +87,13 @@ async def test_open_watches_and_repeated_lists_follow_a_restore(pair, tmp_path):
     backup = str(tmp_path / "backup.snap")
     server.cli("snapshot", "save", backup)
     change_port(server, 81)
-    async with connect(server) as near, connect(replica) as far:
+    async with connect(server) as direct, connect(replica) as relayed:
 
         async def listed_port():
-            response = await CatalogServiceStub(far).ListServiceInstances(ListServiceInstancesRequest(service="wide"))
+            response = await CatalogServiceStub(relayed).ListServiceInstances(ListServiceInstancesRequest(service="wide"))
             return response.instances[0].service.port
 
-        calls = [watch(near), watch(far)]
+        calls = [watch(direct), watch(relayed)]
         assert [await next_port(call) for call in calls] == [81, 81]
         assert [await listed_port() for _ in range(3)] == [81, 81, 81]
         server.cli("snapshot", "restore", backup)

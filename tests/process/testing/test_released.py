@@ -94,13 +94,13 @@ def keeps_default(name: str, old: str | None, new: str | None) -> bool:
 
 
 def accepts(new: list[Any], old: list[Any]) -> bool:
-    """Old parameters keep their name, place and default. New ones have a default."""
+    """Old parameters keep their name, position and default. New ones have a default."""
     (new_kind, news), (old_kind, olds) = new, old
     defaults = {name: default for name, _, default in news}
-    by_place = [[name for name, kind, _ in each if kind != "KEYWORD_ONLY"] for each in (news, olds)]
+    positional = [[name for name, kind, _ in each if kind != "KEYWORD_ONLY"] for each in (news, olds)]
     return (
         new_kind == old_kind
-        and by_place[0][: len(by_place[1])] == by_place[1]
+        and positional[0][: len(positional[1])] == positional[1]
         and all(name in defaults and keeps_default(name, default, defaults[name]) for name, _, default in olds)
         and all(default is not None for name, default in defaults.items() if name not in [each[0] for each in olds])
     )

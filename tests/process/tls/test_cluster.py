@@ -44,7 +44,7 @@ def test_a_client_agent_with_a_certificate_lives_on_the_servers(three: Site, pki
         eventually(lambda: "c1" in {each["Node"] for each in client.api.get("/v1/catalog/nodes").json()}, 20.0, "and is in the catalog")
 
 
-def test_a_client_agent_without_a_certificate_is_told_why_it_knows_nothing(three: Site, tmp_path: Path) -> None:
+def test_a_client_agent_without_a_certificate_says_why_it_knows_nothing(three: Site, tmp_path: Path) -> None:
     with started(agent(tmp_path, three, "-node=c2")) as client:
         line = client.process.wait_for_line("no secure connection", 20.0)
         assert "it speaks TLS, and this agent has no certificate (tls.internal_rpc)" in line

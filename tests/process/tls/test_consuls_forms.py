@@ -58,7 +58,7 @@ def test_servers_that_ask_for_no_certificates_serve_a_client_without_one_but_not
         servers.stop()
 
 
-def test_a_client_without_a_certificate_is_told_what_to_write_if_servers_ask_for_one(three: Site, pki: Pki, tmp_path: Path) -> None:
+def test_a_client_without_a_certificate_says_what_to_write_if_servers_ask_for_one(three: Site, pki: Pki, tmp_path: Path) -> None:
     with started(agent(tmp_path, three, "-node=c", only_authority(pki))) as client:
         assert "verify_incoming = false there" in client.process.wait_for_line("no secure connection", 20.0)
 

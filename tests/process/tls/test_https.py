@@ -46,7 +46,7 @@ class Secure:
     def serial(self) -> str:
         """Of the certificate that HTTPS shows to a new connection."""
 
-        async def look() -> str:
+        async def poll() -> str:
             context = ssl.create_default_context(cafile=str(self.pki.ca_file))
             _, writer = await asyncio.open_connection(HOST, self.https, ssl=context)
             found = str(writer.get_extra_info("peercert")["serialNumber"])
@@ -54,7 +54,7 @@ class Secure:
             await writer.wait_closed()
             return found
 
-        return asyncio.run(look())
+        return asyncio.run(poll())
 
 
 @pytest.fixture

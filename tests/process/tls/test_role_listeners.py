@@ -34,7 +34,7 @@ def test_a_node_in_two_processes_meets_over_tls_and_nobody_else_gets_in(names: s
         split.stop()
 
 
-def test_an_edge_without_a_certificate_is_told_why_it_waits(pki: Pki, tmp_path: Path) -> None:
+def test_an_edge_without_a_certificate_says_why_it_waits(pki: Pki, tmp_path: Path) -> None:
     split = core_and_edge(tmp_path)
     split.commands = {**split.commands, "core": [*split.commands["core"], pki.block("internal_rpc")]}
     try:

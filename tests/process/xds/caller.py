@@ -3,7 +3,7 @@
 ``call NAME COUNT``    makes that many calls; prints who answered how often, the errors, and the seconds that it took
 ``load NAME``          calls again and again until ``stop``, which prints the same
 ``reached``            prints who has answered ``load`` so far
-``hold NAME``          begins a call that the server ends when it is told to; ``held`` prints who answered it
+``hold NAME``          begins a call that the server ends when it is released; ``held`` prints who answered it
 ``wait NAME``          makes one call that waits until there is an instance
 ``until NAME SERVER``  calls until SERVER answers; prints the seconds
 

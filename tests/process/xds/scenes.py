@@ -117,15 +117,15 @@ def weights_and_zones_apply(node, dial, backends):
     register(node, a, zone="east", Weights={"Passing": 1, "Warning": 1})
     register(node, b, zone="east", Weights={"Passing": 5, "Warning": 1})
     register(node, c, zone="west")
-    near = dial(node, "-zone=east")
-    near.do("until", "web", "a")
-    near.do("until", "web", "b")
-    done = near.do("call", "web", 1500)["answers"]  # gRPC picks at random; the limits are over four standard deviations away
+    in_zone = dial(node, "-zone=east")
+    in_zone.do("until", "web", "a")
+    in_zone.do("until", "web", "b")
+    done = in_zone.do("call", "web", 1500)["answers"]  # gRPC picks at random; the limits are over four standard deviations away
     assert set(done) == {"a", "b"}
     assert 3.5 < done["b"] / done["a"] < 7
     for name in "ab":
         node.api.deregister(f"node-{name}")
-    only(near, "c")
+    only(in_zone, "c")
 
 
 def a_zone_drains_and_returns(node, dial, backends):

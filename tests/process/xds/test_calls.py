@@ -53,7 +53,7 @@ def test_a_call_under_way_ends_although_its_instance_has_left(node: Deployment, 
     scenes.a_call_outlives_its_instance(node, dial, backends)
 
 
-def test_weights_share_the_calls_and_the_near_zone_comes_first(node: Deployment, dial: Dial, backends: Backends) -> None:
+def test_weights_share_the_calls_and_the_callers_zone_comes_first(node: Deployment, dial: Dial, backends: Backends) -> None:
     scenes.weights_and_zones_apply(node, dial, backends)
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import consul
 
 HOST, PORT = sys.argv[1].split(":")
-WORKERS, TURNS, PLACES = 6, 4, 2
+WORKERS, TURNS, SLOTS = 6, 4, 2
 
 
 def connect() -> Any:
@@ -61,7 +61,7 @@ def semaphore(client: Any, prefix: str) -> Iterator[None]:
             alive = {key["Session"] for key in keys if "Session" in key}
             lock = next((key for key in keys if key["Key"] == f"{prefix}/.lock"), {"ModifyIndex": 0, "Value": b"[]"})
             holders = [holder for holder in json.loads(lock["Value"]) if holder in alive]
-            if len(holders) < PLACES:
+            if len(holders) < SLOTS:
                 if client.kv.put(f"{prefix}/.lock", json.dumps([*holders, session]), cas=lock["ModifyIndex"]):
                     break
                 index = None
@@ -69,8 +69,8 @@ def semaphore(client: Any, prefix: str) -> Iterator[None]:
         client.kv.delete(contender)
 
 
-def work_together(enter: Callable[[Any], Any], places: int) -> list[int]:
-    """How often the workers were inside, and the most that were there at once. The first ones stay until all places are taken."""
+def work_together(enter: Callable[[Any], Any], slots: int) -> list[int]:
+    """How often the workers were inside, and the most that were there at once. The first ones stay until all slots are taken."""
     inside, seen, one_at_a_time, full = 0, Counter[int](), threading.Lock(), threading.Event()
 
     def work() -> None:
@@ -81,7 +81,7 @@ def work_together(enter: Callable[[Any], Any], places: int) -> list[int]:
                 with one_at_a_time:
                     inside += 1
                     seen[inside] += 1
-                    if inside == places:
+                    if inside == slots:
                         full.set()
                 full.wait(30)
                 time.sleep(0.005)
@@ -115,7 +115,7 @@ def elect() -> None:
 
 
 say("mutex", work_together(lambda client: mutex(client, "mutex"), 1))
-say("semaphore", work_together(lambda client: semaphore(client, "places"), PLACES))
+say("semaphore", work_together(lambda client: semaphore(client, "places"), SLOTS))
 elect()
 connect().kv.delete("", recurse=True)
 say("left", [connect().session.list()[1], connect().kv.get("", recurse=True)[1]])

@@ -1,4 +1,4 @@
-"""A current Serf member tells an agent that has left from one that has crashed."""
+"""A current Serf member distinguishes an agent that has left from one that has crashed."""
 
 import pytest
 

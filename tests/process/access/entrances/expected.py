@@ -66,14 +66,14 @@ FILTERED: Final = frozenset({
 """These may be answered, without what the caller may not see."""
 
 MAY_NAME: Final = {
-    "GET /v1/query/{query}/execute": re.compile(rb'"Service":"quince"'),  # the service that the query looks for, as in Consul
+    "GET /v1/query/{query}/execute": re.compile(rb'"Service":"quince"'),  # the service that the query selects, as in Consul
     "GET /v1/console/now": re.compile(rb'"node":"[^"]*"'),  # the agent that was asked
     "GET /v1/console/status": re.compile(rb'"node":"[^"]*"'),  # likewise
     "CatalogStreamService/Watch": re.compile(rb'leader: "[^"]*"'),  # the leader, as ConsensusService/GetStatus does
 }
 """What a filtered answer has all the same."""
 LACKING_RIGHT: Final = re.compile(rb'lacks permission \S+ on \\?"[^"]*"')
-"""A refusal names the right that is lacking. So it tells the service of a check, the node of a session, and the name of a query, to a
+"""A refusal names the missing permission. So it reveals the service of a check, the node of a session, and the name of a query, to a
 caller who knows the ID."""
 
 
@@ -87,7 +87,7 @@ OPEN_WITHOUT_TLS: Final = {
         "CatalogStreamService/TrackReplicas",
     )
 }
-"""Without certificates, nothing tells a role of the node from a stranger, so these are not called. The server port has no exception:
+"""Without certificates, nothing separates a role of the node from a stranger, so these are not called. The server port has no exception:
 servers know each other by tickets there."""
 
 OPEN_TO_AGENTS: Final = {
@@ -109,4 +109,4 @@ OPEN_TO_AGENTS: Final = {
         "AgentlessService/ReportReplica",
     ),
 }
-"""Any certificate of the authority may read what gossip tells every member: a gateway on another machine has a client's certificate."""
+"""Any certificate of the authority may read what gossip sends every member: a gateway on another machine has a client's certificate."""

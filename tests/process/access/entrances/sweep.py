@@ -26,7 +26,7 @@ EMPTY: Final = (
     "ConsoleService/CountUnrunChecks",
     "GET /v1/console/dns",
 )
-"""Rights and DNS results name no record, and these clusters have no refused entry and no runner.
+"""Permissions and DNS results name no record, and these clusters have no refused entry and no runner.
 ``admission/test_services_in_files.py`` tests who sees an entry, and ``test_every_method_needs_a_right.py`` a check that nobody runs."""
 ADMITTED: Final = (
     b"no running agent",
@@ -139,7 +139,7 @@ def sweep(
             for (connection, sample), response in zip(part, pool.map(lambda call: call[0].ask(call[1]), part), strict=True):
                 if problem := judge(connection, sample, response):
                     wrong[f"{sample}\n  {problem}"].append(f"{connection}: {response}")
-            text = [f"{what}, {len(places)} times, as at {places[0]}" for what, places in wrong.items()]
+            text = [f"{what}, {len(locations)} times, as at {locations[0]}" for what, locations in wrong.items()]
             assert not text, "\n" + "\n".join(text)
 
 

@@ -65,7 +65,7 @@ def audit(event, args):
         raise RuntimeError("a fork is unsafe once system frameworks are loaded")
 
 
-# These choose their implementation at import, and would look for that of macOS.
+# These choose their implementation at import, and would search for that of macOS.
 for name in ("asyncio", "psutil", "shutil", "uuid"):
     importlib.import_module(name)
 sysconfig.get_config_vars()

@@ -79,11 +79,11 @@ def _listed(r: Any, reply: Reply) -> dict[str, Any]:
 
 
 def _explain(r: Any) -> Http | None:
-    """HTTP explains a route. Those of keys ask exactly one question."""
-    if len(r.questions) != 1 or (question := r.questions[0]).resource != "key" or question.access not in ("read", "write"):
+    """HTTP explains a route. Those of keys make exactly one authorization check."""
+    if len(r.questions) != 1 or (check := r.questions[0]).resource != "key" or check.access not in ("read", "write"):
         return None
-    path = f"/v1/kv/{question.name}{'?recurse' if question.prefix else ''}"
-    return Http("PUT /v1/acl/explain", body={"Token": r.token, "Method": "GET" if question.access == "read" else "DELETE", "Path": path})
+    path = f"/v1/kv/{check.name}{'?recurse' if check.prefix else ''}"
+    return Http("PUT /v1/acl/explain", body={"Token": r.token, "Method": "GET" if check.access == "read" else "DELETE", "Path": path})
 
 
 PAIRS: Final = [
