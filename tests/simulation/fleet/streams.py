@@ -209,7 +209,9 @@ class Server(RaftNode):
     def _tell(self, call: Call, *responses: pb.WatchResponse, cost_s: float = MESSAGE_S) -> None:
         """Sends one message, with the report that is due."""
         if (contact := self._due.pop(call, None)) is not None:
-            responses += (pb.WatchResponse(contact=asdict(contact)),)
+            fields = asdict(contact)
+            fields["hindrance"] = fields.pop("barrier_problem")  # its name on the wire
+            responses += (pb.WatchResponse(contact=fields),)
         if responses and not call.is_closed:
             if self.applied >= call.place:
                 responses[0].place.index = responses[0].place.stamp = self.applied

@@ -33,7 +33,7 @@ def fail_on(patch, machine, owner, name, error):
 
 
 def full_disk(patch, machine):
-    fail_on(patch, machine, NodeKeys, "keep_response", errno.ENOSPC)
+    fail_on(patch, machine, NodeKeys, "store_renewal", errno.ENOSPC)
 
 
 def closed_port(patch, machine):

@@ -110,7 +110,7 @@ class Agent:
             self._catalog = builders.catalog.build(process, process.gossip(), None)
             self.handlers.merge(self._catalog.handlers)
             self.catalog, port = self._catalog.parts
-            self.response = port._response
+            self.response = port._handle
             parts.append(self.catalog)
         return parts
 

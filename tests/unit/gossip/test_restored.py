@@ -27,7 +27,7 @@ def _no_troubles():
 
 async def server(pools, name, cluster, bind_port=0, **tags):
     tags |= {"role": "rostra", "dc": "dc1", "port": "8300", "id": f"{name} of {cluster}"}
-    pool = await pools.start(name, tags=tags, claimant=MemberProfile("dc1", is_server=True), bind_port=bind_port, **SECURE)
+    pool = await pools.start(name, tags=tags, profile=MemberProfile("dc1", is_server=True), bind_port=bind_port, **SECURE)
     pool.set_tags(tags | {"cluster": cluster})
     return pool
 
@@ -35,7 +35,7 @@ async def server(pools, name, cluster, bind_port=0, **tags):
 async def client(pools, name, *addresses):
     tags = {"role": "rostra-client", "dc": "dc1"}
     pool = await pools.start(
-        name, tags=tags, claimant=MemberProfile("dc1", is_server=False), retry_join=RetryJoin(addresses, 0.05), **SECURE
+        name, tags=tags, profile=MemberProfile("dc1", is_server=False), retry_join=RetryJoin(addresses, 0.05), **SECURE
     )
     await until(lambda: pool.joined_cluster == "lost")
     return pool

@@ -26,9 +26,9 @@ from .small_catalog import SmallCatalog
 class View:
     """What the catalog has of the node."""
 
-    def __init__(self, values: Sequence[Value], loads: int, history: str = "first") -> None:
+    def __init__(self, values: Sequence[Value], snapshot_number: int, history: str = "first") -> None:
         self.hides = False
-        self.loads = loads
+        self.snapshot_number = snapshot_number
         self.history = history
         self._values = values
 
@@ -62,7 +62,7 @@ class Cluster:
         self.writes = 0
         self.written: list[Command] = []
         self.reads = 0
-        self.loads = 1
+        self.snapshot_number = 1
         self.history = "first"
         self.watched = 0
         self.news = asyncio.Event()
@@ -77,12 +77,12 @@ class Cluster:
     def load(self, catalog: SmallCatalog) -> None:
         """Another catalog is in its place, as after a restore."""
         self.catalog = catalog
-        self.loads += 1
+        self.snapshot_number += 1
         self.news.set()
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
-        while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.loads, self.history),))):
-            self.watched = self.loads
+        while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.snapshot_number, self.history),))):
+            self.watched = self.snapshot_number
             self.news.clear()
             await self.news.wait()
         return reading
@@ -95,7 +95,7 @@ class Cluster:
         for command in self.late:
             self.catalog.take(command)
         self.late = []
-        return SimpleNamespace(views=(View(values, self.loads),))
+        return SimpleNamespace(views=(View(values, self.snapshot_number),))
 
     async def write(self, command: Command, **_: object) -> int:
         assert isinstance(command, Registration | Deregistration | CommandGroup)

@@ -47,7 +47,7 @@ async def test_a_socket_may_be_in_a_directory_of_any_name(tmp_path: Path, name: 
 
 ON_ALL_OF_IPV4 = """
 import asyncio, socket
-from rostra.common.listener.grpc_listener import Door
+from rostra.common.listener.grpc_listener import GrpcListener
 from rostra.common.rpc.handlers import Handlers
 
 def reaches(family, host):
@@ -55,7 +55,7 @@ def reaches(family, host):
         return probe.connect_ex((host, 8300)) == 0
 
 async def main():
-    await Door("server port", ["0.0.0.0:8300"], Handlers(), {}).start()
+    await GrpcListener("server port", ["0.0.0.0:8300"], Handlers(), {}).start()
     print(reaches(socket.AF_INET, "127.0.0.1"), reaches(socket.AF_INET6, "::1"))
 
 asyncio.run(main())

@@ -104,7 +104,7 @@ class Streams:
     def leader_changed(self, leader: PeerId) -> None:
         pass
 
-    async def ask_status_of(self, peer: PeerId, timeout_s: float) -> Any:
+    async def get_status_of(self, peer: PeerId, timeout_s: float) -> Any:
         server = self._cluster.by_process(peer.store_id)
         if server is None:
             raise Unavailable("connection refused")

@@ -21,7 +21,7 @@ GIB = 1 << 30
 class Cluster:
     """Members that answer what they are told to, or nothing."""
 
-    answered_at = -math.inf
+    responded_at = -math.inf
     is_full = False
 
     def __init__(self, **responses: StatusResponse | Forbidden | None) -> None:
