@@ -38,7 +38,7 @@ TTL_S, BEAT_S, REMOVAL_S = 10, 5, 60
 EXPIRED_S = 1.5 * TTL_S + 7 + BEAT_S
 """Difference 1: both sides have noticed a crash this long after it, or after the last election, restore or outage."""
 REMOVED_S = EXPIRED_S + REMOVAL_S + 30
-"""An agent looks for overdue services every 30 s."""
+"""An agent checks for overdue services every 30 s."""
 SYNC_S = 10
 STEPS = 30
 CHECK_ID = "health"

@@ -48,11 +48,11 @@ class Scenario:
 
     def __init__(self) -> None:
         self.cluster: Any = None
-        self._told: dict[str, int] = {}
+        self._reported: dict[str, int] = {}
         self._snapshots = 0
 
     def play(self, line: str) -> str:
-        """Performs one command and tells what happened."""
+        """Performs one command and returns what happened."""
         verb, *words = line.split()
         command: Callable[..., list[str]] = getattr(self, f"do_{verb}")
         try:
@@ -63,15 +63,15 @@ class Scenario:
 
     def _news(self) -> Iterator[str]:
         for name, server in self.cluster.servers.items():
-            for event in server.events[self._told.get(name, 0) :]:
+            for event in server.events[self._reported.get(name, 0) :]:
                 if not isinstance(event, events.PeerStateChanged | events.VotesNeeded | events.ConfigurationFound):
                     yield f"{name} {_describe(event)}"
-            self._told[name] = len(server.events)
+            self._reported[name] = len(server.events)
 
     def do_cluster(self, count: str, trailing: str = "trailing=10240") -> list[str]:
         options = Options(trailing_logs=int(trailing.removeprefix("trailing=")))
         self.cluster = helpers.Cluster(int(count), options)
-        self._told = {name: len(server.events) for name, server in self.cluster.servers.items()}
+        self._reported = {name: len(server.events) for name, server in self.cluster.servers.items()}
         return []
 
     def do_elect(self, name: str) -> list[str]:
@@ -105,13 +105,13 @@ class Scenario:
 
     def do_restart(self, name: str) -> list[str]:
         self.cluster[name].start()
-        self._told[name] = 0
+        self._reported[name] = 0
         self.cluster[name].pump()
         return []
 
     def do_add(self, name: str) -> list[str]:
         self.cluster.servers[name] = helpers.Server(self.cluster, name, self.cluster["n1"].options)
-        self._told[name] = 0
+        self._reported[name] = 0
         self.cluster[name].pump()
         return []
 

@@ -170,7 +170,7 @@ class RaftNode:
             return
         if request.is_write:
             self._send(leader, partial(leader._replicate, self, request))
-        elif not self._is_asking:  # the waiting barriers share one question to the leader, as in ``ReadRounds``
+        elif not self._is_asking:  # the waiting barriers share one request to the leader, as in ``ReadRounds``
             self._is_asking = True
             barriers = [each for each in self._requests if not each.is_write]
             self._send(leader, partial(leader._read_index, self, barriers), MESSAGE_S * self.cluster.weight)

@@ -24,7 +24,7 @@ HELLO_S: Final = 0.0019 * ON_LOOP - ARRIVAL_S
 VIEWS_S: Final = 0.00355 * ON_LOOP - HELLO_S - ARRIVAL_S
 """A whole Watch stream with a token and two views: 2.9 to 4.2 ms. The rest of it is paid with the first subscription."""
 MESSAGE_S: Final = 0.000275 * ON_LOOP
-"""An agent that gets one report a second: 0.24 to 0.31 ms. Taken for each message in or out, so a barrier or a question costs two."""
+"""An agent that gets one report a second: 0.24 to 0.31 ms. Taken for each message in or out, so a barrier or a one-shot read costs two."""
 ENTRY_S: Final = 0.009 * (1 - 230 / 2000) / 3 * ON_LOOP
 """A lone write: 8.4 to 9.6 ms in all processes. The client agent makes 230 of its 2,000 calls, and three servers share the rest."""
 

@@ -51,7 +51,7 @@ WARM_UP_S: Final = 25.0
 """Agents start within the first time, at fast servers. At the second they are idle, or have moved to the leader if they want to."""
 OUTAGE_S: Final = 30.0
 MEASURED_S: Final = 45.0
-LOOK_S: Final = 0.1
+POLL_INTERVAL_S: Final = 0.1
 
 
 @dataclass(frozen=True)
@@ -250,7 +250,7 @@ class _Fleet:
         began = unsettled_at = now()
         self.left_well, openings = 0, sum(server.openings for server in self.servers)
         while now() < began + MEASURED_S:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             if not all(agent.is_settled for agent in self._agents):
                 unsettled_at = now()
 
@@ -296,7 +296,7 @@ class _Fleet:
                 victim.is_cut_off = True
                 self._changed = [agent for agent in self._agents if agent.home is not None and agent.home.server is victim]
                 while not (leaders := [each for each in self.servers if each.leader is each and each.is_well]):  # noqa: ASYNC110
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(POLL_INTERVAL_S)
                 self._changed_at = now()
                 leaders[0].commit(*(agent.name for agent in self._changed))
 

@@ -89,7 +89,7 @@ class Call:
         self.listener = ReportRecipient(partial(self.server.report_soon, self))
         self.entering: asyncio.Task[None] | None = None
         self.is_closed = self.has_views = False
-        self.watch_id = self.barriers = self.place = 0
+        self.watch_id = self.barriers = self.start_index = 0
         self.names: dict[int, str] = {}
 
     @property
@@ -189,7 +189,7 @@ class Server(RaftNode):
                 for call in self._watches.values():
                     if call.barriers:
                         call.listener.report(self.contact())
-                        self._tell(call)
+                        self._send_responses(call)
             self._reports.report_due(self.contact(), now())
 
     def report_soon(self, call: Call, contact: Contact) -> None:
@@ -201,19 +201,19 @@ class Server(RaftNode):
 
     def _report_some(self) -> None:
         for call in list(self._due)[: max(1, round(MAX_WAKES_PER_TURN / self.cluster.weight))]:
-            self._tell(call)
+            self._send_responses(call)
         self._is_reporting = bool(self._due)
         if self._due:
             self.queue.add(0.0, self._report_some)
 
-    def _tell(self, call: Call, *responses: pb.WatchResponse, cost_s: float = MESSAGE_S) -> None:
+    def _send_responses(self, call: Call, *responses: pb.WatchResponse, cost_s: float = MESSAGE_S) -> None:
         """Sends one message, with the report that is due."""
         if (contact := self._due.pop(call, None)) is not None:
             fields = asdict(contact)
             fields["hindrance"] = fields.pop("barrier_problem")  # its name on the wire
             responses += (pb.WatchResponse(contact=fields),)
         if responses and not call.is_closed:
-            if self.applied >= call.place:
+            if self.applied >= call.start_index:
                 responses[0].place.index = responses[0].place.stamp = self.applied
             message = responses[0] if len(responses) == 1 else pb.WatchResponse(batch=pb.WatchResponses(responses=responses))
             self.queue.add(cost_s, partial(call.deliver, message))
@@ -251,18 +251,18 @@ class Server(RaftNode):
             self._welcome(call, opening)
 
     def _welcome(self, call: Call, opening: pb.WatchRequest) -> None:
-        call.place = opening.place.index
-        relation = pb.PLACE_RELATION_AHEAD if call.place > self.applied else pb.PLACE_RELATION_SAME
+        call.start_index = opening.place.index
+        relation = pb.PLACE_RELATION_AHEAD if call.start_index > self.applied else pb.PLACE_RELATION_SAME
         hello = pb.WatchResponse(hello=self._hello, relation=relation, batches=True, watches_tokens=True)
         self.queue.add(HELLO_S * self.move_cost, partial(call.deliver, hello))
         self._watches[call.watch_id] = call
         self._reports.add(call.listener, self.contact())
-        self._tell(call, cost_s=0.0)  # measured with the Hello
+        self._send_responses(call, cost_s=0.0)  # measured with the Hello
 
     def _take_requests(self, call: Call, requests: list[pb.WatchRequest]) -> None:
         responses = [self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe")]
         if responses:
-            self._tell(call, *responses, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
+            self._send_responses(call, *responses, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
             if not call.has_views:
                 call.has_views = True
                 self.queue.add(0.0, partial(call.channel.on_views, call))
@@ -275,7 +275,7 @@ class Server(RaftNode):
                     self.ask(Request(partial(self._reached, call, request.barrier.barrier)), request.barrier.timeout_ms / 1000)
                 case "pace":
                     self._reports.set_max_interval(call.listener, request.pace.longest_ms, self.contact)
-                    self._tell(call)
+                    self._send_responses(call)
 
     def _subscribe(self, call: Call, request: pb.Subscribe) -> pb.WatchResponse:
         if not request.once:
@@ -289,16 +289,16 @@ class Server(RaftNode):
             for call in self._watches.values():
                 for number, name in call.names.items():
                     if name in changed:
-                        self._tell(call, pb.WatchResponse(delta=pb.TopicDelta(subscription=number, index=changed[name])))
+                        self._send_responses(call, pb.WatchResponse(delta=pb.TopicDelta(subscription=number, index=changed[name])))
 
     def _reached(self, call: Call, number: int, index: int) -> None:
         call.barriers -= 1
         reached = pb.BarrierReached(barrier=number, index=index or self.applied, error=None if index else NO_LEADER)
-        self._tell(call, pb.WatchResponse(barrier_reached=reached))
+        self._send_responses(call, pb.WatchResponse(barrier_reached=reached))
 
     def _written(self, call: Call, sequence: int, index: int) -> None:
         watch = self._watches.get(call.watch_id) if index else None
         result = pb.WriteResult(sequence=sequence, index=index, error=None if index else NO_LEADER, watch_told=watch is not None)
         self.queue.add(MESSAGE_S, partial(call.deliver, pb.WriteResponse(results=pb.WriteResults(results=[result]))))
         if watch is not None:
-            self._tell(watch, pb.WatchResponse(barrier_reached=pb.BarrierReached(index=index)))
+            self._send_responses(watch, pb.WatchResponse(barrier_reached=pb.BarrierReached(index=index)))

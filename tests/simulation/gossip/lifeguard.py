@@ -29,13 +29,13 @@ class Parts:
     local_health: bool = False
     suspicion: bool = False
     buddy: bool = False
-    own_verdicts: bool = False
+    keeps_timeouts_local: bool = False
     """Not in the paper: a suspicion that times out is not sent as a dead message."""
 
 
 SWIM = Parts("SWIM, none of them")
 LIFEGUARD = Parts("all: Lifeguard", local_health=True, suspicion=True, buddy=True)
-ROSTRA = Parts("rostra: Lifeguard without dead messages", local_health=True, suspicion=True, buddy=True, own_verdicts=True)
+ROSTRA = Parts("rostra: Lifeguard without dead messages", local_health=True, suspicion=True, buddy=True, keeps_timeouts_local=True)
 ALL_PARTS = (
     SWIM,
     Parts("local health in probes", local_health=True),
@@ -68,14 +68,14 @@ class Outcome:
 
 
 class _NoBuddy(Prober):
-    """A suspect is probed without being told that it is one."""
+    """A suspect is probed without being notified that it is one."""
 
     def _start_probe(self, target: Node, now: float) -> Send:
         send = super()._start_probe(target, now)
         return send._replace(messages=send.messages[:1])
 
 
-class _SendsVerdicts(Membership):
+class _SendsDeadMessages(Membership):
     """As in the node credentials."""
 
     def _becomes_gone(self, state: NodeState, message: Dead | Suspect, now: float) -> None:
@@ -94,8 +94,8 @@ def run(anomaly: Anomaly, parts: Parts, seed: int) -> Outcome:
     for process in simulation.processes.values():
         if not parts.buddy:
             _part_from_buddy(process.core)
-        if not parts.own_verdicts:
-            process.core.membership.__class__ = _SendsVerdicts
+        if not parts.keeps_timeouts_local:
+            process.core.membership.__class__ = _SendsDeadMessages
     simulation.run(_SETTLING_S)
     blocked = set(simulation.rng.sample(names, anomaly.blocked))
     simulation.packets_sent.clear()

@@ -20,7 +20,7 @@ _COPIED_MEMBERS_MAX = 500
 """So few members have tables of their own, which are faster."""
 
 _RINGS = 64
-"""So many orders of probing are shuffled; each core gets one of them, turned by a random number of places."""
+"""So many orders of probing are shuffled; each core gets one of them, turned by a random number of positions."""
 
 
 class Overlay(dict[K, V]):

@@ -33,7 +33,7 @@ from tests.support.gossip import clear_broadcasts
 from .sharing import acquaint
 
 _CHECKED_MEMBERS_MAX = 60
-"""In larger pools a look at every record after every packet would be most of the work."""
+"""In larger pools a check of every record after every packet would be most of the work."""
 
 
 @dataclass(slots=True)

@@ -275,7 +275,7 @@ def test_what_was_said_while_the_pool_was_apart_is_heard_by_all_whichever_side_r
     simulation.run_until(lambda: all(user_events(process) == expected for process in simulation.processes.values()), at_most=90)
 
 
-def test_a_joining_node_is_not_told_of_events_before_its_time() -> None:
+def test_a_joining_node_does_not_receive_events_from_before_its_time() -> None:
     simulation = Simulation(7)
     simulation.start_pool(3)
     process = simulation.processes["m0"]

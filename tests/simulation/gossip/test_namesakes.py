@@ -48,7 +48,7 @@ class Pool(Simulation):
             for viewer in viewers or self.others
         )
 
-    def told(self, viewer: str) -> list[bool]:
+    def reported(self, viewer: str) -> list[bool]:
         return [event.lasts for _, event in self.processes[viewer].events if isinstance(event, Namesake)]
 
     def has_ended(self, *viewers: str) -> bool:
@@ -63,13 +63,13 @@ def test_a_namesake_is_named_while_it_lives_and_its_end_does_not_count_against_t
     pool = Pool(seed)
     second = pool.agent("second", "web", node_id)
     pool.run(25)
-    assert (pool.told("first"), pool.told("server")) == ([True], [True])
+    assert (pool.reported("first"), pool.reported("server")) == ([True], [True])
     if end == "leave aloud":  # as older versions do
         second.core.membership._displacing_claimants.clear()
     (pool.crash if end == "crash" else pool.leave)("second")
     pool.run(50 if end == "leave aloud" else 15)
     assert "second" not in pool.processes
-    assert (pool.told("first"), pool.told("server")) == ([True, False], [True, False])
+    assert (pool.reported("first"), pool.reported("server")) == ([True, False], [True, False])
     assert pool.is_at("first")
     assert not (pool.has_ended("server") if end == "leave aloud" else pool.has_ended())
     assert not any(process.core.membership.claims for process in pool.processes.values())
@@ -83,16 +83,16 @@ def test_the_first_and_the_server_hear_of_a_namesake_that_only_a_client_has_met(
     client.core.receive_packet(encode_message(alive_message(second.core.membership.local)), pool.address("second"), pool.now)
     pool.settle(client)
     pool.run(10)
-    assert (pool.told("first"), pool.told("server")) == ([True], [True])
+    assert (pool.reported("first"), pool.reported("server")) == ([True], [True])
 
 
 def test_only_the_first_and_the_servers_keep_pinging_a_namesake(seed: int) -> None:
     pool = Pool(seed)
     pool.agent("second", "web", "2")
     pool.run(6)
-    watchers = {name for name in pool.processes if pool.told(name)}
+    watchers = {name for name in pool.processes if pool.reported(name)}
     pool.run(20)
-    assert {name for name in watchers if pool.told(name) == [True]} == {"first", "second", "server"} != watchers
+    assert {name for name in watchers if pool.reported(name) == [True]} == {"first", "second", "server"} != watchers
 
 
 def test_a_namesake_leaves_without_a_word_since_older_members_would_believe_it(seed: int) -> None:
@@ -112,7 +112,7 @@ def test_a_member_in_another_case_or_with_the_same_id_is_named_by_the_first(seed
     pool.run(30)
     pool.crash("second")
     pool.run(30)
-    assert pool.told("first") == [True, False]
+    assert pool.reported("first") == [True, False]
 
 
 def test_a_copy_that_returns_immediately_with_its_own_id_is_no_namesake_any_more(seed: int) -> None:
@@ -122,7 +122,7 @@ def test_a_copy_that_returns_immediately_with_its_own_id_is_no_namesake_any_more
     pool.crash("second")
     pool.agent("second", "copy", "2", incarnation=60)
     pool.run(30)
-    assert pool.told("first") == [True, False]
+    assert pool.reported("first") == [True, False]
 
 
 @pytest.mark.parametrize(("end", "node_id", "within_s"), [("leave", "2", 8), ("crash", "1", 15), ("crash", "2", 45)])
@@ -134,7 +134,7 @@ def test_the_second_takes_over_when_the_first_is_gone(seed: int, end: str, node_
     pool.run_until(lambda: pool.is_at("second", "server"), at_most=within_s)
     pool.run(20)
     assert pool.is_at("second")
-    assert pool.told("server") == [True, False]
+    assert pool.reported("server") == [True, False]
 
 
 @pytest.mark.parametrize("name", ["web", "renamed"])
@@ -146,7 +146,7 @@ def test_a_member_that_moves_before_its_end_is_noticed_is_no_namesake(seed: int,
     if name == "web":
         pool.run_until(lambda: pool.is_at("second"), at_most=2)
     pool.run(30)
-    assert not any(pool.told(viewer) for viewer in pool.processes)
+    assert not any(pool.reported(viewer) for viewer in pool.processes)
 
 
 def test_two_members_that_swap_their_names_need_not_wait_for_each_others_return(seed: int) -> None:
@@ -166,7 +166,7 @@ def test_a_member_moves_also_if_its_machine_still_answers_at_the_old_address(see
     pool._by_address[pool.address("first")] = "second"
     pool.run_until(lambda: pool.is_at("second"), at_most=10)
     pool.run(10)
-    assert not pool.told("server")
+    assert not pool.reported("server")
 
 
 def test_of_two_copies_a_server_gives_the_name_to_that_at_the_address_in_its_catalog(seed: int) -> None:
@@ -183,7 +183,7 @@ def test_of_two_copies_a_server_gives_the_name_to_that_at_the_address_in_its_cat
     assert not server.changes(MemberChangeKind.FAILED)
 
 
-def test_watchers_are_told_when_a_name_passes_between_copies_with_equal_tags(seed: int) -> None:
+def test_watchers_are_notified_when_a_name_passes_between_copies_with_equal_tags(seed: int) -> None:
     pool = Pool(seed)
     pool.agent("original", "web", "1", incarnation=5)
     pool.run(2)

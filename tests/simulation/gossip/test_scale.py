@@ -44,7 +44,7 @@ def test_a_crash_costs_every_member_a_bounded_number_of_packets_and_is_known_whe
     assert len(suspected) >= members - 1  # everyone hears of it
     assert max(suspected) - min(suspected) < 2
     assert min(suspected) + minimum_timeout_s(members, LAN) <= took <= min(suspected) + minimum_timeout_s(members, LAN) + 2
-    # The suspicion, as many confirmations as are wanted, and the verdict, each so many times; and two packets a second for probes.
+    # The suspicion, as many confirmations as are wanted, and the dead message, each so many times; and two packets a second for probes.
     limit = retransmit_limit(LAN.retransmit_mult, members) * LAN.suspicion_mult
     assert sum(simulation.packets_sent.values()) / members - 2 * took < limit
 

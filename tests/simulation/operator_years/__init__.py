@@ -1,6 +1,6 @@
 """A seeded test of an operator's years with a secure cluster (docs/contributing/testing.md#an-operators-years).
 
-``python -m tests.simulation.operator_years --help`` tells how to run it.
+``python -m tests.simulation.operator_years --help`` shows how to run it.
 
 ``sequences``         draws commands from a seed, runs them, and shrinks a failure
 ``years``             what each command does, as the guides say

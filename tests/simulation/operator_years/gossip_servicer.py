@@ -27,7 +27,7 @@ class Gossip(FakeGossip):
         self.keys = self._storage.load_keys()
         self._peers = set(self._storage.load_peers().addresses)
         self.hosts = {each.partition(":")[0] for each in (*retry_join, *self._peers)}
-        """Where it looks for members."""
+        """Where it searches for members."""
         self._silent_since = {}
         self._itself = None
         self.see([self])
@@ -62,14 +62,14 @@ class Gossip(FakeGossip):
 
     async def SetTags(self, request, context):
         self.tags = {name: value for name, value in self.tags.items() if name not in request.remove} | dict(request.set)
-        self.machine.site.look_soon()
+        self.machine.site.tick_soon()
         return pb.SetTagsResponse(tags=self.tags)
 
     async def SetKeys(self, request, context):
         if tuple(request.keys) != self.keys:
             self.keys = tuple(request.keys)
             self._storage.save_keys(self.keys)
-            self.machine.site.look_soon()
+            self.machine.site.tick_soon()
         return pb.SetKeysResponse()
 
     async def Join(self, request, context):

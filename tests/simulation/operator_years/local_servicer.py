@@ -1,4 +1,4 @@
-"""A stand-in for the role ``local``: it registers the node, and tells commands its name."""
+"""A stand-in for the role ``local``: it registers the node, and reports its name to commands."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from rostra.v1 import agent_pb2, common_pb2
 from rostra.version import VERSION
 from tests.unit.catalog.partial import Partial
 
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 
 
 class Local(Partial):
@@ -25,7 +25,7 @@ class Local(Partial):
         """Asks a server that gossip shows alive, with the node's own token."""
         agent, machine, identity = self._agent, self._agent.machine, self._agent.identity
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             seen = (machine.site.agent_at(each.address) for each in agent.gossip.members.values() if each.status is MemberStatus.ALIVE)
             server = next((each for each in seen if each and each.raft and each.raft.has_leader), None)
             if server is not None and getattr(server.state.nodes.get(identity.name), "id", "") != identity.id:

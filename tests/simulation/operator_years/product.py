@@ -82,7 +82,7 @@ class Agent:
         for part in parts:
             await part.start()
         self.is_started = True
-        machine.site.look_soon()
+        machine.site.tick_soon()
         async with asyncio.TaskGroup() as tasks:
             for part in (*parts, self._local):
                 tasks.create_task(part.run())
@@ -147,10 +147,10 @@ async def hold_lock(server, key, token):
     return held
 
 
-def read_backup(place, key_file):
+def read_backup(destination, key_file):
     """The name, the secrets and the tokens of the backup that ``-init-from PLACE`` would take."""
     reader = SnapshotReader()
-    with open_backup(str(place), str(key_file)) as (name, parts):
+    with open_backup(str(destination), str(key_file)) as (name, parts):
         tokens = [record for data in parts for record in reader.feed(data) if isinstance(record, Token)]
     reader.finish()
     return Path(name).name, reader.meta.cluster_secrets, tokens

@@ -53,7 +53,7 @@ class Log:
     def last_index(self):
         return self.base_index + len(self.entries)
 
-    def look(self, servers, *, preferred=None):
+    def tick(self, servers, *, preferred=None):
         """Keeps the leader, or elects one among the running ``servers``."""
         members = [each for each in servers if each.store.id in self.members]
         voters = [each for each in members if self.members[each.store.id].voter]
@@ -78,7 +78,7 @@ class Log:
 
 
 class Raft(Partial):
-    """The consensus role of one server. ``expect`` is ``-bootstrap-expect``. ``first_index()`` tells where it would begin a log."""
+    """The consensus role of one server. ``expect`` is ``-bootstrap-expect``. ``first_index()`` returns where it would start a log."""
 
     def __init__(self, machine, identity, expect, first_index):
         self.machine = machine
@@ -211,7 +211,7 @@ class Raft(Partial):
                 if each.node_id == wish.id.node_id and wish.id.store_id in ("", each.store_id):
                     del log.members[each.store_id]
         log.configuration_index = log.append(b"", raft_pb2.ENTRY_KIND_CONFIGURATION)
-        self.machine.site.look()
+        self.machine.site.tick()
         return pb.ChangeMemberResponse(index=log.configuration_index)
 
     async def TransferLeadership(self, request, context):
@@ -219,7 +219,7 @@ class Raft(Partial):
         others = [each for each in log.followers if each is not log.leader and log.members[each.store.id].voter]
         if not others:
             raise Conflict("no other voter answers")
-        log.look([each for each in self.machine.site.rafts() if each.store.log is log], preferred=others[0])
+        log.tick([each for each in self.machine.site.rafts() if each.store.log is log], preferred=others[0])
         return pb.TransferLeadershipResponse(leader=log.leader.identity.name)
 
 
@@ -233,7 +233,7 @@ def elect(servers, logs):
             if len(founders) >= one.expect and not any(each.store.log for each in (met if one.expect == 1 else founders)):
                 logs.append(Log(founders))
     for log in logs:
-        log.look([each for each in servers if each.store.log is log])
+        log.tick([each for each in servers if each.store.log is log])
 
 
 async def _ignore(messages):

@@ -15,7 +15,7 @@ from rostra.config.addresses.machine import InterfaceAddress
 from rostra.config.addresses.machine import Machine as Host
 from rostra.errors import Unavailable
 
-from .site import LOOK_S, Machine
+from .site import POLL_INTERVAL_S, Machine
 
 
 class Replica(Machine):
@@ -58,11 +58,11 @@ class _Process:
         return self._certificates.internal_rpc.material
 
     async def watch_members(self):
-        server, told = next(filter(self._can_watch, self.machine.site.agents()), None), None
+        server, reported = next(filter(self._can_watch, self.machine.site.agents()), None), None
         while server is not None and self._can_watch(server):
-            if told != (told := tuple(server.gossip.members.values())):
-                yield Members(told, True)
-            await asyncio.sleep(LOOK_S)
+            if reported != (reported := tuple(server.gossip.members.values())):
+                yield Members(reported, True)
+            await asyncio.sleep(POLL_INTERVAL_S)
         raise Unavailable("no server can be watched")
 
     def _can_watch(self, server):

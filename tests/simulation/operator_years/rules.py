@@ -135,6 +135,6 @@ def not_above(held, earlier, fields):
 
 
 def wrong_refusal(client, *, is_new_cluster):
-    """Rule 7, for a client: a refusal tells a new cluster from a removal."""
+    """Rule 7, for a client: a refusal distinguishes a new cluster from a removal."""
     is_wrong = "is no member" in client.last_response and (CLUSTER_RECREATED in client.last_response) != is_new_cluster
     return f"{client.name} is told {client.last_response}" if is_wrong else ""

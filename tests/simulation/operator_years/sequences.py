@@ -118,10 +118,10 @@ def report(seed):
 def _simpler(commands):
     for end in range(1, len(commands) - 1):
         yield commands[:end]
-    for place in reversed(range(1, len(commands))):
-        yield commands[:place] + commands[place + 1 :]
+    for position in reversed(range(1, len(commands))):
+        yield commands[:position] + commands[position + 1 :]
     if commands[0] != "begin 1":
         yield ["begin 1", *commands[1:]]
-    for place, command in enumerate(commands):
+    for position, command in enumerate(commands):
         if command.endswith(IN_A_HURRY):
-            yield [*commands[:place], command.removesuffix(IN_A_HURRY).strip(), *commands[place + 1 :]]
+            yield [*commands[:position], command.removesuffix(IN_A_HURRY).strip(), *commands[position + 1 :]]

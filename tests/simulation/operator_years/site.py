@@ -32,7 +32,7 @@ from .clock import Clock
 from .gossip_servicer import spread
 from .raft_servicer import Store, elect
 
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 MACHINE = ContextVar("machine", default=None)
 """The machine on which a task runs."""
 
@@ -68,7 +68,7 @@ class Machine:
         self.agent = None
         for task in tuple(self.tasks):
             task.cancel()
-        self.site.look()
+        self.site.tick()
 
     def lose_disk(self):
         self.stop()
@@ -115,7 +115,7 @@ class Site:
         """The agent that commands ask."""
         self._say = say
         self._ctrl_c_at = None
-        self._will_look = False
+        self._is_tick_scheduled = False
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
@@ -132,7 +132,7 @@ class Site:
             for name in [name for name in os.environ if name.startswith(("CONSUL_", "ROSTRA_"))]:
                 self._patch.delenv(name)
             self._take_log(stack)
-            self._ticking = self.clock.create_task(self._keep_looking())
+            self._ticking = self.clock.create_task(self._tick_forever())
             self._stack = stack.pop_all()
         return self
 
@@ -195,21 +195,21 @@ class Site:
     def rafts(self):
         return [each.raft for each in self.agents() if each.raft is not None]
 
-    def look(self):
+    def tick(self):
         """Lets gossip and Raft notice what has changed."""
-        self._will_look = False
+        self._is_tick_scheduled = False
         spread([each.gossip for each in self.agents()])
         elect(self.rafts(), self.logs)
 
-    def look_soon(self):
-        if not self._will_look:
-            self._will_look = True
-            self.clock.call_later(0.05, self.look)
+    def tick_soon(self):
+        if not self._is_tick_scheduled:
+            self._is_tick_scheduled = True
+            self.clock.call_later(0.05, self.tick)
 
-    async def _keep_looking(self):
+    async def _tick_forever(self):
         while True:
-            await asyncio.sleep(LOOK_S)
-            self.look()
+            await asyncio.sleep(POLL_INTERVAL_S)
+            self.tick()
 
     async def open_connection(self, host, port, *, ssl, server_hostname, limit):
         """As ``asyncio.open_connection``, to an admission port."""

@@ -22,7 +22,7 @@ def test_200_replicas_that_came_and_went_expire_and_cause_no_backup_and_no_warni
             found = json.loads(years._rostra("status", "-format=json"))
             return {each["subject"]: each["state"] for each in found["verdicts"]}, [each["state"] for each in found["replicas"]]
 
-        (verdicts, _), backups = status(), sorted(years.place.iterdir())
+        (verdicts, _), backups = status(), sorted(years.destination.iterdir())
         assert verdicts["backups"] == "passing"
         logger = logging.getLogger("rostra")  # the site restores it
         logger.setLevel(logging.WARNING)
@@ -37,7 +37,7 @@ def test_200_replicas_that_came_and_went_expire_and_cause_no_backup_and_no_warni
         assert "rostra status -format=json shows all 202." in years._rostra("status")
         site.sleep(8 * 60)
         assert status() == (verdicts, ["reporting"])
-        assert sorted(years.place.iterdir()) == backups
+        assert sorted(years.destination.iterdir()) == backups
         assert set(caplog.messages) == {"this node cannot fetch its certificate and the secrets of the cluster"}, "only that of cut_off"
 
         cut_off.is_cut_off = False

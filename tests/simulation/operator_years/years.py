@@ -61,7 +61,7 @@ LESS_THAN_TWO_WAITS_S = 100
 """A rotation waits only once for a client that does not follow."""
 BACKUP_INTERVAL_S = 3600
 NOTICED_AFTER_S = 7
-"""Each server has then looked at the place of the backups, and told the others."""
+"""Each server has then scanned the backup destination, and notified the others."""
 STEP_S = 0.25
 MAX_BRIDGES = 6
 """The guide promises that a node follows so many changes of the CA that it has missed."""
@@ -79,7 +79,7 @@ class Years:
         self.replicas = []
         self.server_flags = []
         self.secrets = site.directory / "secrets"
-        self.place = site.directory / "backups"
+        self.destination = site.directory / "backups"
         self.key_file = self.secrets / "backup.key"
         self._addresses = dict(ADDRESSES)
         self._holders = []
@@ -126,7 +126,7 @@ class Years:
     # The commands
 
     def begin(self, servers):
-        self.place.mkdir()
+        self.destination.mkdir()
         self.site.rostra("init", "-servers", ",".join(self._addresses[each] for each in SERVERS), self.secrets)
         self._hand_out("cluster.json", "invite")
         for name in SERVERS[: int(servers)]:
@@ -220,9 +220,9 @@ class Years:
             require(ENDS, "" if re.search(rf"Treated as off.*\b{name}\b", said) else f"{name} is not named: {said}")
 
     def save(self):
-        """Writes a key, and saves a backup manually into the place."""
+        """Writes a key, and saves a backup manually into the destination."""
         if self._choose_desk():
-            file = self.place / f"by-hand-{len(self._saved)}.snap.age"
+            file = self.destination / f"by-hand-{len(self._saved)}.snap.age"
             self._rostra("kv", "put", file.name, "saved")
             self._rostra("snapshot", "save", file)
             os.utime(file, (time.time(), time.time()))
@@ -230,7 +230,7 @@ class Years:
             self._saved_key = file.name.encode()
 
     def restore(self, which):
-        """Restores the ``newest`` backup of the place, or the ``first`` one that was saved manually. Members and secrets stay."""
+        """Restores the ``newest`` backup of the destination, or the ``first`` one that was saved manually. Members and secrets stay."""
         if not self._choose_desk() or (which == "first" and not self._saved):
             return
         self.settle()
@@ -238,7 +238,7 @@ class Years:
             self._wait_for_backup()
         self.check_fencing()
         before = self._essentials()
-        self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place if which == "newest" else self._saved[0])
+        self._rostra("snapshot", "restore", "-key-file", self.key_file, self.destination if which == "newest" else self._saved[0])
         if changed := not_recovered(before, self._essentials()):
             raise Broken(COMMAND, f"a restore has changed {changed}")
         self._saved_key = self._saved_key if which == "newest" else b""
@@ -253,7 +253,7 @@ class Years:
     def cut(self, name):
         if name in self.machines:
             self.machines[name].is_cut_off = True
-            self.site.look()
+            self.site.tick()
 
     def on(self, name):
         """Ends ``off`` and ``cut``."""
@@ -261,7 +261,7 @@ class Years:
             machine.is_cut_off = False
             if machine.agent is None and machine.exit is None:
                 machine.start()
-            self.site.look()
+            self.site.tick()
 
     def wait(self, hours):
         """Certificates last 72 hours."""
@@ -319,13 +319,13 @@ class Years:
 
     def _newest_backup_of(self, server):
         """The time and the file."""
-        files = self.place.glob(f"dc1-{self.site.logs[-1].cluster_id[:8]}-{server.name}-*.age")
+        files = self.destination.glob(f"dc1-{self.site.logs[-1].cluster_id[:8]}-{server.name}-*.age")
         return max(((prefix_and_time(each.name)[1], each) for each in files), default=(0, None))
 
     def _passed_over(self, unreadable):
         """The recipe must stop and name one of these backups, unless one that was saved manually is as new."""
         try:
-            taken = self.place / product.read_backup(self.place, self.key_file)[0]
+            taken = self.destination / product.read_backup(self.destination, self.key_file)[0]
         except RostraError as error:
             return "" if any(file.name in str(error) for _, file in unreadable) else f"the file is not named: {error}"
         return "" if taken in self._saved and taken.stat().st_mtime >= max(unreadable)[0] else f"the older {taken.name} is taken"
@@ -358,7 +358,7 @@ class Years:
             require(COMMAND, said if "gossip" in said else "")
 
     def init_again(self):
-        """By mistake, a spare server is told to begin a cluster. It must exit."""
+        """By mistake, a spare server is ordered to start a cluster. It must exit."""
         spare = Machine(self.site, "spare", "10.0.0.99")
         spare.arguments = [*self._common_arguments(spare), "-server", "-init"]
         if self._choose_desk():
@@ -366,9 +366,9 @@ class Years:
             self._wait_until(COMMAND, lambda: "" if "a cluster exists already" in str(spare.exit) else "-init begins a second cluster")
 
     def lose_all(self, way):
-        """Loses all servers as soon as ``backups`` passes. One begins from the place, and the others ``rejoin`` or are ``removed``. If they
-        have ``moved``, they rejoin at new addresses. Or all begin ``anew`` with a present ``cluster.json``, and the operator restores the
-        backup."""
+        """Loses all servers as soon as ``backups`` passes. One starts from the destination, and the others ``rejoin`` or are ``removed``.
+        If they have ``moved``, they rejoin at new addresses. Or all begin ``anew`` with a present ``cluster.json``, and the operator
+        restores the backup."""
         if way == "anew" and self._is_whole():
             self.export()
         elif way == "anew" or not self._choose_desk():
@@ -376,7 +376,7 @@ class Years:
         self._wait_for_backup()
         self.check_fencing()  # a holder that the backup lacks
         before, (first, *rest) = self._essentials(), [each.name for each in self._servers]
-        newest, is_file_valid = product.read_backup(self.place, self.key_file)[0], self._is_valid_for(first)
+        newest, is_file_valid = product.read_backup(self.destination, self.key_file)[0], self._is_valid_for(first)
         for replica in self.replicas:  # no backup follows them
             replica.may_exit = True
         for each in self._servers:
@@ -387,7 +387,7 @@ class Years:
         if way == "anew":
             self._begin_anew([first, *rest], newest)
         else:
-            self._install(first, begin=("-server", "-init-from", str(self.place), "-backup-key-file", str(self.key_file)))
+            self._install(first, begin=("-server", "-init-from", str(self.destination), "-backup-key-file", str(self.key_file)))
             self._wait_until(RECOVERS, lambda: "" if self._leader else "the first server does not serve")
         self._check_recovery(before)
         self._choose_desk()
@@ -426,7 +426,8 @@ class Years:
                 client.start()
 
     def _begin_anew(self, servers, newest):
-        """The new cluster saves its own backup first. A restore of the place may then ask for a file, but must not take that one."""
+        """The new cluster saves its own backup first. A restore from the destination may then ask for a file, but must not take
+        that one."""
         clients = [each for each in self.machines.values() if _is_present(each)]
         for client in clients:
             client.last_response = ""
@@ -434,16 +435,16 @@ class Years:
             self._install(name, expect=str(len(servers)))
         self._wait_until_admitted(*self._servers)
         self.site.sleep(2)
-        note = self.place / f"dc1-{self.site.logs[-1].cluster_id[:8]}-{NOTE_SUFFIX}"
+        note = self.destination / f"dc1-{self.site.logs[-1].cluster_id[:8]}-{NOTE_SUFFIX}"
         self._wait_until(KNOWS_PAST, lambda: "" if note.exists() else "the place has no note")
         for client in clients:
             require(KNOWS_PAST, wrong_refusal(client, is_new_cluster=True))
         self._choose_desk()
         try:
-            self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place)
+            self._rostra("snapshot", "restore", "-key-file", self.key_file, self.destination)
         except Broken as refusal:
             require(RECOVERS, "" if newest in str(refusal) else f"{newest} is not offered: {refusal}")
-            self._rostra("snapshot", "restore", "-key-file", self.key_file, self.place / newest)
+            self._rostra("snapshot", "restore", "-key-file", self.key_file, self.destination / newest)
         self._wait_until(KNOWS_PAST, lambda: "the note stays after the restore" if note.exists() else "")
 
     def _check_recovery(self, before):
@@ -481,15 +482,15 @@ class Years:
             require(GAINS, gain_of(outcast, self._leader.state))
 
     def check_backups(self):
-        """Rule 3, without the loss: it opens the file that the recipe would take. Returns the verdict unless it passes."""
+        """Rule 3, without the loss: it opens the file that the recipe would take. Returns the status unless it passes."""
         if not self._choose_desk(waits=False):
             return "there is no leader"
         before = self._essentials()
-        verdict = next(each for each in json.loads(self._rostra("status", "-format=json"))["verdicts"] if each["subject"] == "backups")
-        if verdict["state"] != "passing" or self._leader is None or before != self._essentials():
-            return f"backups is {verdict['state']}: {verdict['text']}"
+        status = next(each for each in json.loads(self._rostra("status", "-format=json"))["verdicts"] if each["subject"] == "backups")
+        if status["state"] != "passing" or self._leader is None or before != self._essentials():
+            return f"backups is {status['state']}: {status['text']}"
         try:
-            name, secrets, tokens = product.read_backup(self.place, self.key_file)
+            name, secrets, tokens = product.read_backup(self.destination, self.key_file)
         except RostraError as error:
             raise Broken(RECOVERS, f"backups passes, but {error}") from None
         if changed := not_recovered(before, essentials(secrets, tokens)):
@@ -638,7 +639,7 @@ class Years:
         entry = ("-init-from", str(file), "-bootstrap-expect", expect) if file.name == "cluster.json" else ("-invite-file", str(file))
         machine.arguments = [*self._common_arguments(machine), *(begin or entry)]
         if name in SERVERS:
-            machine.arguments += ["-backup-to", str(self.place), "-hcl", 'autopilot { server_stabilization_time = "1s" }']
+            machine.arguments += ["-backup-to", str(self.destination), "-hcl", 'autopilot { server_stabilization_time = "1s" }']
             machine.arguments += self.server_flags
         machine.is_cut_off = is_cut_off
         machine.start()

@@ -208,12 +208,12 @@ class Catalog:
             pass
         self.state = loader.finish()
         self.publications.reload(self.state)
-        self._tell()
+        self._notify()
 
     def reach(self, index: int, do: Callable[[], None]) -> None:
         """Once it has applied so much."""
         self._waiting.append((index, do))
-        self._tell()
+        self._notify()
 
     def _apply(self) -> None:
         self._is_due = False
@@ -224,10 +224,10 @@ class Catalog:
                 term, command = self.world.log[each - 1]
                 self.publications.publish(each, self.state.apply(each, term, NO_TIME, command))
             self.publications.flush()
-            self._tell()
+            self._notify()
         self.go_on()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         waiting, self._waiting = self._waiting, []
         for index, do in waiting:
             if index <= self.state.applied_index:
@@ -246,7 +246,7 @@ class Stream:
         self._session = WatchState(self._wake)
         catalog.streams.append(self)
         self.relation = catalog.state.relation(hub.subscriptions.history.position)
-        self._place = hub.subscriptions.history.position if self.relation is Relation.AHEAD else catalog.state.position
+        self._position = hub.subscriptions.history.position if self.relation is Relation.AHEAD else catalog.state.position
 
     def send(self, request: Subscribe | Unsubscribe | BarrierRequest) -> None:
         self._sent_at = max(self._sent_at, self.world.now + self.world.some(0.03))
@@ -287,10 +287,10 @@ class Stream:
         self._is_woken = False
         sends = () if self.is_broken else self._session.turn()
         events = [_event(send) for send in sends]
-        relation = self.catalog.state.relation(self._place)
+        relation = self.catalog.state.relation(self._position)
         if relation is Relation.SAME:
-            self._place = self.catalog.state.position
-            events = events and [self._place, *events]
+            self._position = self.catalog.state.position
+            events = events and [self._position, *events]
         elif relation is not Relation.AHEAD:
             self.break_off()
         for event in events:

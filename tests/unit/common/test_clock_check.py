@@ -13,7 +13,7 @@ def test_late_messages_and_small_differences_are_no_trouble() -> None:
         assert not troubles.active()
 
 
-def test_a_lasting_difference_is_a_trouble_and_such_a_server_tells_its_clients_no_time() -> None:
+def test_a_lasting_difference_is_a_trouble_and_such_a_server_sends_its_clients_no_time() -> None:
     check = ClockCheck(5.0)
     for now in range(6):
         check.compare(-600, now)

@@ -96,7 +96,7 @@ async def listed(client: Api) -> list[Any]:
 def stream(*events: tuple[str, Any], end: bytes = b"0\r\n\r\n") -> bytes:
     """In chunks that divide the lines."""
     body = "".join(json.dumps({"type": kind, "object": item}) + "\n" for kind, item in events).encode()
-    chunks = (body[place : place + 50] for place in range(0, len(body), 50))
+    chunks = (body[offset : offset + 50] for offset in range(0, len(body), 50))
     return b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"".join(b"%x\r\n%s\r\n" % (len(each), each) for each in chunks) + end
 
 

@@ -49,11 +49,11 @@ async def test_a_listener_counts_as_taken_only_without_any_open_address():
 
 
 def test_a_port_is_free_for_the_processes_that_may_share_it(tmp_path):
-    place = ("DNS port", "127.0.0.1", free_port(), socket.SOCK_DGRAM)
-    with bind_port(*place, reuse_port=True):
-        assert (OWN_PORTS.is_free(*place), OWN_PORTS.is_free(*place, reuse_port=True)) == (False, True)
+    binding = ("DNS port", "127.0.0.1", free_port(), socket.SOCK_DGRAM)
+    with bind_port(*binding, reuse_port=True):
+        assert (OWN_PORTS.is_free(*binding), OWN_PORTS.is_free(*binding, reuse_port=True)) == (False, True)
     first, second = (SharedPorts(tmp_path, "dns", name) for name in ("dns", "dns-2"))
-    with first.port(*place):
-        assert (OWN_PORTS.is_free(*place), second.is_free(*place)) == (False, True)
+    with first.port(*binding):
+        assert (OWN_PORTS.is_free(*binding), second.is_free(*binding)) == (False, True)
     first.close()
     second.close()

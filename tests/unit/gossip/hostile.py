@@ -21,7 +21,7 @@ _INTERESTING = (0, 1, 7, 9, 10, 12, 13, 0x7F, 0x80, 0x8F, 0x90, 0xC0, 0xC1, 0xC4
 
 
 def mutate(data: bytes, others: Sequence[bytes], rng: random.Random) -> bytes:
-    """``data`` changed in one to four places."""
+    """``data`` changed in one to four positions."""
     changed = bytearray(data)
     for _ in range(rng.randint(1, 4)):
         rng.choice(_MUTATIONS)(changed, others, rng)

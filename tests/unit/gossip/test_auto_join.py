@@ -85,7 +85,7 @@ async def test_a_failed_look_up_is_explained_and_counted(command: str, reason: s
     assert (str(caught.value), failures.get()) == (reason, before + 1)
 
 
-async def test_each_attempt_looks_again_and_tries_some_of_what_it_finds() -> None:
+async def test_each_attempt_looks_up_again_and_tries_some_of_what_it_finds() -> None:
     tried: list[Sequence[str]] = []
 
     async def join(addresses: Sequence[str]) -> list[JoinResult]:

@@ -27,11 +27,11 @@ def server(name: str, cluster: str | None, status: MemberStatus = ALIVE, datacen
     return Member(name, "10.0.0.1", 8301, tags, status, incarnation=1)
 
 
-def member(place: MemberProfile = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> ClusterTracker:
-    return ClusterTracker("me", place, cluster, has_addresses=has_addresses)
+def member(profile: MemberProfile = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> ClusterTracker:
+    return ClusterTracker("me", profile, cluster, has_addresses=has_addresses)
 
 
-def tell(belonging: ClusterTracker, *members: Member) -> None:
+def notify(belonging: ClusterTracker, *members: Member) -> None:
     if sum(map(belonging.on_member_change, members)):
         belonging.reconcile()
 
@@ -43,15 +43,15 @@ def reported() -> list[tuple[str, str]]:
 def test_a_new_client_takes_the_cluster_with_the_most_servers() -> None:
     client = member()
     assert (client.tags, client.lacks_servers) == ({}, True)
-    tell(client, server("s1", "b"), server("s2", "b"), server("s3", "a"))
+    notify(client, server("s1", "b"), server("s2", "b"), server("s3", "a"))
     assert (client.tags, reported()) == ({"cluster": "b"}, [("other_cluster", "s3")])
-    tell(client, server("s3", "a", FAILED))
+    notify(client, server("s3", "a", FAILED))
     assert not reported()
 
 
 def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
     client = member()
-    tell(client, server("old", None), server("stranger", "b"))
+    notify(client, server("old", None), server("stranger", "b"))
     client.reconcile(join_succeeded=True)
     assert (client.cluster, client.lacks_servers) == ("", False)
 
@@ -59,14 +59,14 @@ def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
 @pytest.mark.parametrize("tag", ["a", "", None])
 def test_a_client_stays_while_a_server_may_be_its_own(tag: str | None) -> None:
     client = member(cluster="a")
-    tell(client, server("s1", tag), server("x", "b"), server("y", "b"))
+    notify(client, server("s1", tag), server("x", "b"), server("y", "b"))
     client.reconcile(join_succeeded=True)
     assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
 
 
 def test_without_a_server_of_its_own_a_client_follows_only_where_it_is_led(caplog: pytest.LogCaptureFixture) -> None:
     client = member(cluster="a")
-    tell(client, server("x", "b"))
+    notify(client, server("x", "b"))
     assert (client.cluster, client.lacks_servers, reported()) == ("a", True, [])
     client.reconcile(join_succeeded=False)
     assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
@@ -77,43 +77,43 @@ def test_without_a_server_of_its_own_a_client_follows_only_where_it_is_led(caplo
 
 def test_a_client_without_addresses_follows_a_server_that_has_replaced_its_own_and_no_other() -> None:
     client = member(has_addresses=False)
-    tell(client, server("s1", "a"))
-    tell(client, server("s1", ""))
-    tell(client, server("s1", "b"))
+    notify(client, server("s1", "a"))
+    notify(client, server("s1", ""))
+    notify(client, server("s1", "b"))
     assert (client.cluster, reported()) == ("b", [])
-    tell(client, server("s1", "b", FAILED), server("x", "c"))
+    notify(client, server("s1", "b", FAILED), server("x", "c"))
     assert (client.cluster, reported()) == ("b", [("other_cluster", "x")])
     assert "rostra join" in troubles.active()[0].details
 
 
 def test_a_server_is_of_the_cluster_that_its_catalog_names_and_never_follows() -> None:
     own = member(SERVER, "remembered")
-    tell(own, server("me", ""), server("s2", "b"), server("old", None))
+    notify(own, server("me", ""), server("s2", "b"), server("old", None))
     assert (own.tags, reported()) == ({"cluster": ""}, [])
-    tell(own, server("me", "a"), server("old", None, FAILED))
+    notify(own, server("me", "a"), server("old", None, FAILED))
     own.reconcile(join_succeeded=True)
     assert (own.cluster, own.lacks_servers, reported()) == ("a", True, [("other_cluster", "s2")])
 
 
-def test_clients_without_servers_follow_a_server_that_was_told_to_join_them() -> None:
+def test_clients_without_servers_follow_a_server_that_was_ordered_to_join_them() -> None:
     new, client = member(SERVER), member(cluster="a")
     orphan = Member("c", "10.0.0.2", 8301, {"role": "rostra-client", "dc": "dc1", "cluster": "a"}, ALIVE, incarnation=1)
-    tell(new, server("me", "b"), server("old", "a"))
+    notify(new, server("me", "b"), server("old", "a"))
     new.take_over([orphan])
     assert new.tags == {"cluster": "b"}
-    tell(new, server("old", "a", FAILED))
+    notify(new, server("old", "a", FAILED))
     new.take_over([orphan])
     shown = server("new", "b")
-    tell(client, shown)
+    notify(client, shown)
     assert client.cluster == "a"
-    tell(client, replace(shown, tags={**shown.tags, **new.tags}))
+    notify(client, replace(shown, tags={**shown.tags, **new.tags}))
     assert (client.cluster, reported()) == ("b", [])
 
 
 def test_the_only_server_lacks_none_and_in_the_wan_pool_only_other_datacenters_count() -> None:
     assert not member(MemberProfile("dc1", is_server=True, is_sole_server=True)).lacks_servers
     wan = member(MemberProfile("dc1", is_server=True, is_wan=True))
-    tell(wan, server("s2.dc1", None))
+    notify(wan, server("s2.dc1", None))
     assert wan.lacks_servers
-    tell(wan, server("s1.dc2", "a", datacenter="dc2"), server("s1.dc3", "b", datacenter="dc3"))
+    notify(wan, server("s1.dc2", "a", datacenter="dc2"), server("s1.dc3", "b", datacenter="dc3"))
     assert (wan.lacks_servers, wan.tags, reported()) == (False, {}, [])

@@ -24,7 +24,7 @@ class Network:
         self.tried: list[tuple[str, ...]] = []
         self.pauses: list[float] = []
         self.has_others = False
-        self.told_of_old_events: set[str] = set()
+        self.joined_with_old_events: set[str] = set()
         self.lacks_servers = True
         self.alive_count = 1
         self.has_sought = False
@@ -32,7 +32,7 @@ class Network:
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]:
         if not ignore_old_events:
-            self.told_of_old_events.update(addresses)
+            self.joined_with_old_events.update(addresses)
         self.tried.append(tuple(addresses))
         there = [address for address in addresses if self.appear.get(address, 1e9) <= self.now]
         self.has_others |= bool(there)
@@ -148,7 +148,7 @@ async def test_a_member_that_finds_its_servers_again_asks_for_the_events_that_it
     await asyncio.sleep(10)
     keeping.cancel()
     assert not network.lacks_servers
-    assert bool(network.told_of_old_events) is was_in_pool
+    assert bool(network.joined_with_old_events) is was_in_pool
 
 
 async def test_many_known_peers_are_tried_a_few_at_once() -> None:
@@ -192,22 +192,22 @@ async def test_it_gives_up_no_sooner_than_that_many_tries_an_interval_apart_woul
     assert 0.75 * at_least_s <= network.now <= 1.25 * (at_least_s + 30)
 
 
-async def test_known_peers_are_tried_again_where_nobody_told_of_others() -> None:
+async def test_known_peers_are_tried_again_where_nobody_reported_others() -> None:
     network = Network()
     network.appear["b"] = 100.0
     await network.find(peers=["a", "b"], pause_s=30.0)
     assert network.has_others
     assert 100.0 <= network.now <= 150.0
-    await Network().find()  # with nobody to look for there is nothing to do
+    await Network().find()  # with nobody to search for there is nothing to do
 
 
-async def test_a_member_that_returns_is_told_what_it_missed_and_a_new_one_only_what_is_new() -> None:
+async def test_a_member_that_returns_receives_what_it_missed_and_a_new_one_only_what_is_new() -> None:
     network = Network("c")
     await network.find(start=["own"], retry=RetryJoin(["c"]))
-    assert not network.told_of_old_events
+    assert not network.joined_with_old_events
     await network.find(peers=["a"], retry=RetryJoin(["c"]))
-    assert network.told_of_old_events == {"a", "c"}
+    assert network.joined_with_old_events == {"a", "c"}
     network = Network()
     network.appear["a"] = 100.0
     await network.find(peers=["a", "b"])
-    assert network.told_of_old_events == {"a", "b"}
+    assert network.joined_with_old_events == {"a", "b"}

@@ -39,7 +39,7 @@ def test_each_change_of_a_member_is_one_line(caplog: pytest.LogCaptureFixture, k
     assert (record.__dict__["pool"], record.__dict__["member"], record.__dict__["address"]) == ("lan", "peer", "10.0.0.2:8301")
 
 
-def test_leaving_is_told_step_by_step(caplog: pytest.LogCaptureFixture) -> None:
+def test_leaving_is_logged_step_by_step(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, logger="rostra.gossip")
     log = PoolLog("lan", "me")
     for step in LeaveStep:

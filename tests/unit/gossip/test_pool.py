@@ -83,7 +83,7 @@ async def test_each_run_starts_with_a_higher_incarnation(pools: Pools, monkeypat
     assert [pool.members()[0].incarnation for pool in (first, second)] == [1_800_000_000, 1_800_000_001]
 
 
-async def test_who_is_told_to_force_itself_out_is_alive_and_stays(pools: Pools) -> None:
+async def test_who_is_ordered_to_force_itself_out_is_alive_and_stays(pools: Pools) -> None:
     a, b = await pools.pair()
     a.force_leave("a")
     a.force_leave("a", prune=True)
@@ -251,21 +251,21 @@ async def test_known_peers_are_found_again_after_a_restart(pools: Pools, tmp_pat
     await has(a, lambda: status(a, "b") is MemberStatus.ALIVE)
 
 
-async def test_who_left_on_purpose_returns_only_when_told(pools: Pools, tmp_path: Path) -> None:
+async def test_who_left_on_purpose_returns_only_when_configured_to(pools: Pools, tmp_path: Path) -> None:
     a = await pools.start("a")
     storages = {name: PoolStorage(tmp_path / name, "lan") for name in ("told", "untold")}  # a running pool rewrites its file
     for storage in storages.values():
         storage.save_peers(structs.replace(storage.load_peers(), addresses=(str(a.address),), has_left=True))
-    told = await pools.start("told", storage=storages["told"], rejoins_after_leave=True)
-    await has(told, lambda: len(told.members()) == 2)
-    untold = await pools.start("untold", storage=storages["untold"])
+    rejoining = await pools.start("told", storage=storages["told"], rejoins_after_leave=True)
+    await has(rejoining, lambda: len(rejoining.members()) == 2)
+    staying_out = await pools.start("untold", storage=storages["untold"])
     for _ in range(20):  # more than the first dial takes
         await asyncio.sleep(0)
-    assert "streams_opened" not in untold.stats()
+    assert "streams_opened" not in staying_out.stats()
 
 
-@pytest.mark.parametrize(("told_by", "by_command"), [("join", True), ("a join of the other", True), ("rejoin", True), ("join", False)])
-async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(pools, tmp_path, told_by, by_command):
+@pytest.mark.parametrize(("ordered_by", "by_command"), [("join", True), ("a join of the other", True), ("rejoin", True), ("join", False)])
+async def test_a_member_stays_out_over_several_runs_until_it_is_ordered_to_join(pools, tmp_path, ordered_by, by_command):
     storage = PoolStorage(tmp_path, "lan")
     a, b = await pools.start("a"), await pools.start("b", storage=storage)
     await b.join([str(a.address)])
@@ -278,10 +278,10 @@ async def test_a_member_stays_out_over_several_runs_until_it_is_told_to_join(poo
         assert b.stats()["streams_opened"] == 1
         if ends_with_ctrl_c:
             await b.leave()
-    if told_by == "rejoin":
+    if ordered_by == "rejoin":
         await pools.stop(b)
         b = await pools.start("b", storage=storage, rejoins_after_leave=True)
-    elif told_by == "join":
+    elif ordered_by == "join":
         await b.join([str(a.address)])
     else:
         await a.join([str(b.address)])
@@ -487,7 +487,7 @@ async def test_a_large_state_is_exchanged_whole(pools: Pools) -> None:
     assert len(b.members()) == 302
 
 
-async def test_a_plain_stranger_is_told_that_the_pool_is_encrypted(pools: Pools) -> None:
+async def test_a_plain_stranger_is_informed_that_the_pool_is_encrypted(pools: Pools) -> None:
     a = await pools.start("a", keys=[bytes(16)])
     reader, writer = await asyncio.open_connection(a.address.host, a.address.port)
     writer.write(b"\x00\x80")
@@ -511,7 +511,7 @@ def test_it_runs_on_uvloop_as_in_production() -> None:
         runner.run(asyncio.wait_for(meet(), 60))
 
 
-async def test_a_reader_that_falls_behind_is_told_and_the_others_go_on() -> None:
+async def test_a_reader_that_falls_behind_is_notified_and_the_others_go_on() -> None:
     feed: Feed[int] = Feed(queue_max=3)
     slow, fast = feed.subscribe(), feed.subscribe()
     for number in range(5):

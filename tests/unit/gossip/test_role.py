@@ -68,7 +68,7 @@ async def test_a_slow_watcher_is_given_the_whole_list_again_and_ends_up_right(no
 
 
 @pytest.mark.ci
-async def test_a_slow_reader_of_events_is_told_how_many_it_lost(nodes: Nodes) -> None:
+async def test_a_slow_reader_of_events_learns_how_many_it_lost(nodes: Nodes) -> None:
     node = await nodes.start("n1")
     stub = gossip_pb2_grpc.GossipServiceStub(node.channel)
     call = stub.WatchUserEvents(gossip_pb2.WatchUserEventsRequest())
@@ -176,8 +176,8 @@ async def test_who_has_left_the_wan_pool_is_not_brought_back(nodes: Nodes) -> No
     second.lan.set_tags({**second.lan.local_member().tags, "new": "tag"})  # as good as a server that appears
     async with asyncio.timeout(60):
         async for event in first.client.watch_members():
-            told = event.members if isinstance(event, Members) else [event.member] if isinstance(event, MemberChange) else []
-            if any(member.tags.get("new") == "tag" for member in told):
+            reported = event.members if isinstance(event, Members) else [event.member] if isinstance(event, MemberChange) else []
+            if any(member.tags.get("new") == "tag" for member in reported):
                 break
     assert wan.stats()["streams_opened"] == dialled
 

@@ -120,7 +120,7 @@ class TestAddresses:
         assert str(Address.parse("10.0.0.1", 5)) == "10.0.0.1:5"
         assert Address.parse("::ffff:10.0.0.1", 5) != Address.parse("10.0.0.1", 5)
 
-    def test_an_ipv4_address_in_16_bytes_is_the_same_place(self) -> None:
+    def test_an_ipv4_address_in_16_bytes_is_the_same_address(self) -> None:
         mapped, plain = Address.parse("::ffff:10.0.0.1", 5), Address.parse("10.0.0.1", 5)
         assert mapped.endpoint == plain.endpoint == ("10.0.0.1", 5)
         assert str(mapped) == "10.0.0.1:5"

@@ -13,7 +13,7 @@ WEB = Service("web", "web", tags=("a",), port=80)
 
 
 class Pair:
-    """A state, what follows it, and the catalog that is told."""
+    """A state, what follows it, and the catalog that receives its changes."""
 
     def __init__(self, *, own: tuple[Service, ...] = (), hold_back_s: float = 300.0) -> None:
         self.state = LocalState(NODE, own=own)
@@ -21,13 +21,13 @@ class Pair:
         self.catalog = SmallCatalog()
 
     def compare(self, now: float = 0.0) -> list[str]:
-        """A whole comparison, and what had to be told."""
+        """Runs a whole comparison, and returns what had to be sent."""
         self.state.take_changes()
         self.entropy.compare(self.catalog.values(), now)
         return self.push(now)
 
     def push(self, now: float) -> list[str]:
-        """What changed, told."""
+        """Sends what changed."""
         self.entropy.on_local_change(self.state.take_changes(), now)
         steps = self.steps(now)
         for step in steps:

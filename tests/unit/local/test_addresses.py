@@ -8,16 +8,16 @@ from rostra.common.agent_api.rules import with_tagged_addresses
 from rostra.common.model.catalog import Service, ServiceAddress
 from rostra.errors import BadRequest
 
-PLACE = ServiceAddress("10.0.0.1", 80)
+DEFAULT_ADDRESS = ServiceAddress("10.0.0.1", 80)
 GIVEN = ServiceAddress("1.2.3.4", 9)
 
 
 @pytest.mark.parametrize(
     ("address", "given", "tagged"),
     [
-        ("10.0.0.1", {}, {"lan_ipv4": PLACE, "wan_ipv4": PLACE}),
-        ("10.0.0.1", {"lan_ipv4": GIVEN}, {"lan_ipv4": GIVEN, "wan_ipv4": PLACE}),
-        ("10.0.0.1", {"wan": GIVEN}, {"lan_ipv4": PLACE, "wan_ipv4": PLACE, "wan": GIVEN}),
+        ("10.0.0.1", {}, {"lan_ipv4": DEFAULT_ADDRESS, "wan_ipv4": DEFAULT_ADDRESS}),
+        ("10.0.0.1", {"lan_ipv4": GIVEN}, {"lan_ipv4": GIVEN, "wan_ipv4": DEFAULT_ADDRESS}),
+        ("10.0.0.1", {"wan": GIVEN}, {"lan_ipv4": DEFAULT_ADDRESS, "wan_ipv4": DEFAULT_ADDRESS, "wan": GIVEN}),
         ("fd00::1", {}, {"lan_ipv6": ServiceAddress("fd00::1", 80), "wan_ipv6": ServiceAddress("fd00::1", 80)}),
         ("host.example", {}, {}),
         ("", {"wan": GIVEN}, {"wan": GIVEN}),

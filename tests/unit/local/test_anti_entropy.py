@@ -1,4 +1,4 @@
-"""What the catalog is told of this node, and when."""
+"""What is sent to the catalog about this node, and when."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.support.work import counted_lines
 from .synced_state import NODE, WEB, Pair, ttl
 
 
-def test_an_empty_catalog_is_told_of_the_node_and_what_is_its_own() -> None:
+def test_an_empty_catalog_receives_the_node_and_what_is_its_own() -> None:
     pair = Pair(own=(Service("consul", "consul", port=8300),))
     assert pair.compare() == ["node info", "service 'consul'"]
     assert pair.compare() == []
@@ -37,7 +37,7 @@ def test_a_built_in_service_does_not_count_as_refused() -> None:
     assert (len(services), pair.entropy.refused_entries) == (2, 1)
 
 
-def test_a_service_is_told_with_its_checks_in_one_command() -> None:
+def test_a_service_is_sent_with_its_checks_in_one_command() -> None:
     pair = Pair()
     pair.compare()
     pair.state.register_service(WEB, [ttl(), ttl()], now=0.0)
@@ -58,7 +58,7 @@ def test_a_check_that_is_asked_for_before_its_service_goes_with_it() -> None:
     assert [(step.action, len(step.expected)) for step in steps] == [("service 'web'", 2)]
 
 
-def test_a_service_with_more_checks_than_go_at_once_is_told_of_all_of_them() -> None:
+def test_a_service_with_more_checks_than_go_at_once_is_sent_with_all_of_them() -> None:
     pair = Pair()
     pair.compare()
     pair.state.register_service(WEB, [ttl() for _ in range(100)], now=0.0)
@@ -70,7 +70,7 @@ def test_a_service_with_more_checks_than_go_at_once_is_told_of_all_of_them() -> 
 @pytest.mark.parametrize(
     "service", [WEB, replace(WEB, tags=tuple(f"{number} {'t' * 1000}" for number in range(400)))], ids=["small", "large"]
 )
-def test_long_outputs_are_told_in_commands_that_consensus_takes(service: Service) -> None:
+def test_long_outputs_are_sent_in_commands_that_consensus_takes(service: Service) -> None:
     """Else the catalog would refuse the service with all its checks, again and again."""
     pair = Pair()
     pair.state = LocalState(NODE, output_max_size=1 << 30)
@@ -114,7 +114,7 @@ def test_what_others_changed_is_put_right() -> None:
     assert pair.compare() == []
 
 
-def test_a_check_that_changes_is_told_at_once_but_its_output_alone_is_held_back() -> None:
+def test_a_check_that_changes_is_sent_immediately_but_its_output_alone_is_held_back() -> None:
     pair = Pair(hold_back_s=300.0)
     pair.state.register_service(WEB, [ttl()], now=0.0)
     pair.compare()
@@ -137,7 +137,7 @@ def test_a_status_that_changes_takes_the_output_along() -> None:
     assert (pair.catalog.checks["service:web"].output, pair.entropy.deadline) == ("dead", None)
 
 
-def test_an_output_that_returns_to_what_was_told_is_not_told_again() -> None:
+def test_an_output_that_returns_to_what_was_sent_is_not_sent_again() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [ttl()], now=0.0)
     pair.compare()
@@ -155,16 +155,16 @@ def test_how_a_check_is_run_stays_with_the_agent() -> None:
     assert pair.catalog.checks["service:web"].type == "http"
 
 
-def test_tags_of_a_service_are_told_once_and_not_with_each_check() -> None:
+def test_tags_of_a_service_are_sent_once_and_not_with_each_check() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [Check("", name, name, definition=CheckDefinition(ttl_s=1.0)) for name in "ab"], now=0.0)
     pair.entropy.compare([], 0.0)
     commands = [step.command for step in pair.steps(0.0)]
-    told = [check for command in commands if isinstance(command, Registration) for check in command.checks]
-    assert [(check.check_id, check.service_tags) for check in told] == [("a", ()), ("b", ())]
+    sent = [check for command in commands if isinstance(command, Registration) for check in command.checks]
+    assert [(check.check_id, check.service_tags) for check in sent] == [("a", ()), ("b", ())]
 
 
-def test_checks_are_told_again_when_their_service_gets_other_tags() -> None:
+def test_checks_are_sent_again_when_their_service_gets_other_tags() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [ttl()], now=0.0)
     pair.compare()
@@ -174,7 +174,7 @@ def test_checks_are_told_again_when_their_service_gets_other_tags() -> None:
     assert pair.compare() == []
 
 
-def test_tags_that_others_may_override_are_taken_from_them_and_not_told_back() -> None:
+def test_tags_that_others_may_override_are_taken_from_them_and_not_sent_back() -> None:
     pair = Pair()
     pair.state.register_service(replace(WEB, enable_tag_override=True), now=0.0)
     pair.compare()
@@ -196,7 +196,7 @@ def test_tags_of_other_services_are_put_right() -> None:
     assert pair.compare() == ["service 'web'"]
 
 
-def test_what_changes_while_it_is_told_is_told_again() -> None:
+def test_what_changes_while_it_is_sent_is_sent_again() -> None:
     pair = Pair()
     pair.state.register_service(WEB, now=0.0)
     pair.compare()
@@ -211,7 +211,7 @@ def test_what_changes_while_it_is_told_is_told_again() -> None:
     assert pair.catalog.services["web"].port == 82
 
 
-def test_what_was_refused_is_told_again_when_it_has_changed_and_after_a_pause() -> None:
+def test_what_was_refused_is_sent_again_when_it_has_changed_and_after_a_pause() -> None:
     pair = Pair()
     pair.compare()
     pair.state.register_service(WEB, [ttl()], now=0.0)
@@ -230,7 +230,7 @@ def test_what_was_refused_is_told_again_when_it_has_changed_and_after_a_pause() 
     assert pair.push(1.0) == ["service 'web'"]
 
 
-def test_a_command_of_unknown_fate_is_told_again_even_when_the_change_is_undone() -> None:
+def test_a_command_of_unknown_fate_is_sent_again_even_when_the_change_is_undone() -> None:
     pair = Pair()
     pair.state.register_service(WEB, now=0.0)
     pair.compare()
@@ -322,7 +322,7 @@ def test_whatever_happens_the_catalog_ends_equal_to_the_node_without_another_com
     assert facts == {check_id: (check.status, check.output) for check_id, check in local.checks().items()}
 
 
-def test_the_node_is_told_first() -> None:
+def test_the_node_is_sent_first() -> None:
     pair = Pair()
     pair.state.register_service(WEB, [ttl()], now=0.0)
     pair.entropy.compare([], 0.0)

@@ -172,7 +172,7 @@ def test_what_the_catalog_would_not_take_is_refused_and_changes_nothing(service:
     assert len(local.restore([service] if not checks else [], [replace(each, check_id=each.check_id or LONG) for each in checks], 0.0)) == 1
 
 
-def test_what_is_too_large_for_a_command_is_refused_and_what_fits_is_told() -> None:
+def test_what_is_too_large_for_a_command_is_refused_and_what_fits_is_sent() -> None:
     local = state()
     with pytest.raises(BadRequest, match="the service takes"):
         local.register_service(replace(WEB, tags=("t" * MAX_SYNC_BYTES,)), now=0.0)
@@ -200,7 +200,7 @@ def test_a_check_of_a_service_that_is_not_there_is_refused() -> None:
         state().register_check(replace(ttl("mem"), service_id="web"), 0.0)
 
 
-def test_a_ttl_check_that_is_not_told_anything_turns_critical_and_says_what_it_was_told_last() -> None:
+def test_a_ttl_check_without_updates_turns_critical_and_shows_its_last_output() -> None:
     local = state()
     local.register_service(WEB, [ttl(seconds=10.0)], now=0.0)
     local.update_ttl("service:web", PASSING, "well", 5.0)
@@ -215,7 +215,7 @@ def test_a_ttl_check_that_is_not_told_anything_turns_critical_and_says_what_it_w
     assert local.checks()["service:web"].output == check.output
 
 
-def test_a_ttl_check_that_was_never_told_anything_expires_without_a_last_output() -> None:
+def test_a_ttl_check_that_was_never_updated_expires_without_a_last_output() -> None:
     local = state()
     local.register_check(ttl("mem", 2.0), 0.0)
     local.tick(2.0)
@@ -518,7 +518,7 @@ def operate(local: LocalState, operation: str, name: str, now: float) -> None:
             local.tick(now)
 
 
-def look(local: LocalState) -> tuple[object, ...]:
+def observable_state(local: LocalState) -> tuple[object, ...]:
     return local.services(), local.checks(), local.registered(), local.deadline
 
 
@@ -526,7 +526,7 @@ def look(local: LocalState) -> tuple[object, ...]:
 def test_whatever_is_refused_changes_nothing_and_a_copy_is_a_copy(operations: list[tuple[str, str]]) -> None:
     local = state()
     for number, (operation, name) in enumerate(operations):
-        before, rehearsal = look(local), local.copy()
+        before, rehearsal = observable_state(local), local.copy()
         refused: list[str] = []
         for each in (rehearsal, local):
             try:
@@ -534,11 +534,11 @@ def test_whatever_is_refused_changes_nothing_and_a_copy_is_a_copy(operations: li
             except RostraError as error:
                 refused.append(str(error))
             if each is rehearsal:
-                assert look(local) == before
+                assert observable_state(local) == before
         assert len(refused) in (0, 2)
         if refused:
-            assert look(local) == before
-        assert look(rehearsal) == look(local)
+            assert observable_state(local) == before
+        assert observable_state(rehearsal) == observable_state(local)
 
 
 def test_the_output_of_an_expired_check_does_not_grow_with_each_registration() -> None:

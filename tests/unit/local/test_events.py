@@ -36,7 +36,7 @@ def test_the_buffer_keeps_the_last_events_in_order_and_each_once() -> None:
     assert buffer.read(buffer.end) == ([], 0)
 
 
-def test_the_buffer_finds_the_place_after_an_event_until_it_is_forgotten() -> None:
+def test_the_buffer_finds_the_position_after_an_event_until_it_is_forgotten() -> None:
     buffer = EventBuffer()
     first, *others = [made() for _ in range(MAX_EVENTS + 1)]
     for event in (first, *others):
@@ -117,7 +117,7 @@ async def test_a_watch_is_resumed_after_the_last_event_that_was_received(log: Ev
     assert ([event.name for event in unknown.events], unknown.resumed) == (["a", "b", "c"], False)
 
 
-async def test_a_slow_reader_is_told_how_many_events_it_missed(log: EventLog, pool: Pool) -> None:
+async def test_a_slow_reader_learns_how_many_events_it_missed(log: EventLog, pool: Pool) -> None:
     slow, waiting = log.follow(), log.follow("last")
     await following(slow)
     await following(waiting)

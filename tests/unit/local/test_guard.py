@@ -65,7 +65,7 @@ def heartbeat(check_id: str) -> agent_pb2.UpdateTtlRequest:
         ("UpdateTtl", heartbeat("web-alive"), {"web", "writer"}),
     ],
 )
-async def test_each_method_needs_its_right(node: Node, method: str, request_: Any, permitted: set[str]) -> None:
+async def test_each_method_needs_its_permission(node: Node, method: str, request_: Any, permitted: set[str]) -> None:
     permitted = {*permitted, "everything"}
     for secret in RULES.keys() - permitted:
         before = node.driver.state.checks(), node.driver.state.services()

@@ -29,7 +29,7 @@ async def test_the_catalog_is_brought_in_line_at_the_start(bench: Bench) -> None
     assert names(bench) == ["consul", "web"]
 
 
-async def test_a_change_is_told_at_once_without_another_comparison(bench: Bench) -> None:
+async def test_a_change_is_sent_immediately_without_another_comparison(bench: Bench) -> None:
     await bench.until(lambda: bench.push.synced)
     reads = bench.cluster.reads
     bench.add("web")
@@ -37,7 +37,7 @@ async def test_a_change_is_told_at_once_without_another_comparison(bench: Bench)
     assert bench.cluster.reads == reads
 
 
-async def test_what_a_restored_catalog_lacks_is_told_at_once(bench: Bench) -> None:
+async def test_what_a_restored_catalog_lacks_is_sent_immediately(bench: Bench) -> None:
     bench.add("web")
     await bench.until(lambda: bench.push.synced)
     backup = SmallCatalog()
@@ -52,7 +52,7 @@ async def test_what_a_restored_catalog_lacks_is_told_at_once(bench: Bench) -> No
     await bench.until(is_back)
 
 
-async def test_a_log_that_was_put_back_is_told_everything_at_once_even_if_it_lacks_the_node(bench: Bench) -> None:
+async def test_a_log_that_was_put_back_receives_everything_at_once_even_if_it_lacks_the_node(bench: Bench) -> None:
     bench.add("web")
     await bench.until(lambda: bench.push.synced)
     older = SmallCatalog()
@@ -127,7 +127,7 @@ async def test_a_service_that_the_catalog_refuses_holds_up_no_other(bench: Bench
     assert len(bench.cluster.written) == refused + 1
 
 
-async def test_a_backlog_is_told_in_few_writes(bench: Bench) -> None:
+async def test_a_backlog_is_sent_in_few_writes(bench: Bench) -> None:
     """A thousand writes of their own kept every other write of the process waiting behind them."""
     await bench.until(lambda: bench.push.synced)
     before = bench.cluster.writes

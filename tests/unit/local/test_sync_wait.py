@@ -76,7 +76,7 @@ def test_a_change_is_in_the_catalog_when_it_is_answered() -> None:
     run(main())
 
 
-def test_a_change_that_is_undone_while_it_is_told_is_answered_when_that_is_told_too() -> None:
+def test_a_change_that_is_undone_while_it_is_sent_is_answered_when_that_is_sent_too() -> None:
     """Else the catalog would show what was removed, once the first command has come through."""
 
     async def main() -> None:
@@ -90,7 +90,7 @@ def test_a_change_that_is_undone_while_it_is_told_is_answered_when_that_is_told_
     run(main())
 
 
-def test_without_a_catalog_a_change_is_answered_after_a_short_while_and_told_later() -> None:
+def test_without_a_catalog_a_change_is_answered_after_a_short_while_and_sent_later() -> None:
     async def main() -> None:
         async with running() as bench:
             bench.cluster.failure = NoLeader()
@@ -106,7 +106,7 @@ def test_without_a_catalog_a_change_is_answered_after_a_short_while_and_told_lat
     run(main())
 
 
-def test_after_a_long_outage_the_catalog_is_told_as_soon_as_there_is_a_leader() -> None:
+def test_after_a_long_outage_the_catalog_is_updated_as_soon_as_there_is_a_leader() -> None:
     async def main() -> None:
         async with running() as bench:
             bench.cluster.failure = NoLeader()

@@ -1,4 +1,4 @@
-"""What TTL checks were last told outlives the process, until its time ends."""
+"""The last update of a TTL check outlives the process, until its time ends."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_without_a_directory_nothing_is_kept() -> None:
     assert states.load(0.0) == []
 
 
-def test_a_heartbeat_that_cannot_be_written_down_is_told_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_heartbeat_that_cannot_be_written_down_is_reported_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / "ttl").write_text("a file where the folder should be")
     states = TtlStates(tmp_path / "ttl")
     with caplog.at_level(logging.WARNING, "rostra.local"):

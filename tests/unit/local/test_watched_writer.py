@@ -23,25 +23,25 @@ class Refusing:
         return True
 
 
-async def test_a_change_of_the_permissions_is_told_once_for_all_refusals_before_it() -> None:
+async def test_a_change_of_the_permissions_is_reported_once_for_all_refusals_before_it() -> None:
     callers, tokens = callers_of(RULES)
-    told: list[str] = []
-    writer = WatchedWriter(Refusing(), callers, lambda: told.append("changed"))
+    notifications: list[str] = []
+    writer = WatchedWriter(Refusing(), callers, lambda: notifications.append("changed"))
     for number in (1, 2):
         for secret in ("web", "web", "unknown"):
             with acting_for(secret), pytest.raises(PermissionDenied, match=r"^Permission denied$"):
                 await writer.write(Deregistration("n1"))
-        assert len(told) == number - 1
+        assert len(notifications) == number - 1
         tokens.set("web", f'service "web" {{ policy = "write" }} # {number}')
-        assert len(told) == number
+        assert len(notifications) == number
 
 
 async def test_many_refused_tokens_do_not_displace_each_other() -> None:
     secrets = [f"token {number}" for number in range(MAX_TOKENS + 10)]
     callers, _ = callers_of(dict.fromkeys(secrets, ""))
-    told: list[str] = []
-    writer = WatchedWriter(Refusing(), callers, lambda: told.append("changed"))
+    notifications: list[str] = []
+    writer = WatchedWriter(Refusing(), callers, lambda: notifications.append("changed"))
     for secret in secrets:
         with acting_for(secret), pytest.raises(PermissionDenied):
             await writer.write(Deregistration("n1"))
-    assert told == []
+    assert notifications == []

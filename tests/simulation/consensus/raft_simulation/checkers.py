@@ -24,7 +24,7 @@ def require(condition: bool, what: str) -> None:
 
 
 class Checkers:
-    """Looks at one server after each of its steps, with what was seen of all of them before."""
+    """Checks one server after each of its steps, against what was seen of all of them before."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -35,8 +35,8 @@ class Checkers:
         self._commands: set[bytes] = set()
         self._configurations: list[tuple[int, bytes]] = []
 
-    def look(self, server: Server) -> None:
-        """Election safety is looked at by ``event``; here the rest."""
+    def check_server(self, server: Server) -> None:
+        """Election safety is checked by ``event``; this checks the rest."""
         self._log_matching(server)
         self._state_machine_safety(server)
         self._leader_append_only(server)

@@ -2,7 +2,7 @@
 
 Every operation ends with a *position*: a write's is its log index, a read's the index whose state it saw. A history is
 linearizable if the order of positions is one that respects real time: an operation that began after another had ended must
-not be placed before it. (Positions order all operations; a write and a read at the same place are in that order.)
+not be placed before it. (Positions order all operations; a write and a read at the same position are in that order.)
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ class BadMoments:
         return self._rng.uniform(0.5, 3.0)
 
     def after_event(self, server: Server, event: events.Event) -> None:
-        """A core tells of something. What it sends in the same turn has not left yet."""
+        """A core emits an event. What it sends in the same turn has not left yet."""
         if isinstance(event, events.LeaderLost) and self._comes(self._chances.deposed):
             servers = self._world.servers.values()
             self._world.cut_off({each.name for each in servers if each.core.has_read_grant(each.clock)}, in_flight=True)

@@ -157,7 +157,7 @@ class AcknowledgesAtOnce(Core):
 
 
 class TrustsAnyAppend(Core):
-    """Takes entries without looking whether the one before them matches."""
+    """Takes entries without checking whether the one before them matches."""
 
     def _reject_append(self, request: messages.AppendRequest, promise_s: float) -> None:
         if request.entries and request.previous_index <= self.log.last_index:

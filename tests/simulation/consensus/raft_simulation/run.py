@@ -19,7 +19,7 @@ from .world import GRANTS, Profile, World
 
 MODULE: Final = "tests.simulation.consensus.raft_simulation.run"
 EVENTS: Final = 5_000
-TELL_S: Final = 30.0
+PROGRESS_INTERVAL_S: Final = 30.0
 PROFILES: Final = (
     Profile(),
     Profile(voters=3, spares=2, options=GRANTS),
@@ -47,8 +47,8 @@ def run_seed(seed: int, events: int = EVENTS) -> Counter[str]:
         violation = find_violation(world.history)
         assert violation is None, f"not linearizable: {violation}"
     except Exception as error:
-        place = f"seed {seed}, step {world.steps}, {world.now:.3f} s: {type(error).__name__}: {error}"
-        raise AssertionError(f"{place}\nreplay: {replay_command(seed, events)}") from error
+        summary = f"seed {seed}, step {world.steps}, {world.now:.3f} s: {type(error).__name__}: {error}"
+        raise AssertionError(f"{summary}\nreplay: {replay_command(seed, events)}") from error
     world.counts["seeds"] = 1
     return world.counts
 
@@ -69,7 +69,7 @@ def run_seeds(first: int, seeds: int, events: int, processes: int | None) -> tup
     """The totals, and how many seeds failed."""
     totals: Counter[str] = Counter()
     failed = 0
-    began = told = time.monotonic()
+    began = reported_at = time.monotonic()
     work = [(seed, events) for seed in range(first, first + seeds)]
     with ProcessPoolExecutor(processes) as pool:
         results: Iterable[Counter[str] | str] = pool.map(_run, work, chunksize=10) if seeds > 1 else map(_run, work)
@@ -80,8 +80,8 @@ def run_seeds(first: int, seeds: int, events: int, processes: int | None) -> tup
             else:
                 totals.update(result)
             now = time.monotonic()
-            if now - told >= TELL_S or (number == seeds and seeds > 1):
-                told = now
+            if now - reported_at >= PROGRESS_INTERVAL_S or (number == seeds and seeds > 1):
+                reported_at = now
                 left = f"; the rest: --first {first + number} --seeds {seeds - number}" if number < seeds else ""
                 print(f"{number} of {seeds} seeds in {now - began:.0f} s, {failed} failed{left}", flush=True)
     return totals, failed

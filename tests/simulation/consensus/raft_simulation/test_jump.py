@@ -61,17 +61,17 @@ class JumpingWorld(World):
         super()._take_snapshot()
 
     def _apply_entry(self, server: Server, entry: Entry) -> None:
-        catalog, place = self._catalog(server), (entry.index, entry.term, entry.time_ns)
+        catalog, position = self._catalog(server), (entry.index, entry.term, entry.time_ns)
         if entry.kind != EntryKind.COMMAND:
-            catalog.skip(*place)
+            catalog.skip(*position)
         elif entry.data.startswith(JUMP):
             target = int(entry.data.removeprefix(JUMP))
-            index = catalog.apply(*place, RestorePart(bytes(16), 0, compress_frames(b""), last=False, lowest_index=target)).outcome.index
+            index = catalog.apply(*position, RestorePart(bytes(16), 0, compress_frames(b""), last=False, lowest_index=target)).outcome.index
             require(index >= target, f"{server.name} has not jumped")
             self.counts["jumps committed"] += entry.index not in self.tokens
             self._check_token(entry.index, index)
         else:
-            catalog.apply(*place, op("set", b"leader", value=entry.data))
+            catalog.apply(*position, op("set", b"leader", value=entry.data))
             self._check_token(entry.index, catalog.store.keys.get(b"leader").modify_index)
         super()._apply_entry(server, entry)
 

@@ -75,7 +75,7 @@ def test_a_failure_names_its_seed_and_the_command_that_replays_it(monkeypatch: p
     assert (sum(totals.values()), failed) == (0, 1)
 
 
-def test_seeds_run_in_parallel_and_their_totals_are_told() -> None:
+def test_seeds_run_in_parallel_and_their_totals_are_reported() -> None:
     command = [sys.executable, "-m", run.MODULE, "--first", "30", "--seeds", "12", "--events", "300", "--processes", "2"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     assert re.search(r"12 of 12 seeds in \d+ s, 0 failed\n", done.stdout)

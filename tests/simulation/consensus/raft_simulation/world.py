@@ -285,7 +285,7 @@ class World:
         server.disk.crash(self.rng)
 
     def pump(self, server: Server) -> None:
-        """Performs what the core wants done, then looks at it."""
+        """Performs what the core wants done, then checks it."""
         core = server.core
         for turn in count():
             require(turn < 1000, f"{server.name} is never done")
@@ -316,7 +316,7 @@ class World:
             if not ready.again and self.synced_disks:
                 break
         self._sync(server)
-        self.checkers.look(server)
+        self.checkers.check_server(server)
         self._apply(server)
         self._acknowledge(server)
         self.moments.after_turn(server)

@@ -28,7 +28,7 @@ def test_a_prefix_needs_the_right_on_each_name():
         caller.require_all(Resource.KEY, Level.WRITE, "app/")
 
 
-def test_a_report_allows_everything_and_tells_what_is_missing():
+def test_a_report_allows_everything_and_lists_what_is_missing():
     missing = []
     caller = ReportingCaller("1234", permissions(), missing.append)
     caller.require(Resource.SERVICE, Level.WRITE, "web")

@@ -8,17 +8,17 @@ from rostra.common.access import Level, Permissions, Policy, Resource
 from rostra.common.access.identities import DNS, SERVICE, TEMPLATES, node_identity, render, service_identity, templated_policy
 from rostra.errors import BadRequest
 
-QUESTIONS = [
+AUTHORIZATION_CHECKS = [
     "service web", "service web-sidecar-proxy", "service db", "intention web", "node n1", "node n2",
     "key web", "session n1", "agent n1", "query web", "event web",
 ]  # fmt: skip
 
 
 def levels(policy: Policy, datacenter: str = "dc1") -> dict[str, str]:
-    """The levels that are granted, by question."""
+    """The levels that are granted, by authorization check."""
     granted = Permissions([policy], datacenter=datacenter, default=Level.DENY)
-    decided = {question: granted[Resource(question.split()[0])].decide(question.split()[1]).level for question in QUESTIONS}
-    return {question: level.word for question, level in decided.items() if level}
+    decided = {check: granted[Resource(check.split()[0])].decide(check.split()[1]).level for check in AUTHORIZATION_CHECKS}
+    return {check: level.word for check, level in decided.items() if level}
 
 
 def test_a_service_identity_registers_the_service_and_its_proxy_and_finds_all() -> None:
@@ -40,7 +40,7 @@ def test_identities_are_valid_in_their_datacenters() -> None:
 
 def test_the_policy_for_dns_reads_nodes_services_and_queries() -> None:
     assert set(levels(templated_policy(DNS))) == {
-        question for question in QUESTIONS if question.split()[0] in ("service", "intention", "node", "query")
+        check for check in AUTHORIZATION_CHECKS if check.split()[0] in ("service", "intention", "node", "query")
     }
 
 

@@ -18,9 +18,9 @@ def permissions(*texts: str, default: Level = DENY) -> Permissions:
     return Permissions(policies, datacenter="dc1", default=default)
 
 
-def allowed(granted: Permissions, question: str) -> bool:
+def allowed(granted: Permissions, check: str) -> bool:
     """Answers ``key:write a``."""
-    right, _, name = question.partition(" ")
+    right, _, name = check.partition(" ")
     resource, _, level = right.partition(":")
     return granted.allows(Resource(resource), Level[level.upper()], name)
 
@@ -51,12 +51,12 @@ def allowed(granted: Permissions, question: str) -> bool:
 def test_policies_decide_together(texts: list[str], yes: list[str], no: list[str]) -> None:
     for order in (texts, texts[::-1]):
         granted = permissions(*order)
-        assert {question: allowed(granted, question) for question in yes + no} == dict.fromkeys(yes, True) | dict.fromkeys(no, False)
+        assert {check: allowed(granted, check) for check in yes + no} == dict.fromkeys(yes, True) | dict.fromkeys(no, False)
 
 
 def test_where_no_rule_matches_the_default_policy_decides_but_never_grants_acl() -> None:
     granted = permissions('key "r" {policy="read"}', default=WRITE)
-    assert [allowed(granted, question) for question in ("key:write r", "key:list r", "key:write q")] == [False, False, True]
+    assert [allowed(granted, check) for check in ("key:write r", "key:list r", "key:write q")] == [False, False, True]
     assert {resource for resource in Resource if not granted.allows(resource, WRITE, "x")} == {Resource.ACL}
     assert not granted.allows(Resource.ACL, READ)
     assert permissions('acl = "read"', default=WRITE).allows(Resource.ACL, READ)
@@ -172,7 +172,7 @@ def reference(policies: list[Policy], default: Level, name: str, *, intentions: 
 
 @settings(max_examples=500)
 @given(POLICIES, st.sampled_from((DENY, WRITE)), st.lists(NAMES, min_size=20, max_size=20))
-def test_ten_thousand_random_questions_are_answered_as_the_reference_does(policies: list[Policy], default: Level, names: list[str]) -> None:
+def test_ten_thousand_random_checks_are_decided_as_the_reference_does(policies: list[Policy], default: Level, names: list[str]) -> None:
     granted = Permissions(policies, datacenter="dc1", default=default)
     for name in names:
         level = reference(policies, default, name)

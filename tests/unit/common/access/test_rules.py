@@ -119,7 +119,7 @@ def test_what_has_no_effect_gives_a_warning(text: str, warning: str) -> None:
         ('"\\ud800" = ;', "Failed to parse ACL rules: At 1:12: "),
     ],
 )
-def test_an_invalid_policy_is_refused_with_its_place_and_the_beginning_of_consuls_text(text: str, message: str) -> None:
+def test_an_invalid_policy_is_refused_with_its_location_and_the_beginning_of_consuls_text(text: str, message: str) -> None:
     with pytest.raises(BadRequest) as caught:
         read_rules(text)
     assert str(caught.value).startswith(message)

@@ -19,7 +19,7 @@ KEY, RECIPIENT = new_key()
 SECRETS = ClusterSecrets("ca", "key", (), "consul")
 
 
-class Place:
+class PreparedDestination:
     def __init__(self, path):
         self.path, self.key = path / "place", path / "key"
         self.path.mkdir()

@@ -109,15 +109,15 @@ def test_what_is_wrong_with_a_file_is_named(data: bytes, says: str) -> None:
 @settings(max_examples=150, deadline=None)
 def test_no_damage_goes_unseen(data: st.DataObject) -> None:
     whole = write(random.Random(2).randbytes(2000))
-    place = data.draw(st.integers(0, len(whole) - 1))
-    cut: Callable[[], bytes] = lambda: whole[:place]  # noqa: E731
-    flipped: Callable[[], bytes] = lambda: whole[:place] + bytes([whole[place] ^ (1 << data.draw(st.integers(0, 7)))]) + whole[place + 1 :]  # noqa: E731
+    at = data.draw(st.integers(0, len(whole) - 1))
+    cut: Callable[[], bytes] = lambda: whole[:at]  # noqa: E731
+    flipped: Callable[[], bytes] = lambda: whole[:at] + bytes([whole[at] ^ (1 << data.draw(st.integers(0, 7)))]) + whole[at + 1 :]  # noqa: E731
     broken = data.draw(st.sampled_from([cut, flipped]))()
     try:
         state = read(broken)
     except BadSnapshot:
         return
-    assert 4 <= place < 10  # gzip's header has a time, flags and a system that mean nothing here
+    assert 4 <= at < 10  # gzip's header has a time, flags and a system that mean nothing here
     assert state == random.Random(2).randbytes(2000)
 
 

@@ -13,7 +13,7 @@ import pytest
 from rostra.common.backup.seal import seal
 from rostra.common.backup.sources import list_backups
 
-from .destination import RECIPIENT, A, Place
+from .destination import RECIPIENT, A, PreparedDestination
 
 NOISE = random.Random(1).randbytes(200_000)
 
@@ -52,40 +52,40 @@ POSSIBLE_BACKUPS = {
 
 
 @pytest.fixture
-def place(tmp_path):
-    return Place(tmp_path)
+def destination(tmp_path):
+    return PreparedDestination(tmp_path)
 
 
 @pytest.mark.parametrize("name", OTHER_FILES)
-def test_a_newer_file_of_another_program_is_skipped_with_a_note(place, name):
-    (place.path / name).write_bytes(OTHER_FILES[name])
-    place.offered("has no file that is a backup")
-    backup = place.save(A, 10, 0)
-    assert place.chosen() == (backup, f"{place.path / name} is passed over: it is not a backup")
-    assert [each.source for each in list_backups(str(place.path), str(place.key))] == [backup]
+def test_a_newer_file_of_another_program_is_skipped_with_a_note(destination, name):
+    (destination.path / name).write_bytes(OTHER_FILES[name])
+    destination.offered("has no file that is a backup")
+    backup = destination.save(A, 10, 0)
+    assert destination.chosen() == (backup, f"{destination.path / name} is passed over: it is not a backup")
+    assert [each.source for each in list_backups(str(destination.path), str(destination.key))] == [backup]
 
 
-def test_a_log_that_cannot_be_opened_is_skipped(place):
-    backup = place.save(A, 10, 0)
-    (place.path / "latest.log").symlink_to("deleted.log")
-    assert place.chosen()[0] == backup
+def test_a_log_that_cannot_be_opened_is_skipped(destination):
+    backup = destination.save(A, 10, 0)
+    (destination.path / "latest.log").symlink_to("deleted.log")
+    assert destination.chosen()[0] == backup
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("name", POSSIBLE_BACKUPS)
-def test_a_newer_file_that_may_be_a_backup_stops_the_choice(place, name):
-    backup = place.save(A, 10, 0)
-    (place.path / name).write_bytes(POSSIBLE_BACKUPS[name])
-    assert place.offered(f"{name} may be the newest") == [backup]
+def test_a_newer_file_that_may_be_a_backup_stops_the_choice(destination, name):
+    backup = destination.save(A, 10, 0)
+    (destination.path / name).write_bytes(POSSIBLE_BACKUPS[name])
+    assert destination.offered(f"{name} may be the newest") == [backup]
 
 
 @pytest.mark.ci
-def test_a_flipped_bit_does_not_turn_a_backup_into_another_file(place):
-    file = Path(place.save(A, 10, 0, "tuesday.tgz", to=""))
+def test_a_flipped_bit_does_not_turn_a_backup_into_another_file(destination):
+    file = Path(destination.save(A, 10, 0, "tuesday.tgz", to=""))
     intact = file.read_bytes()
     for bit in range(2 * 8, 160 * 8):  # from after the gzip magic number to beyond the first tar header
         corrupt = bytearray(intact)
         corrupt[bit // 8] ^= 1 << bit % 8
         with file.open("r+b") as opened:
             opened.write(corrupt)
-        assert list_backups(str(place.path)), bit
+        assert list_backups(str(destination.path)), bit

@@ -44,8 +44,8 @@ def test_a_sealed_file_needs_one_of_the_keys_in_the_key_file(tmp_path, monkeypat
 def test_every_cut_and_every_changed_byte_is_refused():
     keys = private_keys(KEY)
     assert b"".join(unseal([bytes([each]) for each in SEALED], keys)) == b"plain"
-    for place in range(len(SEALED)):
-        for file in (SEALED[:place], SEALED[:place] + bytes([SEALED[place] ^ 1]) + SEALED[place + 1 :]):
+    for offset in range(len(SEALED)):
+        for file in (SEALED[:offset], SEALED[:offset] + bytes([SEALED[offset] ^ 1]) + SEALED[offset + 1 :]):
             with pytest.raises(BadRequest):
                 list(unseal([file], keys))
 
@@ -79,6 +79,6 @@ def test_a_file_with_only_other_keys_says_so():
 def test_an_armored_file_that_is_cut_or_goes_on_is_refused():
     keys, file = private_keys(KEY), ARMORED.strip().encode()
     assert b"".join(unseal([bytes([each]) for each in file], keys)) == b"plain"
-    for corrupt in (*(file[:place] for place in range(len(file))), file + b"x", file.replace(b"\n", b"\n!", 2)):
+    for corrupt in (*(file[:offset] for offset in range(len(file))), file + b"x", file.replace(b"\n", b"\n!", 2)):
         with pytest.raises(BadSnapshot):
             list(unseal([corrupt], keys))

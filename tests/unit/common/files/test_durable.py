@@ -52,7 +52,7 @@ def promise(directory: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("keep", "places"),
+    ("keep", "synced"),
     [
         (lambda directory: DataDirectory(directory, []).node_id(), ["", "kept"]),
         (lambda directory: PoolStorage(directory, "lan").save_peers(KnownPeers(("10.0.0.1:8301",))), ["", "kept"]),
@@ -64,7 +64,7 @@ def promise(directory: Path) -> None:
     ],
     ids=["node ID", "known peers", "keyring", "registrations", "log", "snapshots", "promise"],
 )
-def test_what_is_kept_has_its_directory_synced(tmp_path: Path, disk: list[str], keep: Callable[[Path], object], places: list[str]) -> None:
+def test_what_is_kept_has_its_directory_synced(tmp_path: Path, disk: list[str], keep: Callable[[Path], object], synced: list[str]) -> None:
     keep(tmp_path / "kept")
-    for place in places:
-        assert str(tmp_path / place).rstrip("/") in disk
+    for relative in synced:
+        assert str(tmp_path / relative).rstrip("/") in disk

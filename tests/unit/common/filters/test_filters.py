@@ -88,7 +88,7 @@ def test_expressions_select(schema: Schema, record: object, text: str, expected:
         ("(" * 100, "1:65 (64): nested deeper than 64"),
     ],
 )
-def test_what_is_wrong_is_told_with_its_place(text: str, problem: str) -> None:
+def test_what_is_wrong_is_reported_with_its_position(text: str, problem: str) -> None:
     with pytest.raises(BadRequest) as raised:
         compile_filter(text, SCHEMAS.node)
     assert raised.value.field == "filter"

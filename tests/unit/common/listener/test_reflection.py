@@ -22,10 +22,10 @@ HEALTH = "grpc.health.v1.Health"
 V1, V1ALPHA = "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"
 
 
-async def ask(service: str = V1, **question: Any) -> Any:
+async def ask(service: str = V1, **query: Any) -> Any:
     details: Any = SimpleNamespace(method=f"/{service}/ServerReflectionInfo")
     handler: Any = next(filter(None, (each.service(details) for each in reflection_handlers([CATALOG, HEALTH, "envoy.Undescribed"]))))
-    request = reflection_pb2.ServerReflectionRequest(**question)
+    request = reflection_pb2.ServerReflectionRequest(**query)
 
     async def requests() -> AsyncIterator[Any]:
         yield handler.request_deserializer(request.SerializeToString())
@@ -36,8 +36,8 @@ async def ask(service: str = V1, **question: Any) -> Any:
     return response
 
 
-async def files(**question: Any) -> list[FileDescriptorProto]:
-    return [FileDescriptorProto.FromString(each) for each in (await ask(**question)).file_descriptor_response.file_descriptor_proto]
+async def files(**query: Any) -> list[FileDescriptorProto]:
+    return [FileDescriptorProto.FromString(each) for each in (await ask(**query)).file_descriptor_response.file_descriptor_proto]
 
 
 def shape(message: Any) -> list[tuple[object, ...]]:
@@ -98,7 +98,7 @@ async def test_a_type_has_no_extensions() -> None:
 
 
 @pytest.mark.parametrize(
-    ("question", "code"),
+    ("query", "code"),
     [
         ({"file_by_filename": "none.proto"}, grpc.StatusCode.NOT_FOUND),
         ({"file_containing_symbol": "rostra.v1.None"}, grpc.StatusCode.NOT_FOUND),
@@ -109,5 +109,5 @@ async def test_a_type_has_no_extensions() -> None:
         ({"file_by_filename": "a" * 20_000}, grpc.StatusCode.INVALID_ARGUMENT),
     ],
 )
-async def test_a_question_without_an_answer_gets_an_error_message(question: dict[str, Any], code: grpc.StatusCode) -> None:
-    assert (await ask(**question)).error_response.error_code == code.value[0]
+async def test_a_request_without_a_result_gets_an_error_message(query: dict[str, Any], code: grpc.StatusCode) -> None:
+    assert (await ask(**query)).error_response.error_code == code.value[0]

@@ -23,22 +23,22 @@ def refused() -> float:
 
 
 class Watched(RefusedPeers):
-    """Looks come one after the other, without waiting; the last one is the end."""
+    """Scans come one after the other, without waiting; the last one is the end."""
 
-    def __init__(self, *looks: set[ClosedConnection] | OSError) -> None:
-        self.looks = list(looks)
+    def __init__(self, *scans: set[ClosedConnection] | OSError) -> None:
+        self.scans = list(scans)
         self.has_reported = asyncio.Event()
-        super().__init__(8300, "10.0.0.9", self.next_look, self.pause)
+        super().__init__(8300, "10.0.0.9", self.next_scan, self.pause)
 
-    def next_look(self, port: int, host: str) -> set[ClosedConnection]:
+    def next_scan(self, port: int, host: str) -> set[ClosedConnection]:
         assert (port, host) == (8300, "10.0.0.9")
-        look = self.looks.pop(0)
-        if isinstance(look, OSError):
-            raise look
-        return look
+        scan = self.scans.pop(0)
+        if isinstance(scan, OSError):
+            raise scan
+        return scan
 
     async def pause(self, seconds: float) -> None:
-        if not self.looks:
+        if not self.scans:
             self.has_reported.set()
             await asyncio.Event().wait()
 
@@ -59,7 +59,7 @@ async def test_each_peer_is_named_once_and_each_connection_counted_once(caplog: 
     with caplog.at_level(logging.WARNING):
         await Watched({A1}, {A1}, {A1, A2}, OSError("not now"), {A2, A3, B1}).watch()
     assert [record.__dict__["peer"] for record in caplog.records] == ["10.0.0.1", "10.0.0.2"]
-    assert refused() - before == 4  # A1 was there before us; A2 was forgotten with the look that failed
+    assert refused() - before == 4  # A1 was there before us; A2 was forgotten with the scan that failed
 
 
 async def test_so_many_peers_are_named_and_further_ones_are_counted(
@@ -75,7 +75,7 @@ async def test_so_many_peers_are_named_and_further_ones_are_counted(
 
 @linux
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
-def test_the_kernel_tells_which_connections_were_closed_from_here(host: str) -> None:
+def test_the_kernel_reports_which_connections_were_closed_from_here(host: str) -> None:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     if family == socket.AF_INET6 and not has_ipv6():
         pytest.skip("no IPv6 here")

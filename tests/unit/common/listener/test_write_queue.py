@@ -135,7 +135,7 @@ async def test_the_queue_is_bounded_in_time_and_bytes_if_nothing_completes(monke
 
 
 @in_virtual_time
-async def test_cancelled_writes_free_their_places() -> None:
+async def test_cancelled_writes_free_their_slots() -> None:
     queue = WriteQueue()
     assert all(queue.try_start(SMALL) for _ in range(MIN_WINDOW))
     tasks = [asyncio.create_task(queue.wait(SMALL)) for _ in range(3)]

@@ -25,7 +25,7 @@ async def test_only_a_few_steps_run_in_a_turn_but_one_that_is_hurried_does_not_w
 
 
 @in_virtual_time
-async def test_a_step_keeps_one_place_and_runs_only_while_it_has_one() -> None:
+async def test_a_step_keeps_one_slot_and_runs_only_while_it_has_one() -> None:
     limit, ran = TurnLimit(1), list[str]()
     first, twice, forgotten, last = (partial(ran.append, name) for name in ("first", "twice", "forgotten", "last"))
     for step in (first, twice, forgotten, last, twice):

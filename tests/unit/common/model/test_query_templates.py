@@ -84,7 +84,7 @@ def test_a_long_name_cannot_make_a_text_grow_without_end():
         ),
     ],
 )
-def test_a_mistake_is_named_with_its_place(query, text):
+def test_a_mistake_is_named_with_its_location(query, text):
     with pytest.raises(BadRequest) as refused:
         check_template(query)
     assert str(refused.value) == f"failed compiling template: {text}"

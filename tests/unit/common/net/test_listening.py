@@ -60,14 +60,14 @@ async def test_a_grpc_port_that_nobody_asked_for_may_be_taken(tmp_path: Path) ->
 
 
 async def test_a_grpc_port_may_be_taken_in_the_last_moment(monkeypatch: pytest.MonkeyPatch) -> None:
-    port, look, taken = free_port(), grpc_listener._refuse_taken_port, list[socket.socket]()
+    port, check_port, taken = free_port(), grpc_listener._refuse_taken_port, list[socket.socket]()
 
-    def look_too_early(listener: str, address: str) -> None:
-        look(listener, address)
+    def check_too_early(listener: str, address: str) -> None:
+        check_port(listener, address)
         taken.append(bind_port("other", "127.0.0.1", port, socket.SOCK_STREAM))
         taken[0].listen()
 
-    monkeypatch.setattr(grpc_listener, "_refuse_taken_port", look_too_early)
+    monkeypatch.setattr(grpc_listener, "_refuse_taken_port", check_too_early)
     listener = GrpcListener("gRPC port", [f"127.0.0.1:{port}"], Handlers(), {}, if_taken=TakenPorts())
     await listener.start()
     await listener.stop()

@@ -92,8 +92,8 @@ class World:
         if isinstance(channel, InProcessChannel):  # as in an agent with all roles
             self.consensus.in_process_log = self.consensus_role.consensus
         self.catalog_role = CatalogRole(IDENTITY, self.consensus, self.gossip, CatalogSettings())
-        near = self.catalog_role.writes if isinstance(channel, InProcessChannel) else None
-        self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, hold_s=60.0, in_process_writer=near)
+        writer = self.catalog_role.writes if isinstance(channel, InProcessChannel) else None
+        self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, hold_s=60.0, in_process_writer=writer)
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
         self.local_role = LocalRole(
             node, [consul_service(8300)], LocalSettings(), self.hub, self.hub, self.control, self.gossip, MaintenanceClient(channel), rng

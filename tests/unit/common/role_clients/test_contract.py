@@ -46,7 +46,7 @@ LIMIT_S = 30.0
 WEB = Registration(Node("db1", "127.0.0.9"), service=Service("web", "web", port=80))
 
 
-async def test_gossip_tells_who_is_there(world: World) -> None:
+async def test_gossip_reports_who_is_there(world: World) -> None:
     status = await world.gossip.get_status()
     assert status.identity == IDENTITY
     members, settled = await world.gossip.list_members("lan", MemberStatus.ALIVE)
@@ -104,7 +104,7 @@ async def test_consensus_commits_what_is_proposed_and_hands_it_to_whoever_attach
                 await attachment.report_applied(seen)
 
 
-async def test_consensus_tells_who_leads(world: World) -> None:
+async def test_consensus_reports_who_leads(world: World) -> None:
     async with contextlib.aclosing(world.consensus.watch_leadership()) as states:
         state = await anext(states)
     assert (state.leader, state.is_leader, state.last_contact_ms) == ("n1", True, 0)

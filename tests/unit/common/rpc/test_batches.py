@@ -256,8 +256,8 @@ async def test_an_older_server_is_called_directly_and_asked_for_a_stream_once(
 
 async def test_large_requests_and_calls_within_the_process_go_directly(world: World) -> None:
     await world.sessions.renew("s" * MAX_REQUEST_BYTES)
-    near = SessionClient(OneServer(InProcessChannel(world.handlers), batches := Batches()))
-    await asyncio.gather(near.renew("s"), near.renew("s"))
+    in_process = SessionClient(OneServer(InProcessChannel(world.handlers), batches := Batches()))
+    await asyncio.gather(in_process.renew("s"), in_process.renew("s"))
     assert (world.catalog.direct, batches._tasks) == (3, set())
 
 

@@ -221,7 +221,7 @@ async def test_a_domain_error_arrives_as_itself(world: World, message: bytes, co
     assert (type(arrived), str(arrived), vars(arrived)) == (type(error), str(error), vars(error))
 
 
-async def test_a_bug_is_an_internal_error_that_tells_nothing(world: World) -> None:
+async def test_a_bug_is_an_internal_error_that_reveals_nothing(world: World) -> None:
     with pytest.raises(aio.AioRpcError) as caught:
         await world.dns.Query(dns_pb2.QueryRequest(message=b"bug"), timeout=LIMIT_S)
     assert (caught.value.code(), caught.value.details()) == (grpc.StatusCode.INTERNAL, "internal error")
@@ -370,17 +370,17 @@ async def test_a_method_nobody_serves_is_unimplemented(world: World) -> None:
 @pytest.mark.parametrize(
     ("address", "said"),
     [
-        ("unix:{folder}/gossip.sock", "unix:{folder}/gossip.sock cannot be reached: No such file or directory"),
+        ("unix:{directory}/gossip.sock", "unix:{directory}/gossip.sock cannot be reached: No such file or directory"),
         ("127.0.0.1:1", "127.0.0.1:1 cannot be reached: Connection refused"),
     ],
 )
 async def test_where_nobody_answers_the_error_says_where_and_why(address: str, said: str, tmp_path: Path) -> None:
-    async with aio.insecure_channel(address.format(folder=tmp_path)) as channel:
+    async with aio.insecure_channel(address.format(directory=tmp_path)) as channel:
         with pytest.raises(aio.AioRpcError) as caught:
             await gossip_pb2_grpc.GossipServiceStub(channel).ListMembers(gossip_pb2.ListMembersRequest(), timeout=20.0)
     error = error_from_rpc(caught.value)
     assert isinstance(error, Unavailable)
-    assert str(error) == said.format(folder=tmp_path)
+    assert str(error) == said.format(directory=tmp_path)
 
 
 @pytest.mark.ci

@@ -72,6 +72,6 @@ async def test_an_answer_that_cannot_be_read_is_unavailable(tmp_path: Path) -> N
             await anext(aiter(GossipClient(channel).watch_members()))
 
 
-def test_a_refusal_whose_details_cannot_be_read_is_told_by_its_status() -> None:
+def test_a_refusal_whose_details_cannot_be_read_is_identified_by_its_status() -> None:
     refusal = aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata((DETAIL_KEY, GARBAGE)), details="gone")
     assert str(error_from_rpc(refusal)) == "the server was lost during the call: connection reset (gRPC says: gone)"

@@ -1,4 +1,4 @@
-"""An operator is told once of a service that DNS cannot find."""
+"""An operator is notified once of a service that DNS cannot find."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ def dead_among_those_set_aside() -> weakref.ref[Cycle]:
     return weakref.ref(cycle)
 
 
-def test_an_idle_process_looks_at_the_oldest_generation_every_minute() -> None:
+def test_an_idle_process_collects_the_oldest_generation_every_minute() -> None:
     dead, minder = dead_in_the_oldest_generation(), CollectionScheduler(0.0)
     minder.collect_due(YOUNG_INTERVAL_S, 0.0)
     assert dead() is not None
@@ -64,7 +64,7 @@ def test_a_busy_one_is_not_held_up_but_not_spared_for_ever() -> None:
     assert dead() is None
 
 
-def test_one_that_grows_looks_at_it_early_so_that_no_collection_has_all_new_objects() -> None:
+def test_one_that_grows_collects_it_early_so_that_no_collection_has_all_new_objects() -> None:
     minder, dead = CollectionScheduler(0.0), dead_in_the_oldest_generation()
     minder.collect_due(1.0, 1.0)
     assert dead() is None

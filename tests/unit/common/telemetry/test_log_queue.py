@@ -23,7 +23,7 @@ def writer_to(sink, queue):
     return Writer("test", sink, lambda lost: b"lost %d\n" % lost, queue)
 
 
-def test_only_the_output_that_is_furthest_behind_loses_lines_and_is_told():
+def test_only_the_output_that_is_furthest_behind_loses_lines_and_is_notified():
     queue, stuck, slow = LogQueue(max_bytes=5000), Gate(), Gate()
     writers = [writer_to(sink, queue) for sink in (stuck, slow)]
     writers[0].put(0, b"first\n")

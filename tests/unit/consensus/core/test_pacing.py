@@ -85,7 +85,7 @@ def test_a_few_writes_are_hardly_delayed_and_a_pause_ends_a_series() -> None:
 
 
 @pytest.mark.parametrize("name", ["n2", "n3"])
-def test_a_follower_that_waits_for_its_write_or_read_is_told_at_once(name: str) -> None:
+def test_a_follower_that_waits_for_its_write_or_read_is_notified_immediately(name: str) -> None:
     cluster, leader = led()
     follower = cluster[name]
     series(cluster, leader)

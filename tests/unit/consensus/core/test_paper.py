@@ -45,7 +45,7 @@ def test_3_3_a_server_starts_as_follower_and_takes_up_any_newer_term() -> None:
     assert server.core.term == 7
 
 
-def test_3_3_a_leader_of_an_older_term_is_told_the_newer_one_and_steps_down() -> None:
+def test_3_3_a_leader_of_an_older_term_learns_the_newer_one_and_steps_down() -> None:
     cluster = Cluster(3)
     old = cluster.elect("n1")
     cluster.cut = {"n1"}
@@ -838,7 +838,7 @@ def test_5_1_a_follower_whose_next_entry_is_gone_gets_a_snapshot_then_the_rest()
     assert follower.commit_index == leader.core.commit_index
 
 
-def test_a_turn_ends_when_the_place_that_a_peer_has_reached_was_cut_from_the_log() -> None:
+def test_a_turn_ends_when_the_position_that_a_peer_has_reached_was_cut_from_the_log() -> None:
     cluster = Cluster(3, Options(trailing_logs=2))
     leader = cluster.elect("n1")
     compacted(cluster, leader, "n3")

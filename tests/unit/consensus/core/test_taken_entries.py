@@ -18,8 +18,8 @@ from ..storage.stored import snapshot
 
 async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(open_stores: Open) -> None:  # noqa: F811
     async with leading(open_stores) as consensus, asyncio.timeout(60):
-        near = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True, in_process=True)
-        await commands_until(near, consensus.core.log.last_index)
+        in_process = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True, in_process=True)
+        await commands_until(in_process, consensus.core.log.last_index)
         taken: list[bytes] = []
         is_free = True
 
@@ -34,11 +34,11 @@ async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(
             await asyncio.sleep(0)
         is_free = False
         end = last_index(await consensus.propose([b"c"]))
-        assert await commands_until(near, end) == [b"c"]
+        assert await commands_until(in_process, end) == [b"c"]
         is_free = True
         many = [b"%d" % number for number in range(MAX_DIRECT_ENTRIES + 1)]
         end = last_index(await consensus.propose(many))
-        assert await commands_until(near, end) == many
+        assert await commands_until(in_process, end) == many
         assert taken == [b"a", b"b"]
 
 
@@ -46,7 +46,7 @@ async def test_a_state_machine_a_few_entries_behind_a_snapshot_from_the_leader_g
     log, meta = Cluster(1)["n1"].core.log, snapshot(5)
     log.restore(5, meta.term, meta.time_ns)
     view = SimpleNamespace(log=log, snapshot=meta, deliverable_index=5, commit_index=5)
-    near = Attachment(SimpleNamespace(view=view), applied_index=2, restore=False, primary=True, window_bytes=1 << 20)
-    near.deliver_directly = lambda entries: pytest.fail("the log no longer has these entries")
-    near.wake()
-    assert await anext(near) == Restore(meta)
+    in_process = Attachment(SimpleNamespace(view=view), applied_index=2, restore=False, primary=True, window_bytes=1 << 20)
+    in_process.deliver_directly = lambda entries: pytest.fail("the log no longer has these entries")
+    in_process.wake()
+    assert await anext(in_process) == Restore(meta)

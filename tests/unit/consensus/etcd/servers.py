@@ -142,7 +142,7 @@ class Gossip:
         self._cluster = cluster
         self._members: dict[str, Member] = {}
 
-    def _look(self) -> list[Member]:
+    def _refresh_members(self) -> list[Member]:
         servers = self._cluster.servers.items()
         met = {name for name, each in servers if each.gossip.key == self.key and each.gossip.is_joined and self.is_joined}
         for name in met | self._members.keys():
@@ -152,11 +152,11 @@ class Gossip:
 
     async def watch_members(self) -> AsyncIterator[Members]:
         while True:
-            yield Members(self._look(), self.is_joined)
+            yield Members(self._refresh_members(), self.is_joined)
             await asyncio.sleep(0.25)
 
     async def get_status(self, timeout_s: float) -> GossipStatus:
-        servers = self._look()
+        servers = self._refresh_members()
         failed = self.clients["failed"] + sum(each.status is MemberStatus.FAILED for each in servers)
         stats = {"members": len(servers) + sum(self.clients.values()), "failed": failed, "unanswered_probes": self.unanswered_probes}
         pool = PoolStatus(8301, self.is_joined, False, {name: str(value) for name, value in stats.items()})

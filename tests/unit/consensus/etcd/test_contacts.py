@@ -72,7 +72,7 @@ async def test_a_leader_that_is_cut_off_does_no_duty_resigns_and_stays_out(names
         for _ in range(60):
             await asyncio.sleep(0.5)
             assert leader.name not in leaders(cluster)
-        is_undecided = len(names) == 2 and way not in ("all", "gossip port")  # nothing tells which of the two the clients reach
+        is_undecided = len(names) == 2 and way not in ("all", "gossip port")  # nothing shows which of the two the clients reach
         assert len(leaders(cluster)) == (not is_undecided)
         assert troubles(cluster) == {name: ["cut_off"] for name in (names if is_undecided else leader.name)}
         with pytest.raises(NotLeader):
@@ -227,7 +227,7 @@ async def test_a_slow_start_or_a_partition_is_no_other_cluster(slow):
 
 @in_virtual_time
 async def test_a_restarted_server_that_only_the_others_remember_is_admitted():
-    """Its catalog then has gossip look for them."""
+    """Its catalog then has gossip search for them."""
     async with Cluster() as cluster:
         await started(cluster, "ab")
         await cluster.stop("a")

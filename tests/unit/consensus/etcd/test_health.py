@@ -19,7 +19,7 @@ GIB = 1 << 30
 
 
 class Cluster:
-    """Members that answer what they are told to, or nothing."""
+    """Members that return prepared responses, or nothing."""
 
     responded_at = -math.inf
     is_full = False
@@ -44,7 +44,7 @@ def status(size: int = 0, quota: int = 0, version: str = "3.5.14") -> StatusResp
 
 
 async def rounds(cluster: Cluster, *later: Mapping[str, StatusResponse | None]) -> Health:
-    """Looks once at each state of the cluster."""
+    """Polls once in each state of the cluster."""
     watch = Health(cluster, interval_s=0.0)
     run = asyncio.ensure_future(watch.run())
     for responses in (cluster.responses, *later):
@@ -86,7 +86,7 @@ async def test_the_log_warns_before_the_database_is_full(caplog: pytest.LogCaptu
     assert caplog.text.count("nearly full") == 2
 
 
-async def test_a_size_that_etcd_does_not_tell_is_unknown_and_the_log_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_size_that_etcd_does_not_report_is_unknown_and_the_log_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
     stats = (await rounds(Cluster(a=Forbidden("etcd refuses: permission denied"), b=None))).stats()
     assert [stats[name] for name in ("answering", "database", "space", "version")] == ["1 of 2 members", *3 * ["unknown"]]
     assert [REGISTRY.get_sample_value(f"rostra_etcd_database{name}_bytes") for name in ("", "_quota")] == [None, None]
@@ -101,7 +101,7 @@ async def test_a_known_size_is_shown_and_judged(size: int, errors: list[str], sp
     assert REGISTRY.get_sample_value("rostra_etcd_database_bytes") == size
 
 
-async def test_a_quota_that_etcd_tells_counts(caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_quota_that_etcd_reports_counts(caplog: pytest.LogCaptureFixture) -> None:
     await rounds(Cluster(a=status(3 * GIB, 8 * GIB)))
     assert "nearly full" not in caplog.text
 

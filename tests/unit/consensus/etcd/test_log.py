@@ -43,7 +43,7 @@ def append(state: State, store: Store, nonce: bytes, *commands: bytes, now_ns: i
     return response.succeeded
 
 
-def test_of_two_servers_at_the_same_place_one_wins_and_the_other_learns_what_stands_there() -> None:
+def test_of_two_servers_at_the_same_position_one_wins_and_the_other_learns_what_stands_there() -> None:
     store = begun()
     a, b = server(store, "a"), server(store, "b")
     assert append(a, store, b"1", b"x", b"y")
@@ -57,7 +57,7 @@ def test_of_two_servers_at_the_same_place_one_wins_and_the_other_learns_what_sta
 
 
 def test_an_attempt_that_arrives_late_changes_nothing() -> None:
-    """Not while its place is taken, and not after that place and the one before were trimmed."""
+    """Not while its position is taken, and not after that position and the one before were trimmed."""
     store = begun()
     a, b = server(store, "a"), server(store, "b")
     late = append_request(KEYS, a.log, next_batch(a.log, b"late", [b"late"], 1, 7))
@@ -69,7 +69,7 @@ def test_an_attempt_that_arrives_late_changes_nothing() -> None:
     assert not store.txn(late).succeeded
 
 
-def test_another_batch_at_the_last_place_stops_appends_and_reads() -> None:
+def test_another_batch_at_the_last_position_stops_appends_and_reads() -> None:
     """etcd was restored from a backup, and another server has written since: the key exists, even with the same revision."""
     store = begun()
     a, backup = server(store, "a"), store.backup()
@@ -102,8 +102,8 @@ def test_pages_are_limited_by_number_and_fit_into_an_answer() -> None:
     """etcd counts keys, not bytes, and gRPC refuses a larger answer than the channel allows."""
     state = server(begun())
     pages = [operation.request_range for operation in state.page_request().success]
-    looks = [operation.request_range for operation in append_request(KEYS, state.log, next_batch(state.log, b"", [b""], 1, 0)).failure]
-    assert all(0 < each.limit <= PAGE for each in [*pages, *looks] if each.range_end == KEYS.log_end)
+    ranges = [operation.request_range for operation in append_request(KEYS, state.log, next_batch(state.log, b"", [b""], 1, 0)).failure]
+    assert all(0 < each.limit <= PAGE for each in [*pages, *ranges] if each.range_end == KEYS.log_end)
     largest = len(encode_batch(Batch(b"0" * 12, 1, 1, 1, 2, [b"x" * MAX_MESSAGE_BYTES])))
     assert BATCH_BYTES < len(encode_batch(Batch(b"0" * 12, 1, 1, 1, 2, [b"x" * SMALL_COMMAND_BYTES]))) < 1.5 * 1024 * 1024
     assert largest * PAGE < MAX_RESPONSE_BYTES

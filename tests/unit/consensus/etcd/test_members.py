@@ -1,4 +1,4 @@
-"""What a caller is told when attempts end differently. Real clusters are in ``tests/process/etcd``."""
+"""What a caller receives when attempts end differently. Real clusters are in ``tests/process/etcd``."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def fails(code: grpc.StatusCode, text: str) -> Response:
 
 
 @pytest.mark.parametrize(("failure", "error"), [(FULL, OutOfSpace), (DENIED, Forbidden)])
-async def test_a_refusal_is_told_at_once(failure: tuple, error: type[Exception]) -> None:
+async def test_a_refusal_is_reported_immediately(failure: tuple, error: type[Exception]) -> None:
     with pytest.raises(error):
         await members(a=fails(*failure), b=succeeds).put(PutRequest())
 
@@ -75,7 +75,7 @@ async def test_only_errors_that_are_known_to_come_before_any_change_are_refusals
         await members(a=fails(*failure)).put(PutRequest())
 
 
-async def test_a_member_that_refuses_to_tell_its_state_is_not_taken_for_a_silent_one() -> None:
+async def test_a_member_that_refuses_to_report_its_state_is_not_taken_for_a_silent_one() -> None:
     with pytest.raises(Forbidden):
         await members(a=fails(*DENIED)).status("a")
 

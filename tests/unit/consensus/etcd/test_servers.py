@@ -91,9 +91,9 @@ async def test_a_server_that_slept_through_a_trim_loads_the_snapshot_and_writes_
         await cluster.leader()
         await propose(sleeper, "first")
         sleeper.link.cut = True
-        place = sleeper.state.log.last_index
+        position = sleeper.state.log.last_index
         await propose_all(cluster.servers["b"], 300)
-        await until(lambda: min(cluster.batches()) > place + 1)
+        await until(lambda: min(cluster.batches()) > position + 1)
         sleeper.link.cut = False
         assert isinstance((await propose(sleeper, "awake", timeout_s=30))[0], Committed)
         assert await sleeper.consensus.read_index(ReadMode.LEASE) == cluster.last_index
@@ -114,9 +114,9 @@ async def test_a_batch_that_was_sent_before_a_trim_has_an_unknown_outcome() -> N
         proposing = asyncio.ensure_future(sleeper.consensus.propose([b"x"], forwarded_by="n9", timeout_s=60))
         await until(lambda: "x" in commands_in(cluster))
         sleeper.link.cut = True
-        place = cluster.last_index
+        position = cluster.last_index
         await propose_all(cluster.servers["b"], 300)
-        await until(lambda: min(cluster.batches()) > place + 1)
+        await until(lambda: min(cluster.batches()) > position + 1)
         sleeper.link.cut, sleeper.link.faults = False, Faults()
         with pytest.raises(UnknownOutcome):
             await proposing

@@ -30,7 +30,7 @@ FAULTS = Faults(lost_request=0.02, lost_response=0.03, late=0.03, broken_watch=0
 
 
 class History:
-    """What the clients were told."""
+    """The outcomes that the clients received."""
 
     def __init__(self) -> None:
         self.committed: dict[str, int] = {}
@@ -139,10 +139,10 @@ def check(cluster: Cluster, history: History) -> None:
     applied = [server.machine.applied for server in cluster.servers.values()]
     assert applied[0] == applied[1] == applied[2]
     assert [command for command, count in Counter(command for _, command in applied[0]).items() if count > 1] == []
-    places = {command: index for index, command in applied[0]}
-    wrong = {command: index for command, index in history.committed.items() if places.get(command) != index}
+    indexes = {command: index for index, command in applied[0]}
+    wrong = {command: index for command, index in history.committed.items() if indexes.get(command) != index}
     assert wrong == {}, "acknowledged, but missing or elsewhere"
-    assert history.refused & places.keys() == set(), "refused, but committed"
+    assert history.refused & indexes.keys() == set(), "refused, but committed"
 
 
 @pytest.mark.parametrize("seed", SEEDS)

@@ -27,7 +27,7 @@ def server(name: str, address: str, node_id: str = "id-a", status: MemberStatus 
 
 
 class Gossip:
-    """Tells one list."""
+    """Reports one list."""
 
     def __init__(self, *members: Member) -> None:
         self.members = members

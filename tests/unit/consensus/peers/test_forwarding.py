@@ -72,7 +72,7 @@ def test_however_many_are_refused_the_answer_fits_into_a_message() -> None:
     assert max(map(len, groups)) == MAX_GROUP
 
 
-async def test_a_reader_too_many_is_told_that_it_is() -> None:
+async def test_a_reader_too_many_gets_an_error_that_says_so() -> None:
     core: Core = Cluster(3)["n1"].core
     core.leader = core.id
     reads = ReadBatches(1)
@@ -216,7 +216,7 @@ async def test_proposals_behind_a_blocked_write_are_given_up_and_never_sent(slow
     await asyncio.wait([running])
 
 
-async def test_who_reads_from_a_stream_is_told_when_another_task_has_ended_it(slow: tuple[Slow, aio.Channel]) -> None:
+async def test_who_reads_from_a_stream_is_notified_when_another_task_has_ended_it(slow: tuple[Slow, aio.Channel]) -> None:
     _, channel = slow
     hello = consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", ""))
     async with asyncio.timeout(60), ForwardStream(LEADER, consensus_pb2_grpc.ConsensusServiceStub(channel).Propose, hello) as stream:

@@ -112,7 +112,7 @@ class Shown:
 
 
 class Gossip:
-    """Shows the servers it is told of."""
+    """Shows the servers that the test gives it."""
 
     def __init__(self, members: list[GossipMember]) -> None:
         self._members = members
@@ -184,7 +184,7 @@ async def test_nothing_is_written_until_every_named_server_has_promised_and_then
 
 
 async def test_every_server_stores_the_common_level_with_its_first_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No leader has told it: the power may fail before the first election."""
+    """No leader has notified it: the power may fail before the first election."""
     monkeypatch.setattr("rostra.consensus.core.raft.Core._may_campaign", lambda _: False)
     addresses = free_addresses(2)
     members = [shown(number, address, 2) for number, address in enumerate(addresses, 1)]

@@ -26,7 +26,7 @@ from .single_server import Open, chunks, commands_until, last_index, leading, ru
 from .single_server import open_stores as open_stores
 
 
-async def test_a_sole_voter_elects_itself_and_answers_each_proposal_with_its_place(open_stores: Open) -> None:
+async def test_a_sole_voter_elects_itself_and_answers_each_proposal_with_its_position(open_stores: Open) -> None:
     async with leading(open_stores) as consensus:
         outcomes = await consensus.propose([b"a", b"b"])
         # 1 is the configuration, 2 the no-op of the new leader.
@@ -91,7 +91,7 @@ async def test_reads_wait_for_the_first_entry_of_the_term_and_cover_acknowledged
         assert await consensus.read_index(ReadMode.QUORUM) >= index
 
 
-async def test_an_attachment_gets_every_entry_in_order_from_its_place(open_stores: Open) -> None:
+async def test_an_attachment_gets_every_entry_in_order_from_its_position(open_stores: Open) -> None:
     async with leading(open_stores) as consensus:
         first = last_index(await consensus.propose([b"a"]))
         end = last_index(await consensus.propose([b"b", b"c"]))
@@ -117,7 +117,7 @@ async def test_an_attachment_is_held_back_until_it_has_applied(open_stores: Open
         assert len(await commands_until(attachment, end)) > 3
 
 
-async def test_a_place_of_another_history_begins_again(open_stores: Open) -> None:
+async def test_a_position_of_another_history_begins_again(open_stores: Open) -> None:
     async with leading(open_stores) as consensus:
         attachment = consensus.state_machines.attach(cluster_id=consensus.core.cluster_id, applied_index=2, applied_term=1, primary=False)
         assert await anext(attachment) == Restore(None)

@@ -52,7 +52,7 @@ async def applied_commands(server: Consensus, index: int) -> list[bytes]:
     return commands
 
 
-def places(outcomes: Sequence[Outcome]) -> list[int]:
+def committed_indexes(outcomes: Sequence[Outcome]) -> list[int]:
     return [outcome.index for outcome in outcomes if isinstance(outcome, Committed)]
 
 
@@ -61,7 +61,7 @@ async def test_a_follower_forwards_proposals_and_answers_reads(tmp_path: Path) -
         leader = await leader_of(network)
         follower = next(server for server in servers if server is not leader)
         await follower.read_index(ReadMode.LEASE)
-        (index,) = places(await follower.propose([b"a"]))
+        (index,) = committed_indexes(await follower.propose([b"a"]))
         assert await follower.read_index(ReadMode.LEASE) >= index
         assert await follower.read_index(ReadMode.QUORUM) >= index
         assert await applied_commands(follower, index) == [b"a"]
@@ -73,7 +73,7 @@ async def test_the_leader_hurries_for_the_follower_that_forwarded_a_write(tmp_pa
     async with cluster(tmp_path) as (network, servers):
         leader = await leader_of(network)
         follower, third = (server for server in servers if server is not leader)
-        (_, index) = places(await leader.propose([b"a", b"b"], forwarded_by=follower.core.id.node_id))
+        (_, index) = committed_indexes(await leader.propose([b"a", b"b"], forwarded_by=follower.core.id.node_id))
         assert [leader.core.progress[each.core.id].awaited_index for each in (follower, third)] == [index, 0]
 
 
@@ -94,10 +94,10 @@ async def test_when_the_leader_dies_another_takes_over_and_every_acknowledged_wr
     async with cluster(tmp_path) as (network, _):
         leader = await leader_of(network)
         before = [b"%d" % number for number in range(50)]
-        assert len(places(await leader.propose(before))) == 50
+        assert len(committed_indexes(await leader.propose(before))) == 50
         await network.stop(leader)
         successor = await leader_of(network)
-        (index,) = places(await successor.propose([b"after"]))
+        (index,) = committed_indexes(await successor.propose([b"after"]))
         for server in network.servers.values():
             assert await applied_commands(server, index) == [*before, b"after"]
 
@@ -118,7 +118,7 @@ async def test_a_leader_that_is_cut_off_answers_nothing_and_names_unknown_outcom
         assert isinstance(outcome, NotLeader), "another entry is committed in its place: it will never be"
 
 
-async def test_everybody_is_told_who_leads_now_so_that_nobody_waits_for_who_led(tmp_path: Path) -> None:
+async def test_everybody_learns_who_leads_now_so_that_nobody_waits_for_who_led(tmp_path: Path) -> None:
     async with cluster(tmp_path) as (network, _):
         former = await leader_of(network)
         network.cut = {former.core.id}
@@ -177,12 +177,12 @@ async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_the
         full = cast(DiskStore, leader._store)._lmdb
         monkeypatch.setattr(full, "free_bytes", lambda: 0)
         term = leader.core.term
-        (before,) = places(await leader.propose([b"before"]))  # on the disks of the two others
+        (before,) = committed_indexes(await leader.propose([b"before"]))  # on the disks of the two others
         successor = await leader_of(network, lambda leadership: leadership.term > term)
         assert successor is not leader
         with pytest.raises(Busy, match="the disk is full"):
             await leader.propose([b"refused"])
-        (after,) = places(await successor.propose([b"after"]))
+        (after,) = committed_indexes(await successor.propose([b"after"]))
         monkeypatch.setattr(full, "free_bytes", lambda: 1 << 40)
         assert await applied_commands(leader, after) == [b"before", b"after"]
         assert before < after
@@ -216,7 +216,7 @@ async def test_an_empty_server_joins_by_a_snapshot_and_becomes_a_voter(tmp_path:
     async with cluster(tmp_path) as (network, _):
         leader = await leader_of(network)
         sent = [b"%d" % number for number in range(100)]
-        index = places(await leader.propose(sent))[-1]
+        index = committed_indexes(await leader.propose(sent))[-1]
         machine = leader.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
         with pytest.raises(BadRequest, match="has applied 0"):
             await machine.offer_snapshot(index, one(b""))
@@ -227,7 +227,7 @@ async def test_an_empty_server_joins_by_a_snapshot_and_becomes_a_voter(tmp_path:
         new = network.start("n4")
         member = Member(new.core.id, Suffrage.LEARNER, "n4")
         await leader.change_membership(ChangeAction.ADD_LEARNER, member)
-        (last,) = places(await leader.propose([b"later"]))
+        (last,) = committed_indexes(await leader.propose([b"later"]))
         assert await applied_commands(new, last) == [*sent, b"later"]
         await until(lambda: leader.core._progress[member.id].match_index >= last)  # the leader has heard so
         await leader.change_membership(ChangeAction.PROMOTE, member)
@@ -257,7 +257,7 @@ async def test_a_voter_with_a_full_disk_does_not_count_for_the_quorum_after_a_re
         with pytest.raises(Conflict, match="would lose the quorum"):
             await leader.change_membership(ChangeAction.REMOVE, Member(healthy.core.id, Suffrage.VOTER))
         await leader.change_membership(ChangeAction.REMOVE, Member(full.core.id, Suffrage.VOTER))
-        places(await leader.propose([b"b"]))
+        committed_indexes(await leader.propose([b"b"]))
 
 
 async def test_a_transfer_fails_if_its_target_does_not_win_the_election(tmp_path: Path, monkeypatch) -> None:
@@ -305,7 +305,7 @@ async def test_a_server_that_led_without_the_survivor_of_a_recovery_does_not_mix
 async def test_a_leader_replaces_a_snapshot_that_it_cannot_read_for_a_new_server(tmp_path: Path, fault: str) -> None:
     async with cluster(tmp_path) as (network, _):
         leader = await leader_of(network)
-        index = places(await leader.propose([b"x"] * 20))[-1]
+        index = committed_indexes(await leader.propose([b"x"] * 20))[-1]
         machine = leader.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
         await applied_by(machine, index)
         await machine.offer_snapshot(index, one(b"the-state"))
@@ -326,5 +326,5 @@ async def test_a_leader_replaces_a_snapshot_that_it_cannot_read_for_a_new_server
                     case SnapshotWanted(minimum_index):
                         wanted = minimum_index
         await machine.offer_snapshot(machine.applied_index, one(b"the-state"))
-        (last,) = places(await leader.propose([b"later"]))
+        (last,) = committed_indexes(await leader.propose([b"later"]))
         assert await applied_commands(new, last) == [b"the-state", b"later"]

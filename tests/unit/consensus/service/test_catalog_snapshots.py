@@ -75,7 +75,7 @@ async def running(directory: Path) -> AsyncIterator[Node1]:
 async def test_the_catalog_hands_over_a_snapshot_at_the_threshold_and_returns_from_it(tmp_path: Path) -> None:
     async with running(tmp_path) as node:
         await node.register(range(THRESHOLD // 2))
-        await skip(0.1)  # two looks
+        await skip(0.1)  # two polls
         assert node.snapshot_index == 0, "not before the threshold"
         await node.register(range(THRESHOLD // 2, 40))
         await until(lambda: node.snapshot_index >= THRESHOLD)

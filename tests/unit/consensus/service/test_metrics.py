@@ -65,7 +65,7 @@ def test_a_leader_that_is_cut_off_and_a_follower_that_hears_nobody_are_counted()
     assert [value(name) for name in names] == [number + 1 for number in before]
 
 
-def test_what_a_leader_sends_to_each_peer_and_how_long_that_takes_is_told_by_peer() -> None:
+def test_what_a_leader_sends_to_each_peer_and_how_long_that_takes_is_reported_by_peer() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
     replication = Replication()

@@ -93,7 +93,7 @@ async def test_another_node_at_the_address_of_a_server_does_not_count() -> None:
     assert (await cluster.call(), await cluster.call(cluster.of("a").ticket_for("own"))) == (PeerStatus.NO, PeerStatus.NO)
 
 
-async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_without_their_tokens() -> None:
+async def test_a_silent_server_delays_no_other_and_strangers_share_one_request_without_their_tokens() -> None:
     cluster = Cluster()
     cluster.silent = {"b"}
     with acting_for("of a stranger"):

@@ -36,7 +36,7 @@ def directory(tmp_path: Path) -> Iterator[Path]:
 
 def records(journal: bytes) -> list[int]:
     """Where each one begins: with the generation, as the first."""
-    return [place for place in range(len(journal)) if journal.startswith(journal[:8], place)][: WRITES - 1]
+    return [offset for offset in range(len(journal)) if journal.startswith(journal[:8], offset)][: WRITES - 1]
 
 
 def test_a_start_finds_what_was_only_in_the_journal(directory: Path) -> None:
@@ -148,7 +148,7 @@ def test_a_log_from_which_much_was_removed_does_not_look_as_if_it_was_cut_short(
     """LMDB does not write all pages that it counts."""
     store, rng, last = DiskStore(tmp_path / "raft"), Random(1), 0
     for number in range(1, 400):
-        batch = [entry(last + place, data=bytes(rng.choice([50, 300, 900]))) for place in range(1, rng.randint(2, 7))]
+        batch = [entry(last + offset, data=bytes(rng.choice([50, 300, 900]))) for offset in range(1, rng.randint(2, 7))]
         last += len(batch)
         if number % 25:
             store.perform([Write(number, entries=batch)])

@@ -348,7 +348,7 @@ sys.stdin.read()
 
 
 def killed_reader(path: Path) -> int:
-    """The id of a process that was killed while it read the log. Its place in the table of readers keeps all pages from then on."""
+    """The id of a process that was killed while it read the log. Its slot in the table of readers keeps all pages from then on."""
     with subprocess.Popen([sys.executable, "-c", READER, str(path)], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
         assert reader.stdout is not None
         assert reader.stdout.readline() == b"reads\n"

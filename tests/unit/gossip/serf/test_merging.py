@@ -133,7 +133,7 @@ def test_a_peer_that_knows_what_we_know_costs_no_row_decoded(member: Member, mon
 
     monkeypatch.setattr(merging, "decode_row", decode)
     member.core.receive_stream(push_pull(rows, names=2000), NOW)
-    # Looking at a row is so cheap that a turn looks at hundreds.
+    # Checking a row is so cheap that a turn checks hundreds.
     assert member.finish() <= 2000 * 3 // TURN + 2
     assert member.rows() == before
 

@@ -24,7 +24,7 @@ from ..running_roles import Nodes, nodes, until
 
 __all__ = ["nodes", "pools"]
 
-PLACE = Address.parse("127.0.0.1", 8301)
+ADDRESS = Address.parse("127.0.0.1", 8301)
 
 
 def missing(name: str, address: str = "127.0.0.1") -> Member:
@@ -93,7 +93,7 @@ async def test_a_report_is_limited(nodes: Nodes) -> None:
 
 def test_a_recalled_member_is_never_called_without_a_port_and_is_reaped_like_any_other() -> None:
     members = SerfMembers("me", LAN, random.Random(1))
-    members.recall("dead", Address(PLACE.ip, 0), {"role": "rostra"}, 0.0)
+    members.recall("dead", Address(ADDRESS.ip, 0), {"role": "rostra"}, 0.0)
     assert members.choose_failed() is None
     assert members.tick(LAN.reconnect_timeout_s, lambda _: False) == []
     assert members.tick(LAN.reconnect_timeout_s + 1, lambda _: False) == ["dead"]
@@ -102,7 +102,7 @@ def test_a_recalled_member_is_never_called_without_a_port_and_is_reaped_like_any
 def test_a_member_that_was_forced_to_leave_before_it_is_recalled_has_left() -> None:
     members = SerfMembers("me", LAN, random.Random(1))
     members.on_leave_intent(LeaveIntent(ltime=4, node="dead"), 0.0)
-    members.recall("dead", PLACE, {}, 1.0)
+    members.recall("dead", ADDRESS, {}, 1.0)
     assert members.member("dead").status is MemberStatus.LEFT
 
 
@@ -111,8 +111,8 @@ def test_a_member_that_was_forced_to_leave_before_it_is_recalled_has_left() -> N
 def test_a_pool_without_servers_tries_each_of_them_a_few_times_in_every_round(clients: int) -> None:
     members = SerfMembers("c0", LAN, random.Random(1))
     for number in range(clients):
-        members.on_joined(Node(f"c{number}", PLACE, b"", OURS, 1, NodeState.ALIVE, 0.0), 0.0)
-    server = Node("server", PLACE, encode_tags({"role": "rostra"}), OURS, 1, NodeState.DEAD, 0.0)
+        members.on_joined(Node(f"c{number}", ADDRESS, b"", OURS, 1, NodeState.ALIVE, 0.0), 0.0)
+    server = Node("server", ADDRESS, encode_tags({"role": "rostra"}), OURS, 1, NodeState.DEAD, 0.0)
     members.on_joined(server, 0.0)
     members.on_gone(server, 0.0)
     draws = 5000

@@ -110,7 +110,7 @@ class TestAnswering:
         bench.hear(query(flags=QueryFlag.ACK))
         assert bench.sent() == [(ASKER, QueryResponse(ltime=5, query_id=99, responder="me", flags=1))]
 
-    def test_what_is_so_old_that_nobody_can_tell_whether_it_was_answered_is_refused(self, bench: Bench) -> None:
+    def test_what_is_so_old_that_nobody_can_determine_whether_it_was_answered_is_refused(self, bench: Bench) -> None:
         bench.hear(query(ltime=1000))
         with pytest.raises(WireError, match=Reason.STALE):
             bench.hear(query(ltime=1000 - RING_SLOTS))
@@ -233,7 +233,7 @@ class TestKeys:
         assert list(ring.keys) == [new]
         assert self.request(bench, "list-keys") == KeyResponse(result=True, keys=(encode_key(new),), primary_key=encode_key(new))
 
-    def test_every_change_is_told_so_that_it_is_kept(self) -> None:
+    def test_every_change_is_reported_so_that_it_is_kept(self) -> None:
         bench = Bench(Keyring([KEY]))
         assert bench.hear(query("_serf_install-key", payload=encode_serf(KeyRequest(key=bytes(16))))) == [KeysChanged((KEY, bytes(16)))]
 
@@ -255,7 +255,7 @@ class TestKeys:
 
 
 class TestNames:
-    def test_we_tell_what_we_know_of_a_contested_name(self, bench: Bench) -> None:
+    def test_we_report_what_we_know_of_a_contested_name(self, bench: Bench) -> None:
         bench.hear(query("_serf_conflict", payload=b"third"))
         ((_, response),) = bench.sent()
         assert isinstance(response, QueryResponse)
@@ -330,19 +330,19 @@ class TestUserEvents:
         assert not events.receive(self.event(9))
         assert events.receive(self.event(10))
 
-    def test_a_joining_node_is_told_the_ring(self) -> None:
+    def test_a_joining_node_receives_the_ring(self) -> None:
         events, joining_node = UserEvents(), UserEvents()
         for ltime in (1, 1, 2, 400):
             events.receive(self.event(ltime))
         events.receive(self.event(2, "other"))
         refused: Counter[Reason] = Counter()
 
-        def tell() -> list[UserEvent]:
+        def send_past() -> list[UserEvent]:
             return [event for past in events.past() for event in joining_node.receive_past(past, refused)]
 
-        told = tell()
-        assert [(event.ltime, event.name) for event in told] == [(1, "deploy"), (2, "deploy"), (2, "other"), (400, "deploy")]
-        assert tell() == []
+        delivered = send_past()
+        assert [(event.ltime, event.name) for event in delivered] == [(1, "deploy"), (2, "deploy"), (2, "other"), (400, "deploy")]
+        assert send_past() == []
         assert not refused
 
     def test_any_number_of_events_may_have_one_time(self) -> None:
@@ -351,8 +351,8 @@ class TestUserEvents:
         sent = [UserEvent(ltime=7, name="deploy", payload=str(number).encode()) for number in range(3000)]
         assert all(events.receive(event) for event in sent)
         assert not any(events.receive(event) for event in sent)
-        told = [event for past in events.past() for event in joining_node.receive_past(past, refused)]
-        assert told == sent
+        delivered = [event for past in events.past() for event in joining_node.receive_past(past, refused)]
+        assert delivered == sent
         assert not refused
 
     def test_events_cost_bounded_memory_and_the_oldest_are_forgotten_first(self) -> None:

@@ -81,7 +81,7 @@ def test_intent_then_death_is_left(met: Bench) -> None:
     assert met.left_members() == ("peer",)
 
 
-def test_a_death_verdict_of_others_is_failed_and_an_intent_after_it_makes_it_left(met: Bench) -> None:
+def test_a_dead_message_of_others_is_failed_and_an_intent_after_it_makes_it_left(met: Bench) -> None:
     met.on_gone(NODE, 10.0)
     assert met.kinds() == [MemberChangeKind.FAILED]
     assert met.leave(5)
@@ -274,7 +274,7 @@ def test_more_members_than_there_can_be_push_out_those_gone_the_longest(bench: B
 
 
 @pytest.mark.parametrize("has_returned", [False, True])
-def test_a_catalog_that_missed_a_prune_is_told_again(met: Bench, has_returned: bool) -> None:
+def test_a_catalog_that_missed_a_prune_is_notified_again(met: Bench, has_returned: bool) -> None:
     dead = replace(NODE, state=NodeState.DEAD)
     met.on_gone(dead, 5.0)
     met.leave(1, prune=True)

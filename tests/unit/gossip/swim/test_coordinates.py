@@ -62,13 +62,13 @@ def test_the_median_of_three_round_trips_counts() -> None:
 @pytest.mark.ci
 def test_distances_learned_by_probing_approach_the_round_trips() -> None:
     rng = random.Random(2)
-    places = [(rng.uniform(0, 0.05), rng.uniform(0, 0.05)) for _ in range(8)]
-    clients = [CoordinateClient(rng) for _ in places]
+    positions = [(rng.uniform(0, 0.05), rng.uniform(0, 0.05)) for _ in range(8)]
+    clients = [CoordinateClient(rng) for _ in positions]
     for _ in range(3000):
-        a, b = rng.sample(range(len(places)), 2)
-        clients[a].observe(str(b), clients[b].coordinate, math.dist(places[a], places[b]) + 0.002)
+        a, b = rng.sample(range(len(positions)), 2)
+        clients[a].observe(str(b), clients[b].coordinate, math.dist(positions[a], positions[b]) + 0.002)
     errors = [
-        abs(distance_s(clients[a].coordinate, clients[b].coordinate) - (math.dist(places[a], places[b]) + 0.002))
+        abs(distance_s(clients[a].coordinate, clients[b].coordinate) - (math.dist(positions[a], positions[b]) + 0.002))
         for a in range(8)
         for b in range(8)
         if a != b

@@ -42,7 +42,7 @@ class Bench:
         return [self.envelope.unwrap_packet(packet.data) for packet in packets]
 
 
-def test_nothing_to_tell_is_nothing_sent() -> None:
+def test_nothing_to_announce_is_nothing_sent() -> None:
     assert Bench().gossip() == []
 
 
@@ -77,7 +77,7 @@ def test_news_of_members_go_before_intents_queries_and_events() -> None:
     assert [getattr(message, "payload", b"") for message in decode_packet(packet).messages] == [b"a", b"b", b"c", b"d"]
 
 
-def test_the_dead_are_told_for_a_while_and_those_who_left_are_not() -> None:
+def test_the_dead_get_gossip_for_a_while_and_those_who_left_are_not() -> None:
     bench = Bench()
     bench.membership.on_dead(Dead(incarnation=1, node="peer", accuser="me"), 100.0)
     assert len(bench.gossip(130.0)) == 1
@@ -103,7 +103,7 @@ def test_a_member_alone_hardly_wakes_and_probes_the_first_other_at_once() -> Non
     assert PEER in [packet.address for packet in core.take_output().packets]
 
 
-def test_a_member_without_news_does_not_wake_for_gossip_and_tells_the_first_at_once() -> None:
+def test_a_member_without_news_does_not_wake_for_gossip_and_sends_the_first_immediately() -> None:
     now = 10.0
     core = alone(now)
     meet(core, now)

@@ -103,7 +103,7 @@ def met(bench: Bench) -> Bench:
     return bench
 
 
-def test_a_new_member_starts_by_telling_of_itself() -> None:
+def test_a_new_member_starts_by_announcing_itself() -> None:
     queue = BroadcastQueue(4)
     local = Node("me", HOME, b"meta", OURS, 1, NodeState.ALIVE, 0.0)
     membership = Membership(local, timing=LAN, awareness=Awareness(8), broadcasts=queue, rng=random.Random(1))
@@ -151,7 +151,7 @@ def test_accusations_of_strangers_are_ignored(bench: Bench, message: PacketMessa
     assert bench.broadcasts() == []
 
 
-def test_a_suspicion_is_passed_on_and_becomes_a_verdict_in_time(met: Bench) -> None:
+def test_a_suspicion_is_passed_on_and_becomes_a_death_in_time(met: Bench) -> None:
     met.hear(suspect(), now=10.0)
     assert met.events() == [NodeSuspected]
     assert met.broadcasts() == [suspect()]
@@ -206,7 +206,7 @@ def test_dead_says_who_left_and_who_failed(bench: Bench) -> None:
     assert (bench.node("a").state, bench.node("b").state) == (NodeState.LEFT, NodeState.DEAD)
 
 
-def test_a_second_verdict_is_not_passed_on(met: Bench) -> None:
+def test_a_second_dead_message_is_not_passed_on(met: Bench) -> None:
     met.hear(dead())
     met.broadcasts()
     met.hear(dead(accuser="third"))
@@ -215,7 +215,7 @@ def test_a_second_verdict_is_not_passed_on(met: Bench) -> None:
     assert met.node().incarnation == 3
 
 
-def test_a_goodbye_after_a_death_verdict_is_reported_and_not_passed_on(met: Bench) -> None:
+def test_a_goodbye_after_a_dead_message_is_reported_and_not_passed_on(met: Bench) -> None:
     met.hear(dead())
     met.membership.take_events()
     met.broadcasts()
@@ -437,8 +437,8 @@ def test_who_is_long_dead_is_forgotten_when_a_round_begins(met: Bench) -> None:
 
 accusations = st.sampled_from(["a", "b", "peer"])
 incarnations = st.integers(1, 4)
-verdicts = st.one_of(st.builds(alive, incarnations), st.builds(dead, incarnations, accuser=accusations))
-anything = st.one_of(verdicts, st.builds(suspect, incarnations, accuser=accusations))
+claims = st.one_of(st.builds(alive, incarnations), st.builds(dead, incarnations, accuser=accusations))
+anything = st.one_of(claims, st.builds(suspect, incarnations, accuser=accusations))
 
 
 def after(messages: Sequence[PacketMessage]) -> Bench:
@@ -453,7 +453,7 @@ def state(bench: Bench) -> tuple[int, NodeState]:
     return bench.node().incarnation, bench.node().state
 
 
-@given(st.lists(verdicts, max_size=7).flatmap(lambda messages: st.tuples(st.just(messages), st.permutations(messages))))
+@given(st.lists(claims, max_size=7).flatmap(lambda messages: st.tuples(st.just(messages), st.permutations(messages))))
 def test_the_order_in_which_alive_dead_and_left_arrive_does_not_matter(orders: tuple[list[PacketMessage], list[PacketMessage]]) -> None:
     one, other = orders
     assert state(after(one)) == state(after(other))

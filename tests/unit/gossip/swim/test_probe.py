@@ -184,7 +184,7 @@ def test_missing_nacks_speak_against_ourselves(nacks: int, score: int) -> None:
     assert bench.awareness.score == score
 
 
-def test_who_had_nobody_to_ask_doubts_itself() -> None:
+def test_who_had_nobody_to_ask_suspects_itself() -> None:
     bench = Bench(1)
     _, at = bench.first_ping()
     bench.prober.tick(at + 0.5)
@@ -203,7 +203,7 @@ def test_poor_health_gives_others_more_time() -> None:
     assert bench.membership.nodes[ping.node].state is NodeState.SUSPECT
 
 
-def test_a_suspect_is_told_of_the_suspicion_with_the_probe() -> None:
+def test_a_suspect_is_notified_of_the_suspicion_with_the_probe() -> None:
     bench = Bench(1)
     bench.membership.on_suspect(Suspect(incarnation=1, node="p0", accuser="x"), 0.0)
     outputs = [output for turn in range(3) for output in bench.prober.tick(float(turn)) if isinstance(output, Send)]

@@ -11,7 +11,7 @@ from ..vectors import VECTORS
 
 
 def test_it_takes_as_long_as_a_real_serf_takes() -> None:
-    """Five members: 24, 11.381 and 4 s; measured a little more, for the verdict still had to travel."""
+    """Five members: 24, 11.381 and 4 s; measured a little more, for the dead message still had to travel."""
     for confirmations, times in enumerate(VECTORS["suspicion_timing"]["seconds_from_suspect_to_dead"].values()):
         computed = timeout_s(confirmations, wanted_confirmations(5, LAN), minimum_timeout_s(5, LAN), 6 * minimum_timeout_s(5, LAN))
         assert computed == pytest.approx(times["expected"])

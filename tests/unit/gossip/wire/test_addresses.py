@@ -1,4 +1,4 @@
-"""Addresses that others tell, over real sockets: none of them ends the process. uvloop, on which agents run, refuses some of them in
+"""Addresses that others send, over real sockets: none of them ends the process. uvloop, on which agents run, refuses some of them in
 another way than asyncio's own loop, on which a program that embeds a pool may run."""
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ async def with_pool(test: Callable[[Pool, Stranger], Coroutine[Any, Any, None]])
 
 
 def all_that_name(address: Address) -> tuple[PacketMessage, ...]:
-    """Every message in which a stranger can tell where to send to."""
+    """Every message in which a stranger can specify where to send to."""
     ip, port = address
     rest: dict[str, Any] = {"source_node": "x", "filters": (), "relay_factor": 0, "timeout_ns": 1, "name": "q", "payload": b""}
     query = Query(ltime=1, query_id=1, ip=ip, port=port, flags=QueryFlag.ACK, **rest)

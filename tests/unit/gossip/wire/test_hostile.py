@@ -153,7 +153,7 @@ def test_a_msgpack_bomb_costs_little_memory_and_time_wherever_it_is_put(bomb: by
 
 
 class TestEncryption:
-    def test_what_is_not_encrypted_is_refused_unless_told_otherwise(self) -> None:
+    def test_what_is_not_encrypted_is_refused_unless_configured_otherwise(self) -> None:
         with pytest.raises(WireError):
             envelope().unwrap_packet(NACK)
         assert envelope(verify_incoming=False).unwrap_packet(NACK) == NACK
@@ -245,7 +245,7 @@ STREAMS = sized(2_000, full=4_000)
 @pytest.mark.ci
 @pytest.mark.timeout(900)
 def test_mutated_packets_and_streams_never_break_a_member() -> None:
-    """Fixed seed. Whatever arrives, the core keeps its bounds and its own place in the pool."""
+    """Fixed seed. Whatever arrives, the core keeps its bounds and its own membership in the pool."""
     rng = random.Random(20_240_229)
     encrypted = Target(rng, [KEY])
     plain = Target(rng)

@@ -1,4 +1,4 @@
-"""Servers for checks to look at, on 127.0.0.1, whose behaviour a test says in a line."""
+"""Servers for checks to probe, on 127.0.0.1, whose behaviour a test says in a line."""
 
 from __future__ import annotations
 

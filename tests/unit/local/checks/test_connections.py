@@ -169,7 +169,7 @@ async def test_a_name_that_hangs_delays_nothing_but_itself(monkeypatch: pytest.M
         release.set()
 
 
-async def test_of_several_addresses_that_fail_the_first_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_of_several_addresses_that_fail_the_first_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     async def addresses(self: Dialer, host: str) -> list[str]:
         return ["127.0.0.2", "127.0.0.3"]
 
@@ -343,7 +343,7 @@ async def test_grpc_sees_at_once_that_a_server_is_back() -> None:
 
 
 @pytest.mark.ci
-async def test_grpc_over_tls_verifies_unless_told_otherwise(certificate: tuple[Path, Path]) -> None:
+async def test_grpc_over_tls_verifies_unless_configured_otherwise(certificate: tuple[Path, Path]) -> None:
     credentials = grpc.ssl_server_credentials([(certificate[1].read_bytes(), certificate[0].read_bytes())])
     async with grpc_server(credentials) as port:
         assert (await ask(f"localhost:{port}", grpc_use_tls=True)).status is CRITICAL

@@ -155,7 +155,7 @@ async def test_a_head_without_end_is_not_read_to_its_end() -> None:
 
 
 @pytest.mark.ci
-async def test_nobody_there_and_nobody_answering_are_critical_and_told_apart() -> None:
+async def test_nobody_there_and_nobody_answering_are_critical_and_distinguished() -> None:
     with closed_port() as port:
         refused = f'Get "http://127.0.0.1:{port}/": dial tcp 127.0.0.1:{port}: connect: connection refused'
         assert await check(f"http://127.0.0.1:{port}/") == Outcome(CRITICAL, refused)
@@ -182,7 +182,7 @@ async def sent(url: str, **definition: Any) -> list[str]:
     return str(json.loads(outcome.output.partition("Output: ")[2])).split("\r\n")
 
 
-async def test_the_request_says_what_it_was_told_to() -> None:
+async def test_the_request_follows_the_definition_of_the_check() -> None:
     async with answering(echo) as port:
         assert "User-Agent: Consul Health Check" in await sent(f"http://127.0.0.1:{port}")
         header = {"X-A": ("1", "2"), "user-agent": ("me",), "host": ("web.example",)}
@@ -204,7 +204,7 @@ async def test_a_request_that_may_have_a_body_says_its_length_once_even_if_it_ha
 
 
 async def test_a_proxy_of_the_environment_is_not_asked(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its response would tell how the proxy fares."""
+    """Its response would show how the proxy fares."""
     with closed_port() as nobody:
         for name in ("HTTP_PROXY", "http_proxy", "HTTPS_PROXY", "ALL_PROXY"):
             monkeypatch.setenv(name, f"http://127.0.0.1:{nobody}")
@@ -254,7 +254,7 @@ def redirects(code: int) -> Any:
 @pytest.mark.parametrize(
     ("code", "line", "body"), [(301, "GET", ""), (302, "GET", ""), (303, "GET", ""), (307, "POST", "b"), (308, "POST", "b")]
 )
-async def test_redirects_are_followed_unless_told_otherwise(code: int, line: str, body: str) -> None:
+async def test_redirects_are_followed_unless_configured_otherwise(code: int, line: str, body: str) -> None:
     async with answering(redirects(code)) as port:
         lines = await sent(f"http://127.0.0.1:{port}/", method="POST", body="b")
         assert (lines[0], lines[-1]) == (f"{line} /there HTTP/1.1", body)
@@ -274,7 +274,7 @@ async def test_the_check_of_a_container_follows_a_redirect_only_to_its_own_port(
         ]
 
 
-async def test_what_is_meant_for_one_host_is_not_told_to_another() -> None:
+async def test_what_is_meant_for_one_host_is_not_sent_to_another() -> None:
     async with (
         answering(echo) as there,
         answering(f"HTTP/1.1 302 Found\r\nLocation: http://localhost:{there}/\r\nContent-Length: 0\r\n\r\n".encode()) as here,
@@ -301,7 +301,7 @@ async def test_redirects_that_lead_nowhere_end() -> None:
         assert "missing Location" in (await check(f"http://127.0.0.1:{port}/")).output
 
 
-async def test_a_certificate_is_verified_unless_told_otherwise(server_tls: Any) -> None:
+async def test_a_certificate_is_verified_unless_configured_otherwise(server_tls: Any) -> None:
     async with answering(OK, ssl=server_tls) as port:
         outcome = await check(f"https://localhost:{port}/")
         assert (outcome.status, "failed to verify certificate" in outcome.output) == (CRITICAL, True)

@@ -228,7 +228,7 @@ class Engine:
         self.commands: list[Any] = []
         self.transports: list[asyncio.WriteTransport] = []
         self.output = framed((1, b"out\n"), (2, b"err\n"))
-        self.is_told = False
+        self.has_sent_output = False
         """Whether all of the output was taken; else the script still runs, since it cannot write."""
         self.asked = 0
 
@@ -257,10 +257,10 @@ class Engine:
                     for start in range(0, len(self.output), size):
                         writer.write(self.output[start : start + size])
                         await writer.drain()
-                    self.is_told = True
+                    self.has_sent_output = True
             case ["exec", exec_id, "json"]:
                 self.asked += 1
-                has_ended = self.is_told and self.asked > 1
+                has_ended = self.has_sent_output and self.asked > 1
                 self.send(writer, 200, json.dumps({"ExitCode": int(exec_id) if has_ended else None, "Running": not has_ended}).encode())
         writer.close()
 
@@ -352,7 +352,7 @@ async def test_a_script_that_hangs_in_a_container_is_not_started_again(engine: E
     check = DockerCheck(CheckDefinition(docker_container_id="0", args=("a",), timeout_s=600), Dialer(), 100)
     engine.asked = -(10**9)  # it stays running
     first = asyncio.create_task(check.run())
-    await until(lambda: engine.is_told)
+    await until(lambda: engine.has_sent_output)
     await skip(600)
     assert (await first).output.endswith("timed out")
     second = asyncio.create_task(check.run())

@@ -65,7 +65,7 @@ def test_a_ttl_check_is_left_to_its_program() -> None:
 
 
 @pytest.mark.ci
-def test_a_check_beyond_the_limit_says_so_and_gets_the_next_free_place() -> None:
+def test_a_check_beyond_the_limit_says_so_and_gets_the_next_free_slot() -> None:
     state, checks = ExternalState(300.0, 10), [*(check(str(number)) for number in range(2000)), check(interval_s=0.01)]
     assert len(state.set_node("db", checks, 0)) == 2000
     assert (list(state.left_out), due(state)) == ([KEY], [(WARNING, "Not run: its runner already has 2,000 checks")])

@@ -18,7 +18,7 @@ def routes(group: Group) -> dict[str, list[str]]:
     return {each.name: [tag.removeprefix("traefik.http.") for tag in each.tags if ".http." in tag] for each, _ in group.services}
 
 
-def places(group: Group) -> list[str]:
+def addresses_of(group: Group) -> list[str]:
     return [f"{each.name} {each.id} {each.address}:{each.port}" for each, _ in group.services]
 
 
@@ -34,7 +34,7 @@ def test_a_labelled_container_is_one_instance_with_two_checks_and_without_its_pa
 def test_all_takes_each_published_port_but_none_on_loopback() -> None:
     assert mapped(recorded("many")) == Group("container many")
     group = mapped(recorded("many", {"SERVICE_CHECK_TCP": "true", "SERVICE_443_NAME": "tls"}), takes_all=True)
-    assert places(group) == [f"busybox-53 n1:many:53:udp {HERE}:5353", "tls n1:many:443 10.77.0.11:8443"]
+    assert addresses_of(group) == [f"busybox-53 n1:many:53:udp {HERE}:5353", "tls n1:many:443 10.77.0.11:8443"]
     assert [(service.tags, len(checks)) for service, checks in group.services] == [(("udp", "name-guessed-in="), 1), ((), 2)]
     assert group.problem == ""
     assert "SERVICE_9000_NAME: port 9000 is bound to loopback" in mapped(recorded("many", {"SERVICE_9000_NAME": "admin"})).problem
@@ -52,17 +52,17 @@ def test_a_network_gives_its_address_and_the_inner_ports() -> None:
 
 def test_the_hosts_network_gives_the_exposed_ports_and_those_that_a_label_names() -> None:
     assert mapped(recorded("host")) == Group("container host")
-    assert places(mapped(recorded("host", {"SERVICE_6379_TAGS": "a"}))) == [f"cache n1:host:6379 {HERE}:6379"]
+    assert addresses_of(mapped(recorded("host", {"SERVICE_6379_TAGS": "a"}))) == [f"cache n1:host:6379 {HERE}:6379"]
     of_docker = recorded("host")
     of_docker["Config"]["ExposedPorts"] = {"6379/tcp": {}}
-    assert places(mapped(of_docker)) == [f"cache n1:host:6379 {HERE}:6379"]
+    assert addresses_of(mapped(of_docker)) == [f"cache n1:host:6379 {HERE}:6379"]
 
 
 def test_dockers_two_bindings_of_a_port_are_one_instance_and_the_image_gives_the_name() -> None:
     response = recorded("web", {"SERVICE_NAME": ""})
     response["Config"]["Image"] = "images.example:5000/shop/cart:1.2@sha256:00"
     response["NetworkSettings"]["Ports"]["80/tcp"] = [{"HostIp": "::", "HostPort": "2"}, {"HostIp": "0.0.0.0", "HostPort": "1"}]
-    assert places(mapped(response, takes_all=True)) == [f"cart n1:web:80 {HERE}:1"]
+    assert addresses_of(mapped(response, takes_all=True)) == [f"cart n1:web:80 {HERE}:1"]
 
 
 def test_a_label_wins_over_a_variable_and_a_port_over_all_ports() -> None:
@@ -153,7 +153,10 @@ def test_a_service_without_a_router_gets_none_from_traefik() -> None:
 @pytest.mark.parametrize(("driver", "found"), [("overlay", 1), ("macvlan", 1), ("bridge", 0)])
 def test_a_network_that_spans_machines_needs_no_published_port(driver: str, found: int) -> None:
     response = recorded("many", {"traefik.enable": "true", PORT("a"): "7000"})
-    assert places(mapped(response, around=Surroundings(network="shop", driver=driver))) == ["busybox n1:many:7000 10.89.0.2:7000"] * found
+    assert (
+        addresses_of(mapped(response, around=Surroundings(network="shop", driver=driver)))
+        == ["busybox n1:many:7000 10.89.0.2:7000"] * found
+    )
 
 
 def test_a_one_off_container_is_no_instance() -> None:
@@ -163,7 +166,7 @@ def test_a_one_off_container_is_no_instance() -> None:
 def test_a_container_of_a_pod_has_only_its_own_ports() -> None:
     infra = recorded("shop-front-1")
     response = infra | {"Name": "/a", "Config": {"Labels": {"SERVICE_NAME": "front"}}, "HostConfig": {"NetworkMode": "container:1"}}
-    assert places(mapped(response, around=Surroundings(decoded(infra), ("80/tcp",)))) == [f"front-80 n1:a:80 {HERE}:34749"]
+    assert addresses_of(mapped(response, around=Surroundings(decoded(infra), ("80/tcp",)))) == [f"front-80 n1:a:80 {HERE}:34749"]
     unknown = mapped(response, around=Surroundings(decoded(infra)))
     assert unknown == Group("container a", problem="it exposes no port of its own: set SERVICE_<port>_NAME")
 
@@ -174,8 +177,8 @@ def test_registrators_spellings(is_label: bool) -> None:
     response = recorded("sick", given if is_label else {})
     response["Config"]["Env"] = [] if is_label else [f"{key}={value}" for key, value in given.items()]
     [(service, (http, tcp, _))] = mapped(response).services
-    place = f"{HERE}:{service.port}"
-    assert (http.definition.http, http.definition.method, tcp.definition.tcp) == (f"https://{place}/h", "POST", place)
+    host_port = f"{HERE}:{service.port}"
+    assert (http.definition.http, http.definition.method, tcp.definition.tcp) == (f"https://{host_port}/h", "POST", host_port)
 
 
 def test_one_id_for_two_protocols_and_a_range_of_exposed_ports() -> None:
@@ -242,7 +245,7 @@ def test_a_large_range_of_ports_does_not_cost_the_others() -> None:
     response = recorded("web")
     response["NetworkSettings"]["Ports"] |= {f"{number}/udp": [{"HostPort": str(number)}] for number in range(1000, 2000)}
     group = mapped(response)
-    assert (places(group), "more than 64 ports" in group.problem) == ([f"web-80 n1:web:80 {HERE}:8080"], True)
+    assert (addresses_of(group), "more than 64 ports" in group.problem) == ([f"web-80 n1:web:80 {HERE}:8080"], True)
 
 
 def test_a_port_for_a_second_protocol_does_not_take_the_id_of_the_first() -> None:
@@ -304,4 +307,4 @@ def test_a_port_that_clients_cannot_reach_is_left_out_with_advice(bindings, advi
     response = recorded("web", {"com.docker.swarm.service.id": "s"})
     response["NetworkSettings"] = {"Ports": {"80/tcp": bindings}, "Networks": {"ingress": {"IPAddress": "10.0.9.2"}}}
     group = mapped(response)
-    assert (places(group), advice in group.problem) == ([], True)
+    assert (addresses_of(group), advice in group.problem) == ([], True)

@@ -32,8 +32,8 @@ def service(annotations: Mapping[str, str] = {}, name: str = "web", **spec: Any)
 
 
 def pod(number: int, machine: str = "a", address: str = "", **conditions: bool) -> dict[str, Any]:
-    place = {"addresses": [address or f"10.1.0.{number}"], "nodeName": machine}
-    return {**place, "targetRef": {"name": f"web-{number}"}, "conditions": conditions}
+    location = {"addresses": [address or f"10.1.0.{number}"], "nodeName": machine}
+    return {**location, "targetRef": {"name": f"web-{number}"}, "conditions": conditions}
 
 
 def part(*pods: dict[str, Any], name: str = "web-x", of: str = "web", namespace: str = "shop", by: str = CONTROLLER, **more: Any) -> Slice:
