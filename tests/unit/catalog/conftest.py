@@ -164,7 +164,7 @@ async def world(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pyt
 
 
 @pytest.fixture
-async def near() -> AsyncIterator[World]:
+async def in_process_world() -> AsyncIterator[World]:
     """Within the process only."""
     world = World()
     world.start(InProcessChannel(world.handlers))

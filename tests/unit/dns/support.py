@@ -96,7 +96,7 @@ class Catalog:
         return None if reading is None else reading.views[0]
 
     def read_once(self, topic: Topic, on_done: ReadCallback) -> bool:
-        """Leaves every name to ``read``. ``test_first_questions`` has a real hub."""
+        """Leaves every name to ``read``. ``test_first_reads`` has a real hub."""
         return False
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:

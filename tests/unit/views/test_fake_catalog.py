@@ -22,7 +22,7 @@ from rostra.common.role_clients.messages import BarrierRequest, Subscribe, Unsub
 from rostra.common.role_clients.token_messages import FIRST_NUMBER, WatchTokens
 from rostra.v1 import catalog_stream_pb2 as pb
 from tests.unit.catalog.conftest import World as RealWorld
-from tests.unit.catalog.conftest import near  # noqa: F401
+from tests.unit.catalog.conftest import in_process_world  # noqa: F401
 
 from .conftest import World
 from .fake_catalog import IDENTITY, service_topic
@@ -98,12 +98,12 @@ def _outline(message: pb.WatchResponse) -> tuple[str, dict[str, Any]]:
     return kind, fields
 
 
-async def test_the_fake_catalog_answers_as_the_real_one(near: RealWorld, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+async def test_the_fake_catalog_answers_as_the_real_one(in_process_world: RealWorld, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     monkeypatch.setattr("rostra.common.role_clients.catalog_stream.LAYOUT", 0)  # the fake packs nothing, like version 0.4
     world = World("in-process")
     await world.add_catalog()
     try:
         async with asyncio.timeout(60):
-            assert await Script(world.upstreams[0].channel).play() == await Script(near.channel).play()
+            assert await Script(world.upstreams[0].channel).play() == await Script(in_process_world.channel).play()
     finally:
         await world.close()

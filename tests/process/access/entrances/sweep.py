@@ -27,7 +27,8 @@ EMPTY: Final = (
     "GET /v1/console/dns",
 )
 """Permissions and DNS results name no record, and these clusters have no refused entry and no runner.
-``admission/test_services_in_files.py`` tests who sees an entry, and ``test_every_method_needs_a_right.py`` a check that nobody runs."""
+``admission/test_services_in_files.py`` tests who sees an entry, and ``test_every_method_needs_a_permission.py`` a check that nobody
+runs."""
 ADMITTED: Final = (
     b"no running agent",
     b"this cluster has no invitations",

@@ -143,29 +143,29 @@ async def test_one_enforcing_server_closes_it_even_while_that_server_is_down(clu
     await until(lambda: cluster.refusal == "")
 
 
-async def test_the_hello_of_a_caller_does_not_close_a_catalog(near: World) -> None:
-    stranger = CatalogStreamClient(near.channel, Identity("b", "b", "dc1"), "catalog", access=AccessMode.ON)
-    async with stranger.write(), stranger.watch(), near.streams.watch() as stream:
-        assert (stream.access, stream.refusal, near.role.ready) == (AccessMode.OFF, "", True)
+async def test_the_hello_of_a_caller_does_not_close_a_catalog(in_process_world: World) -> None:
+    stranger = CatalogStreamClient(in_process_world.channel, Identity("b", "b", "dc1"), "catalog", access=AccessMode.ON)
+    async with stranger.write(), stranger.watch(), in_process_world.streams.watch() as stream:
+        assert (stream.access, stream.refusal, in_process_world.role.ready) == (AccessMode.OFF, "", True)
 
 
-async def test_a_closed_catalog_ends_its_watches_and_no_hello_opens_it(near: World) -> None:
+async def test_a_closed_catalog_ends_its_watches_and_no_hello_opens_it(in_process_world: World) -> None:
     reason = "lacks the acl block, but the gossip of node"
-    async with near.streams.watch() as stream:
-        near.role.members._members[IDENTITY.name] = member(IDENTITY.name, **{NODE_TAG: "1"})
-        assert near.role.agreement is not None
-        near.role.agreement.decide()
+    async with in_process_world.streams.watch() as stream:
+        in_process_world.role.members._members[IDENTITY.name] = member(IDENTITY.name, **{NODE_TAG: "1"})
+        assert in_process_world.role.agreement is not None
+        in_process_world.role.agreement.decide()
         with pytest.raises(NoLeader, match=reason):  # noqa: PT012
             while True:
                 await stream.receive()
-    async with CatalogStreamClient(near.channel, IDENTITY, "catalog", access=AccessMode.OFF).watch() as stream:
+    async with CatalogStreamClient(in_process_world.channel, IDENTITY, "catalog", access=AccessMode.OFF).watch() as stream:
         assert reason in stream.refusal
         with pytest.raises(NoLeader, match=reason):
             await stream.receive()
-    near.consensus.lead(1, here=True)
+    in_process_world.consensus.lead(1, here=True)
     with pytest.raises(NoLeader, match=reason):
-        await near.client.list_nodes()
-    Servers(near, "a")
+        await in_process_world.client.list_nodes()
+    Servers(in_process_world, "a")
     with pytest.raises(NoLeader, match=reason):
-        await near.client.authorize(GossipOperation.LIST_KEYS)
-    assert not near.role.ready
+        await in_process_world.client.authorize(GossipOperation.LIST_KEYS)
+    assert not in_process_world.role.ready

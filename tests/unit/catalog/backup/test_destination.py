@@ -23,8 +23,8 @@ OLD, LOST, EMPTY, NEW = (letter * 8 for letter in "abcd")
 
 
 @pytest.fixture
-def server(near, tmp_path):
-    return Server(near, tmp_path)
+def server(in_process_world, tmp_path):
+    return Server(in_process_world, tmp_path)
 
 
 def backup(cluster, day, datacenter="dc1"):
@@ -83,14 +83,14 @@ def test_a_log_that_was_only_renamed_has_not_begun_empty():
     assert lost_backup(files, "dc1", as_renamed(cluster), Ancestry(), 2e9) is None
 
 
-async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_restore(server, near):
+async def test_the_trouble_outlasts_backups_and_restarts_and_ends_with_the_restore(server, in_process_world):
     lost = await lose(server)
     for _ in range(4):
         files = await server.after(24 * HOUR)
         assert lost in lost_cluster_details()
         assert {lost, note(NEW)} < set(files)
         restart(server, keep=1)
-    await restored(near, (server.directory / lost).read_bytes())
+    await restored(in_process_world, (server.directory / lost).read_bytes())
     assert note(NEW) not in await server.after(1)
     assert not lost_cluster_details()
 

@@ -13,8 +13,8 @@ pytestmark = pytest.mark.ci
 
 
 @pytest.fixture
-def server(near, tmp_path):
-    return Server(near, tmp_path)
+def server(in_process_world, tmp_path):
+    return Server(in_process_world, tmp_path)
 
 
 async def run_job(server: Server, times: int = 5) -> list[str]:

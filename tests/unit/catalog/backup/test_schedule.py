@@ -26,8 +26,8 @@ CLUSTER_SECRETS = ClusterSecrets("authority", "its key", (), "consul")
 
 
 @pytest.fixture
-def server(near, tmp_path):
-    return Server(near, tmp_path)
+def server(in_process_world, tmp_path):
+    return Server(in_process_world, tmp_path)
 
 
 def shown_time():
@@ -127,9 +127,9 @@ async def test_a_new_setting_makes_a_backup_at_once(server):
         assert server.schedule.report.sealed_to == (seal_to if text else "")
 
 
-async def test_a_restore_makes_a_backup_at_once(server, near):
+async def test_a_restore_makes_a_backup_at_once(server, in_process_world):
     (first,) = await server.after(0)
-    await restored(near, (server.directory / first).read_bytes())
+    await restored(in_process_world, (server.directory / first).read_bytes())
     assert len(await server.after(1)) == 2
     assert not server.schedule.is_due()
 

@@ -16,182 +16,186 @@ from .reconciled import a_server, book, health
 
 
 @pytest.mark.ci
-async def test_a_member_that_joins_gets_its_node_health_and_service(near: World, caplog: pytest.LogCaptureFixture) -> None:
+async def test_a_member_that_joins_gets_its_node_health_and_service(in_process_world: World, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "rostra.catalog")
-    near.gossip.change(a_server())
-    near.gossip.change(member("c"))
-    near.consensus.lead(1, here=True)
-    await near.until(lambda: health(near, "s") is HealthStatus.PASSING and health(near, "c") is HealthStatus.PASSING)
-    node, check = book(near).node("s"), book(near).check("s", "serfHealth")
+    in_process_world.gossip.change(a_server())
+    in_process_world.gossip.change(member("c"))
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.until(
+        lambda: health(in_process_world, "s") is HealthStatus.PASSING and health(in_process_world, "c") is HealthStatus.PASSING
+    )
+    node, check = book(in_process_world).node("s"), book(in_process_world).check("s", "serfHealth")
     assert node is not None
     assert (node.id, node.address) == (ID_3, "10.0.0.1")
     assert node.tagged_addresses == {"lan": "10.0.0.1", "lan_ipv4": "10.0.0.1", "wan": "10.0.0.1", "wan_ipv4": "10.0.0.1"}
     assert check is not None
     assert (check.name, check.output) == ("Serf Health Status", "Agent alive and reachable")
-    consul = book(near).service("s", "consul")
+    consul = book(in_process_world).service("s", "consul")
     assert consul is not None
     assert (consul.name, consul.port) == ("consul", 8300)
-    assert book(near).service("c", "consul") is None
-    await near.until(lambda: "member 'c' joined, marking health alive" in caplog.messages)  # written a moment after the change is applied
+    assert book(in_process_world).service("c", "consul") is None
+    await in_process_world.until(
+        lambda: "member 'c' joined, marking health alive" in caplog.messages
+    )  # written a moment after the change is applied
 
 
 @pytest.mark.ci
-async def test_one_that_fails_turns_critical_and_keeps_its_services_and_returns_by_itself(near: World) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("c"))
-    await near.until(lambda: health(near, "c") is HealthStatus.PASSING)
-    await near.client.register(registration("c", node_id=ID_1, skip=True, service=service()))
-    near.gossip.change(member("c", MemberStatus.FAILED))
-    await near.until(lambda: health(near, "c") is HealthStatus.CRITICAL)
-    assert book(near).check("c", "serfHealth").output == "Agent not live or unreachable"
-    assert isinstance(book(near).service("c", "web"), Service)
-    near.gossip.change(member("c"))
-    await near.until(lambda: health(near, "c") is HealthStatus.PASSING)
+async def test_one_that_fails_turns_critical_and_keeps_its_services_and_returns_by_itself(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("c"))
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.PASSING)
+    await in_process_world.client.register(registration("c", node_id=ID_1, skip=True, service=service()))
+    in_process_world.gossip.change(member("c", MemberStatus.FAILED))
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.CRITICAL)
+    assert book(in_process_world).check("c", "serfHealth").output == "Agent not live or unreachable"
+    assert isinstance(book(in_process_world).service("c", "web"), Service)
+    in_process_world.gossip.change(member("c"))
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.PASSING)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("how", ["leaves", "is reaped"])
-async def test_one_that_goes_is_removed_with_everything(near: World, how: str) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("c"))
-    await near.until(lambda: health(near, "c") is HealthStatus.PASSING)
+async def test_one_that_goes_is_removed_with_everything(in_process_world: World, how: str) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("c"))
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.PASSING)
     if how == "leaves":
-        near.gossip.change(member("c", MemberStatus.LEFT))
+        in_process_world.gossip.change(member("c", MemberStatus.LEFT))
     else:
-        near.gossip.reap("c")
-    await near.until(lambda: book(near).node("c") is None)
+        in_process_world.gossip.reap("c")
+    await in_process_world.until(lambda: book(in_process_world).node("c") is None)
 
 
 @pytest.mark.ci
-async def test_a_follower_does_nothing_until_it_leads(near: World) -> None:
-    near.gossip.change(member("c"))
-    await near.client.register(registration("x"))
-    assert book(near).node("c") is None
-    near.consensus.lead(2, here=True)
-    await near.until(lambda: book(near).node("c") is not None)
-    assert near.consensus.proposals[-1].only_in_term == 2
+async def test_a_follower_does_nothing_until_it_leads(in_process_world: World) -> None:
+    in_process_world.gossip.change(member("c"))
+    await in_process_world.client.register(registration("x"))
+    assert book(in_process_world).node("c") is None
+    in_process_world.consensus.lead(2, here=True)
+    await in_process_world.until(lambda: book(in_process_world).node("c") is not None)
+    assert in_process_world.consensus.proposals[-1].only_in_term == 2
 
 
 @pytest.mark.ci
-async def test_one_that_was_reaped_before_this_server_led_is_removed_when_it_does(near: World) -> None:
-    await near.client.register(registration("c", node_id=ID_1))
-    near.gossip.change(member("c"))
-    near.gossip.reap("c")
-    await near.until(lambda: "c" in near.role.members.reaped)
-    near.consensus.lead(2, here=True)
-    await near.until(lambda: book(near).node("c") is None)
+async def test_one_that_was_reaped_before_this_server_led_is_removed_when_it_does(in_process_world: World) -> None:
+    await in_process_world.client.register(registration("c", node_id=ID_1))
+    in_process_world.gossip.change(member("c"))
+    in_process_world.gossip.reap("c")
+    await in_process_world.until(lambda: "c" in in_process_world.role.members.reaped)
+    in_process_world.consensus.lead(2, here=True)
+    await in_process_world.until(lambda: book(in_process_world).node("c") is None)
 
 
 @pytest.mark.ci
-async def test_a_gossip_that_was_restarted_and_knows_nobody_costs_no_registration(near: World) -> None:
-    near.consensus.lead(1, here=True)
+async def test_a_gossip_that_was_restarted_and_knows_nobody_costs_no_registration(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
     for name, node_id in (("a", ID_1), ("b", ID_2)):
-        near.gossip.change(member(name, id=node_id))
-    await near.until(lambda: health(near, "a") is health(near, "b") is HealthStatus.PASSING)
-    near.gossip.restart(a_server(), settled=False)
-    await near.until(lambda: book(near).node("s") is not None)
-    near.gossip.change(member("a", MemberStatus.LEFT))
-    near.gossip.change(member("new", id="44444444-4444-4444-4444-444444444444"))
-    await near.until(lambda: book(near).node("new") is not None)
-    assert book(near).node("a") is not None, "before gossip has settled nothing is removed"
-    near.gossip.settle()
-    await near.until(lambda: book(near).node("a") is None)
-    assert book(near).node("b") is not None, "absence is no reason for a removal"
+        in_process_world.gossip.change(member(name, id=node_id))
+    await in_process_world.until(lambda: health(in_process_world, "a") is health(in_process_world, "b") is HealthStatus.PASSING)
+    in_process_world.gossip.restart(a_server(), settled=False)
+    await in_process_world.until(lambda: book(in_process_world).node("s") is not None)
+    in_process_world.gossip.change(member("a", MemberStatus.LEFT))
+    in_process_world.gossip.change(member("new", id="44444444-4444-4444-4444-444444444444"))
+    await in_process_world.until(lambda: book(in_process_world).node("new") is not None)
+    assert book(in_process_world).node("a") is not None, "before gossip has settled nothing is removed"
+    in_process_world.gossip.settle()
+    await in_process_world.until(lambda: book(in_process_world).node("a") is None)
+    assert book(in_process_world).node("b") is not None, "absence is no reason for a removal"
 
 
 @pytest.mark.ci
-async def test_what_another_term_decided_is_refused(near: World) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("a"))
-    await near.until(lambda: book(near).node("a") is not None)
-    near.consensus.silent = True
-    near.consensus.term = 2  # and this server has not heard yet
-    near.gossip.change(member("a", MemberStatus.FAILED))
-    await near.until(lambda: len(near.consensus.proposals) > 1)
-    assert near.consensus.proposals[1].only_in_term == 1
-    assert health(near, "a") is HealthStatus.PASSING
+async def test_what_another_term_decided_is_refused(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("a"))
+    await in_process_world.until(lambda: book(in_process_world).node("a") is not None)
+    in_process_world.consensus.silent = True
+    in_process_world.consensus.term = 2  # and this server has not heard yet
+    in_process_world.gossip.change(member("a", MemberStatus.FAILED))
+    await in_process_world.until(lambda: len(in_process_world.consensus.proposals) > 1)
+    assert in_process_world.consensus.proposals[1].only_in_term == 1
+    assert health(in_process_world, "a") is HealthStatus.PASSING
 
 
 @pytest.mark.ci
 async def test_a_member_whose_name_a_living_node_has_is_reported_and_the_others_go_on(
-    near: World, caplog: pytest.LogCaptureFixture
+    in_process_world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("a", id=ID_1))
-    await near.until(lambda: health(near, "a") is HealthStatus.PASSING)
-    near.gossip.change(member("a", id=ID_2))
-    near.gossip.change(member("b", id=ID_3))
-    await near.until(lambda: health(near, "b") is HealthStatus.PASSING)
-    assert book(near).node("a").id == ID_1
-    await near.until(lambda: "a member is not taken into the catalog" in caplog.messages)
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("a", id=ID_1))
+    await in_process_world.until(lambda: health(in_process_world, "a") is HealthStatus.PASSING)
+    in_process_world.gossip.change(member("a", id=ID_2))
+    in_process_world.gossip.change(member("b", id=ID_3))
+    await in_process_world.until(lambda: health(in_process_world, "b") is HealthStatus.PASSING)
+    assert book(in_process_world).node("a").id == ID_1
+    await in_process_world.until(lambda: "a member is not taken into the catalog" in caplog.messages)
 
 
 @pytest.mark.ci
-async def test_one_that_was_reaped_and_came_back_stays(near: World) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("c"))
-    await near.until(lambda: health(near, "c") is HealthStatus.PASSING)
-    near.consensus.lead(2)
-    near.gossip.reap("c")
-    await near.until(lambda: "c" in near.role.members.reaped)
-    near.gossip.restart(member("c"), settled=True)
-    await near.until(lambda: "c" in near.role.members.members)
-    near.consensus.lead(3, here=True)
-    near.gossip.change(member("d", id=ID_2))
-    await near.until(lambda: book(near).node("d") is not None)
-    assert book(near).node("c") is not None
+async def test_one_that_was_reaped_and_came_back_stays(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("c"))
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.PASSING)
+    in_process_world.consensus.lead(2)
+    in_process_world.gossip.reap("c")
+    await in_process_world.until(lambda: "c" in in_process_world.role.members.reaped)
+    in_process_world.gossip.restart(member("c"), settled=True)
+    await in_process_world.until(lambda: "c" in in_process_world.role.members.members)
+    in_process_world.consensus.lead(3, here=True)
+    in_process_world.gossip.change(member("d", id=ID_2))
+    await in_process_world.until(lambda: book(in_process_world).node("d") is not None)
+    assert book(in_process_world).node("c") is not None
 
 
 @pytest.mark.ci
-async def test_a_disputed_failure_reaches_the_catalog_only_after_the_other_servers_confirm_it(near: World) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("c"))
-    near.gossip.change(member("d", id=ID_2))
-    await near.until(lambda: health(near, "c") is health(near, "d") is HealthStatus.PASSING)
-    near.consensus.disputed = {"c"}
-    near.gossip.change(member("c", MemberStatus.FAILED))
-    near.gossip.change(member("d", MemberStatus.FAILED, id=ID_2))
-    await near.until(lambda: health(near, "d") is HealthStatus.CRITICAL)
-    assert health(near, "c") is HealthStatus.PASSING
-    near.consensus.disputed.clear()
-    await near.until(lambda: health(near, "c") is HealthStatus.CRITICAL)
+async def test_a_disputed_failure_reaches_the_catalog_only_after_the_other_servers_confirm_it(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("c"))
+    in_process_world.gossip.change(member("d", id=ID_2))
+    await in_process_world.until(lambda: health(in_process_world, "c") is health(in_process_world, "d") is HealthStatus.PASSING)
+    in_process_world.consensus.disputed = {"c"}
+    in_process_world.gossip.change(member("c", MemberStatus.FAILED))
+    in_process_world.gossip.change(member("d", MemberStatus.FAILED, id=ID_2))
+    await in_process_world.until(lambda: health(in_process_world, "d") is HealthStatus.CRITICAL)
+    assert health(in_process_world, "c") is HealthStatus.PASSING
+    in_process_world.consensus.disputed.clear()
+    await in_process_world.until(lambda: health(in_process_world, "c") is HealthStatus.CRITICAL)
 
 
 @pytest.mark.ci
-async def test_members_that_return_while_their_disputed_failures_are_compared_never_turn_critical(near: World) -> None:
+async def test_members_that_return_while_their_disputed_failures_are_compared_never_turn_critical(in_process_world: World) -> None:
     ids = {f"c{number}": f"{number:08}{ID_1[8:]}" for number in range(8)}
-    near.consensus.lead(1, here=True)
+    in_process_world.consensus.lead(1, here=True)
     for name, node_id in ids.items():
-        near.gossip.change(member(name, id=node_id))
-    await near.until(lambda: all(health(near, name) is HealthStatus.PASSING for name in ids))
-    checks = [book(near).check(name, "serfHealth") for name in ids]
-    near.consensus.disputed = set(ids)
+        in_process_world.gossip.change(member(name, id=node_id))
+    await in_process_world.until(lambda: all(health(in_process_world, name) is HealthStatus.PASSING for name in ids))
+    checks = [book(in_process_world).check(name, "serfHealth") for name in ids]
+    in_process_world.consensus.disputed = set(ids)
     for status, last in ((MemberStatus.FAILED, member("x", id=ID_2)), (MemberStatus.ALIVE, member("y", id=ID_3))):
         for name, node_id in ids.items():
-            near.gossip.change(member(name, status, id=node_id))
+            in_process_world.gossip.change(member(name, status, id=node_id))
             await asyncio.sleep(0)
-        near.gossip.change(last)
-        await near.until(lambda name=last.name: health(near, name) is HealthStatus.PASSING)
-    assert [book(near).check(name, "serfHealth") for name in ids] == checks
+        in_process_world.gossip.change(last)
+        await in_process_world.until(lambda name=last.name: health(in_process_world, name) is HealthStatus.PASSING)
+    assert [book(in_process_world).check(name, "serfHealth") for name in ids] == checks
 
 
-async def test_a_member_that_rejoins_while_another_failure_is_confirmed_keeps_its_services(near: World) -> None:
+async def test_a_member_that_rejoins_while_another_failure_is_confirmed_keeps_its_services(in_process_world: World) -> None:
     async def rejoin(names: object) -> set[str]:
-        near.gossip.change(member("c"))
-        await near.until(lambda: near.role.members.members["c"].status is MemberStatus.ALIVE)
+        in_process_world.gossip.change(member("c"))
+        await in_process_world.until(lambda: in_process_world.role.members.members["c"].status is MemberStatus.ALIVE)
         return set()
 
-    near.consensus.lead(1, here=True)
-    near.gossip.change(member("c"))
-    near.gossip.change(member("d", id=ID_2))
-    await near.until(lambda: health(near, "c") is health(near, "d") is HealthStatus.PASSING)
-    await near.client.register(registration("c", node_id=ID_1, skip=True, service=service()))
-    near.consensus.lead(0)
-    await near.until(lambda: not near.role.leadership.current.is_leader)
-    near.gossip.change(member("c", MemberStatus.LEFT))
-    near.gossip.change(member("d", MemberStatus.FAILED, id=ID_2))
-    await near.until(lambda: near.role.members.members["d"].status is MemberStatus.FAILED)
-    near.role.leader_loop._disputed = rejoin
-    near.consensus.lead(2, here=True)
-    await near.until(lambda: health(near, "d") is HealthStatus.CRITICAL)
-    assert book(near).service("c", "web") is not None
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(member("c"))
+    in_process_world.gossip.change(member("d", id=ID_2))
+    await in_process_world.until(lambda: health(in_process_world, "c") is health(in_process_world, "d") is HealthStatus.PASSING)
+    await in_process_world.client.register(registration("c", node_id=ID_1, skip=True, service=service()))
+    in_process_world.consensus.lead(0)
+    await in_process_world.until(lambda: not in_process_world.role.leadership.current.is_leader)
+    in_process_world.gossip.change(member("c", MemberStatus.LEFT))
+    in_process_world.gossip.change(member("d", MemberStatus.FAILED, id=ID_2))
+    await in_process_world.until(lambda: in_process_world.role.members.members["d"].status is MemberStatus.FAILED)
+    in_process_world.role.leader_loop._disputed = rejoin
+    in_process_world.consensus.lead(2, here=True)
+    await in_process_world.until(lambda: health(in_process_world, "d") is HealthStatus.CRITICAL)
+    assert book(in_process_world).service("c", "web") is not None

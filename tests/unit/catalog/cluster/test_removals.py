@@ -38,47 +38,47 @@ async def end_clients(world, status, *, is_reaped):
 
 
 @pytest.mark.parametrize(("status", "is_reaped"), [(MemberStatus.LEFT, False), (MemberStatus.LEFT, True), (MemberStatus.FAILED, True)])
-async def test_a_new_leader_removes_all_nodes_that_left_or_were_pruned_or_reaped(near, status, is_reaped):
-    await end_clients(near, status, is_reaped=is_reaped)
-    await lead(near)
-    assert book(near).node("a") is book(near).node("b") is None
+async def test_a_new_leader_removes_all_nodes_that_left_or_were_pruned_or_reaped(in_process_world, status, is_reaped):
+    await end_clients(in_process_world, status, is_reaped=is_reaped)
+    await lead(in_process_world)
+    assert book(in_process_world).node("a") is book(in_process_world).node("b") is None
 
 
-async def test_a_leader_whose_gossip_is_partitioned_removes_no_node(near):
-    near.consensus.disputed = set(CLIENTS)
-    await end_clients(near, MemberStatus.FAILED, is_reaped=True)
-    await lead(near)
-    assert health(near, "a") is health(near, "b") is HealthStatus.PASSING
+async def test_a_leader_whose_gossip_is_partitioned_removes_no_node(in_process_world):
+    in_process_world.consensus.disputed = set(CLIENTS)
+    await end_clients(in_process_world, MemberStatus.FAILED, is_reaped=True)
+    await lead(in_process_world)
+    assert health(in_process_world, "a") is health(in_process_world, "b") is HealthStatus.PASSING
 
 
 @pytest.mark.parametrize("is_pruned", [False, True])
-async def test_a_dead_node_is_removed_if_its_name_left_with_another_id(near, is_pruned):
-    await lead(near)
-    near.gossip.change(member("a", MemberStatus.LEFT, id=ID_2))
+async def test_a_dead_node_is_removed_if_its_name_left_with_another_id(in_process_world, is_pruned):
+    await lead(in_process_world)
+    in_process_world.gossip.change(member("a", MemberStatus.LEFT, id=ID_2))
     if is_pruned:
-        near.gossip.reap("a")
-    await near.client.register(registration("a", node_id=ID_1, checks=alive()))
-    await near.until(lambda: book(near).node("a") is None)
+        in_process_world.gossip.reap("a")
+    await in_process_world.client.register(registration("a", node_id=ID_1, checks=alive()))
+    await in_process_world.until(lambda: book(in_process_world).node("a") is None)
 
 
-async def test_a_namesake_in_another_case_neither_removes_a_dead_node_nor_hides_it_from_force_leave(near):
-    near.gossip.change(member("A", MemberStatus.LEFT, id=ID_2))
-    await near.client.register(registration("a", node_id=ID_1, checks=CRITICAL))
-    await lead(near)
-    await near.until(lambda: "a" in near.gossip.members)
-    assert book(near).node("a") is not None
-    near.gossip.change(replace(near.gossip.members["a"], status=MemberStatus.LEFT))
-    await near.until(lambda: book(near).node("a") is None)
+async def test_a_namesake_in_another_case_neither_removes_a_dead_node_nor_hides_it_from_force_leave(in_process_world):
+    in_process_world.gossip.change(member("A", MemberStatus.LEFT, id=ID_2))
+    await in_process_world.client.register(registration("a", node_id=ID_1, checks=CRITICAL))
+    await lead(in_process_world)
+    await in_process_world.until(lambda: "a" in in_process_world.gossip.members)
+    assert book(in_process_world).node("a") is not None
+    in_process_world.gossip.change(replace(in_process_world.gossip.members["a"], status=MemberStatus.LEFT))
+    await in_process_world.until(lambda: book(in_process_world).node("a") is None)
 
 
-async def test_an_unverified_member_removes_only_a_dead_node(near, monkeypatch):
+async def test_an_unverified_member_removes_only_a_dead_node(in_process_world, monkeypatch):
     """In a secure cluster, a node may die at a new address before it has registered that address."""
     monkeypatch.setattr(absences, "REJOIN_S", 600.0)
-    near.role.members.is_trusted = lambda each: each.name == "s"
-    await near.client.register(registration("a", node_id=ID_1, checks=CRITICAL))
-    await near.client.register(registration("b", node_id=ID_2, checks=alive()))
+    in_process_world.role.members.is_trusted = lambda each: each.name == "s"
+    await in_process_world.client.register(registration("a", node_id=ID_1, checks=CRITICAL))
+    await in_process_world.client.register(registration("b", node_id=ID_2, checks=alive()))
     for name, node_id in CLIENTS.items():
-        near.gossip.change(member(name, MemberStatus.LEFT, id=node_id))
-    await lead(near)
-    assert book(near).node("a") is None
-    assert health(near, "b") is HealthStatus.PASSING
+        in_process_world.gossip.change(member(name, MemberStatus.LEFT, id=node_id))
+    await lead(in_process_world)
+    assert book(in_process_world).node("a") is None
+    assert health(in_process_world, "b") is HealthStatus.PASSING

@@ -25,28 +25,28 @@ async def test_a_write_whose_outcome_consensus_does_not_know_is_found_in_the_log
     assert await world.client.register(registration("a")) == 1
 
 
-async def test_a_write_survives_a_broken_stream_and_is_done_once(near: World) -> None:
-    near.consensus.deaf = True
-    writing = asyncio.create_task(near.client.register(registration("a")))
-    await near.until(lambda: len(near.consensus.proposals) == 1)
-    near.consensus.deaf = False
-    near.consensus.break_streams()
+async def test_a_write_survives_a_broken_stream_and_is_done_once(in_process_world: World) -> None:
+    in_process_world.consensus.deaf = True
+    writing = asyncio.create_task(in_process_world.client.register(registration("a")))
+    await in_process_world.until(lambda: len(in_process_world.consensus.proposals) == 1)
+    in_process_world.consensus.deaf = False
+    in_process_world.consensus.break_streams()
     assert await writing == 1
-    assert [one.data for one in near.consensus.proposals[:1]] == [one.data for one in near.consensus.proposals[1:]]
+    assert [one.data for one in in_process_world.consensus.proposals[:1]] == [one.data for one in in_process_world.consensus.proposals[1:]]
 
 
-async def test_a_write_that_is_never_answered_has_an_unknown_outcome(near: World) -> None:
-    near.consensus.deaf = True
-    with near.short_hold(0.2), pytest.raises(UnknownOutcome):
-        await pending_for(0.15, near.client.register(registration("a")))
+async def test_a_write_that_is_never_answered_has_an_unknown_outcome(in_process_world: World) -> None:
+    in_process_world.consensus.deaf = True
+    with in_process_world.short_hold(0.2), pytest.raises(UnknownOutcome):
+        await pending_for(0.15, in_process_world.client.register(registration("a")))
 
 
-async def test_a_write_without_consensus_is_definitely_not_done(near: World) -> None:
-    near.consensus.down = True
-    near.consensus.break_streams()
-    await near.until(lambda: not near.role.driver.attached)
-    with near.short_hold(), pytest.raises(NoLeader):
-        await near.client.register(registration("a"))
+async def test_a_write_without_consensus_is_definitely_not_done(in_process_world: World) -> None:
+    in_process_world.consensus.down = True
+    in_process_world.consensus.break_streams()
+    await in_process_world.until(lambda: not in_process_world.role.driver.attached)
+    with in_process_world.short_hold(), pytest.raises(NoLeader):
+        await in_process_world.client.register(registration("a"))
 
 
 async def test_without_a_leader_default_reads_wait_the_hold_time_and_later_ones_fail_at_once(world: World) -> None:
@@ -73,66 +73,66 @@ async def test_without_a_leader_default_reads_wait_the_hold_time_and_later_ones_
     assert (await world.client.list_nodes()).known_leader
 
 
-async def test_a_dead_consensus_leaves_stale_reads(near: World) -> None:
-    await near.client.register(registration("a"))
-    near.consensus.down = True
-    near.consensus.break_streams()
-    assert [node.name for node in (await near.client.list_nodes(STALE)).value] == ["a"]
-    with near.short_hold(), pytest.raises(NoLeader):
-        await near.client.list_nodes()
+async def test_a_dead_consensus_leaves_stale_reads(in_process_world: World) -> None:
+    await in_process_world.client.register(registration("a"))
+    in_process_world.consensus.down = True
+    in_process_world.consensus.break_streams()
+    assert [node.name for node in (await in_process_world.client.list_nodes(STALE)).value] == ["a"]
+    with in_process_world.short_hold(), pytest.raises(NoLeader):
+        await in_process_world.client.list_nodes()
 
 
-async def test_a_round_serves_only_the_reads_that_asked_before_it_was_sent(near: World) -> None:
-    near.consensus.deaf = True
-    first = asyncio.create_task(near.role.reads.wait_until_fresh(Consistency.DEFAULT))
-    await near.until(lambda: len(near.consensus.rounds) == 1)
-    late = [asyncio.create_task(near.role.reads.wait_until_fresh(Consistency.DEFAULT)) for _ in range(5)]
+async def test_a_round_serves_only_the_reads_that_asked_before_it_was_sent(in_process_world: World) -> None:
+    in_process_world.consensus.deaf = True
+    first = asyncio.create_task(in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT))
+    await in_process_world.until(lambda: len(in_process_world.consensus.rounds) == 1)
+    late = [asyncio.create_task(in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT)) for _ in range(5)]
     await asyncio.sleep(0)
-    near.consensus.do(registration("a"))
-    near.consensus.answer_rounds()
+    in_process_world.consensus.do(registration("a"))
+    in_process_world.consensus.answer_rounds()
     assert await first == 0
-    await near.until(lambda: len(near.consensus.rounds) == 2)
+    await in_process_world.until(lambda: len(in_process_world.consensus.rounds) == 2)
     assert not any(one.done() for one in late)
-    near.consensus.answer_rounds()
+    in_process_world.consensus.answer_rounds()
     assert await asyncio.gather(*late) == [1] * 5
-    assert near.role.driver.state.applied_index == 1
+    assert in_process_world.role.driver.state.applied_index == 1
 
 
-async def test_beside_a_leader_that_knows_no_round_is_asked(near: World) -> None:
-    near.consensus.knows_at_once = True
-    near.consensus.entries_per_message = 1
+async def test_beside_a_leader_that_knows_no_round_is_asked(in_process_world: World) -> None:
+    in_process_world.consensus.knows_at_once = True
+    in_process_world.consensus.entries_per_message = 1
     for number in range(20):
-        near.consensus.do(registration(f"n{number}"))
-        assert len((await near.client.list_nodes()).value) == number + 1
-    assert near.consensus.rounds == []
+        in_process_world.consensus.do(registration(f"n{number}"))
+        assert len((await in_process_world.client.list_nodes()).value) == number + 1
+    assert in_process_world.consensus.rounds == []
 
 
-async def test_at_once_is_only_what_is_applied_already(near: World) -> None:
-    near.consensus.knows_at_once = True
-    near.consensus.do(registration("a"))
-    assert near.role.driver.state.applied_index == 0
-    assert near.role.reads.fresh_index_now(Consistency.DEFAULT) == 0
-    assert await near.role.reads.wait_until_fresh(Consistency.DEFAULT) == 1
-    assert near.role.reads.fresh_index_now(Consistency.DEFAULT) == 1
-    near.consensus.knows_at_once = False
-    assert near.role.reads.fresh_index_now(Consistency.DEFAULT) == 0
+async def test_at_once_is_only_what_is_applied_already(in_process_world: World) -> None:
+    in_process_world.consensus.knows_at_once = True
+    in_process_world.consensus.do(registration("a"))
+    assert in_process_world.role.driver.state.applied_index == 0
+    assert in_process_world.role.reads.fresh_index_now(Consistency.DEFAULT) == 0
+    assert await in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT) == 1
+    assert in_process_world.role.reads.fresh_index_now(Consistency.DEFAULT) == 1
+    in_process_world.consensus.knows_at_once = False
+    assert in_process_world.role.reads.fresh_index_now(Consistency.DEFAULT) == 0
 
 
-async def test_a_round_that_breaks_is_asked_again(near: World) -> None:
-    near.consensus.deaf = True
-    reading = asyncio.create_task(near.role.reads.wait_until_fresh(Consistency.CONSISTENT))
-    await near.until(lambda: len(near.consensus.rounds) == 1)
-    near.consensus.deaf = False
-    near.consensus.break_streams()
+async def test_a_round_that_breaks_is_asked_again(in_process_world: World) -> None:
+    in_process_world.consensus.deaf = True
+    reading = asyncio.create_task(in_process_world.role.reads.wait_until_fresh(Consistency.CONSISTENT))
+    await in_process_world.until(lambda: len(in_process_world.consensus.rounds) == 1)
+    in_process_world.consensus.deaf = False
+    in_process_world.consensus.break_streams()
     assert await reading == 0
-    assert [one.consistency for one in near.consensus.rounds] == [2, 2]
+    assert [one.consistency for one in in_process_world.consensus.rounds] == [2, 2]
 
 
-async def test_a_default_read_sees_every_write_acknowledged_before_it(near: World) -> None:
-    near.consensus.entries_per_message = 1
+async def test_a_default_read_sees_every_write_acknowledged_before_it(in_process_world: World) -> None:
+    in_process_world.consensus.entries_per_message = 1
     for number in range(50):
-        near.consensus.do(registration(f"n{number}"))
-        assert len((await near.client.list_nodes()).value) == number + 1
+        in_process_world.consensus.do(registration(f"n{number}"))
+        assert len((await in_process_world.client.list_nodes()).value) == number + 1
 
 
 async def test_a_blocking_query_answers_when_its_own_topic_changed(world: World) -> None:
@@ -146,9 +146,9 @@ async def test_a_blocking_query_answers_when_its_own_topic_changed(world: World)
     assert [instance.service.port for instance in response.value] == [80]
 
 
-async def test_a_blocking_query_that_times_out_gives_what_is_there(near: World) -> None:
-    index = await near.client.register(registration("a"))
-    response = await near.client.list_nodes(ReadOptions(wait_index=index + 100, wait_s=0.02))
+async def test_a_blocking_query_that_times_out_gives_what_is_there(in_process_world: World) -> None:
+    index = await in_process_world.client.register(registration("a"))
+    response = await in_process_world.client.list_nodes(ReadOptions(wait_index=index + 100, wait_s=0.02))
     assert response.index == index
     assert len(response.value) == 1
 
@@ -198,32 +198,32 @@ async def test_lists_are_narrowed_by_a_filter_expression_over_the_fields_of_thei
     assert (node.node.name, list(node.services)) == ("a", [])
 
 
-async def test_a_filter_that_cannot_be_read_is_refused_with_its_position(near: World) -> None:
+async def test_a_filter_that_cannot_be_read_is_refused_with_its_position(in_process_world: World) -> None:
     with pytest.raises(BadRequest, match=r'1:1 \(0\): Selector "Rack" is not valid') as refused:
-        await near.client.list_nodes(ReadOptions(filter="Rack == 1"))
+        await in_process_world.client.list_nodes(ReadOptions(filter="Rack == 1"))
     assert refused.value.field == "filter"
 
 
-async def test_deregistering_goes_the_same_way(near: World) -> None:
-    await near.client.register(registration("a", service=service()))
-    await near.client.deregister(Deregistration("a", "web"))
-    assert not (await near.client.list_services()).value
+async def test_deregistering_goes_the_same_way(in_process_world: World) -> None:
+    await in_process_world.client.register(registration("a", service=service()))
+    await in_process_world.client.deregister(Deregistration("a", "web"))
+    assert not (await in_process_world.client.list_services()).value
 
 
-async def test_what_is_not_served_says_so(near: World) -> None:
-    near.client._datacenter = "dc9"
+async def test_what_is_not_served_says_so(in_process_world: World) -> None:
+    in_process_world.client._datacenter = "dc9"
     with pytest.raises(Unavailable, match="No path to datacenter"):
-        await near.client.list_nodes()
-    near.client._datacenter = ""
+        await in_process_world.client.list_nodes()
+    in_process_world.client._datacenter = ""
     with pytest.raises(BadRequest):
-        await near.client.list_service_instances("")
+        await in_process_world.client.list_service_instances("")
     with pytest.raises(BadRequest):
-        await near.client.list_node_services("")
+        await in_process_world.client.list_node_services("")
 
 
-async def test_an_answer_that_does_not_fit_a_message_is_refused_and_says_what_to_do(near: World) -> None:
+async def test_an_answer_that_does_not_fit_a_message_is_refused_and_says_what_to_do(in_process_world: World) -> None:
     meta = {str(number): "x" * 512 for number in range(64)}
     for number in range(130):
-        near.consensus.do(registration(f"n{number}", meta=meta))
+        in_process_world.consensus.do(registration(f"n{number}", meta=meta))
     with pytest.raises(Unsupported, match='more than 4 MiB: set "paged"'):
-        await near.client.list_nodes()
+        await in_process_world.client.list_nodes()

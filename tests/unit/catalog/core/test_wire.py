@@ -122,8 +122,8 @@ def check(encoded: EncodedCommand) -> None:
     assert command_from_proto(message) == encoded.command
 
 
-async def test_a_pending_write_is_found_by_its_bytes(near: World) -> None:
-    writes, outcomes = near.role.writes, list[CommandOutcome]()
+async def test_a_pending_write_is_found_by_its_bytes(in_process_world: World) -> None:
+    writes, outcomes = in_process_world.role.writes, list[CommandOutcome]()
     encoded = encode_command(helpers.registration("a"), b"a")
     waiter = writes.start(encoded.command, outcomes.append, request_id=b"a")
     assert writes.command_of(encoded.data) == (b"a", encoded.command, encoded.author)

@@ -46,22 +46,22 @@ async def test_operators_remove_a_server_and_hand_over(world: World) -> None:
     ("status", "others", "goes"), [(MemberStatus.LEFT, 2, True), (MemberStatus.FAILED, 3, True), (MemberStatus.FAILED, 2, False)]
 )
 async def test_a_server_that_gossip_has_forgotten_is_taken_for_what_it_was_last(
-    near: World, monkeypatch: pytest.MonkeyPatch, status: MemberStatus, others: int, *, goes: bool
+    in_process_world: World, monkeypatch: pytest.MonkeyPatch, status: MemberStatus, others: int, *, goes: bool
 ) -> None:
     """``force-leave -prune`` forgets within moments, the reaper after days: either would leave a dead voter in Raft for ever."""
     monkeypatch.setattr(autopilot, "INTERVAL_S", 0.01)
     names = ["a", "b", "c"][:others]
-    servers = Servers(near, *names, "gone")
+    servers = Servers(in_process_world, *names, "gone")
     servers.lost.add("gone")
     for name in names:
-        near.gossip.change(member(name, server=True, id=f"id-{name}"))
-    near.gossip.change(member("gone", status, server=True, id="id-gone"))
-    near.gossip.reap("gone")
-    await near.until(lambda: "gone" in near.role.members.reaped)
-    near.consensus.lead(1, here=True)
+        in_process_world.gossip.change(member(name, server=True, id=f"id-{name}"))
+    in_process_world.gossip.change(member("gone", status, server=True, id="id-gone"))
+    in_process_world.gossip.reap("gone")
+    await in_process_world.until(lambda: "gone" in in_process_world.role.members.reaped)
+    in_process_world.consensus.lead(1, here=True)
     if goes:
-        await near.until(lambda: "gone" not in servers.names)
+        await in_process_world.until(lambda: "gone" not in servers.names)
         return
     seen = len(servers.asked)
-    await near.until(lambda: len(servers.asked) > seen + 20)
+    await in_process_world.until(lambda: len(servers.asked) > seen + 20)
     assert "gone" in servers.names

@@ -36,8 +36,10 @@ class LedElsewhere:
         return [Committed(7, 1)] * len(commands)
 
 
-async def test_a_server_that_does_not_lead_hands_its_writes_over_by_a_call(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    writes = near.role.writes
+async def test_a_server_that_does_not_lead_hands_its_writes_over_by_a_call(
+    in_process_world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writes = in_process_world.role.writes
     log = LedElsewhere(writes)
     monkeypatch.setattr(writes._consensus, "in_process_log", log)
     assert await asyncio.gather(*(writes.write(put()) for _ in range(5))) == [7] * 5

@@ -47,24 +47,24 @@ def fill(store: Store, meta: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("cause", ["restore", "restore given up", "snapshot"])
-async def test_few_records_are_freed_in_one_turn(near: World, cause: str) -> None:
-    driver, meta = near.role.driver, {"a": "b"}
+async def test_few_records_are_freed_in_one_turn(in_process_world: World, cause: str) -> None:
+    driver, meta = in_process_world.role.driver, {"a": "b"}
     unused = sys.getrefcount(meta)
-    near.consensus.do(FIRST)
-    await near.until(lambda: driver.state.staging is not None)
+    in_process_world.consensus.do(FIRST)
+    await in_process_world.until(lambda: driver.state.staging is not None)
     fill(driver.state.staging.store if cause == "restore given up" else driver.state.store, meta)
     if cause == "snapshot":
-        near.consensus.down = True
-        near.consensus.break_streams()
-        await near.until(lambda: not driver.attached)
+        in_process_world.consensus.down = True
+        in_process_world.consensus.break_streams()
+        await in_process_world.until(lambda: not driver.attached)
         book = Book()
         book.register("a")
         book.register("b")
-        near.consensus.commit()
-        near.consensus.truncate(save(book.state))
-        near.consensus.down = False
+        in_process_world.consensus.commit()
+        in_process_world.consensus.truncate(save(book.state))
+        in_process_world.consensus.down = False
     else:
-        near.consensus.do(replace(FIRST, number=1 if cause == "restore" else 7, last=True))
+        in_process_world.consensus.do(replace(FIRST, number=1 if cause == "restore" else 7, last=True))
     assert await most_freed_in_a_turn(lambda: sys.getrefcount(meta) - unused) <= OBJECTS_PER_STEP
 
 

@@ -31,11 +31,11 @@ async def test_what_is_committed_is_applied_in_order_and_reported(world: World) 
     assert len(world.role.driver.state.store.nodes) == 30
 
 
-async def test_entries_that_are_not_for_the_catalog_are_passed_over(near: World) -> None:
-    near.consensus.commit(kind=raft_pb2.ENTRY_KIND_NO_OP)
-    near.consensus.commit(b"configuration", kind=raft_pb2.ENTRY_KIND_CONFIGURATION)
-    index = near.consensus.do(registration("a"))
-    await near.until(lambda: near.role.driver.state.applied_index == index == 3)
+async def test_entries_that_are_not_for_the_catalog_are_passed_over(in_process_world: World) -> None:
+    in_process_world.consensus.commit(kind=raft_pb2.ENTRY_KIND_NO_OP)
+    in_process_world.consensus.commit(b"configuration", kind=raft_pb2.ENTRY_KIND_CONFIGURATION)
+    index = in_process_world.consensus.do(registration("a"))
+    await in_process_world.until(lambda: in_process_world.role.driver.state.applied_index == index == 3)
 
 
 async def test_after_a_break_it_goes_on_where_it_was(world: World) -> None:
@@ -82,52 +82,54 @@ async def test_a_snapshot_is_handed_over_when_it_is_wanted(world: World) -> None
 
 
 @pytest.mark.ci
-async def test_the_state_machine_counts_under_consuls_names(near: World) -> None:
+async def test_the_state_machine_counts_under_consuls_names(in_process_world: World) -> None:
     def value(name: str) -> float:
         return REGISTRY.get_sample_value(f"consul_raft_{name}") or 0.0
 
     names = ("fsm_apply_count", "fsm_snapshot_count", "snapshot_create_count", "fsm_restore_count", "restore")
     before = {name: value(name) for name in names}
-    near.consensus.do(registration("a"))
-    await near.until(lambda: near.role.driver.state.applied_index == 1)
-    near.consensus.want_snapshot()
-    await near.until(lambda: value("snapshot_create_count") > before["snapshot_create_count"])
-    await near.until(lambda: near.consensus.handed_over is not None)  # which takes in the last piece in a later turn
-    near.consensus.down = True
-    near.consensus.break_streams()
-    await near.until(lambda: not near.role.driver.attached)
+    in_process_world.consensus.do(registration("a"))
+    await in_process_world.until(lambda: in_process_world.role.driver.state.applied_index == 1)
+    in_process_world.consensus.want_snapshot()
+    await in_process_world.until(lambda: value("snapshot_create_count") > before["snapshot_create_count"])
+    await in_process_world.until(
+        lambda: in_process_world.consensus.handed_over is not None
+    )  # which takes in the last piece in a later turn
+    in_process_world.consensus.down = True
+    in_process_world.consensus.break_streams()
+    await in_process_world.until(lambda: not in_process_world.role.driver.attached)
     book = Book()
     book.do(registration("a"))
     book.do(registration("b"))
-    near.consensus.commit()
-    near.consensus.truncate(save(book.state))
-    near.consensus.down = False
-    await near.until(lambda: near.role.driver.state.applied_index == 2)
+    in_process_world.consensus.commit()
+    in_process_world.consensus.truncate(save(book.state))
+    in_process_world.consensus.down = False
+    await in_process_world.until(lambda: in_process_world.role.driver.state.applied_index == 2)
     assert {name: value(name) - was for name, was in before.items()} == dict.fromkeys(names, 1)
     assert value("fsm_lastRestoreDuration") > 0
 
 
-async def test_a_consensus_of_another_cluster_makes_the_catalog_start_over(near: World) -> None:
-    near.consensus.do(registration("a"))
-    await near.until(lambda: near.role.driver.state.applied_index == 1)
-    async with near.streams.watch() as watch:
+async def test_a_consensus_of_another_cluster_makes_the_catalog_start_over(in_process_world: World) -> None:
+    in_process_world.consensus.do(registration("a"))
+    await in_process_world.until(lambda: in_process_world.role.driver.state.applied_index == 1)
+    async with in_process_world.streams.watch() as watch:
         await watch.send(Subscribe(1, NODES, 0, ""))
         while not isinstance(await watch.receive(), SnapshotPart):
             pass
-        near.consensus.reset("0c6a3b1e-0000-4000-8000-000000000002")
-        near.consensus.break_streams()
+        in_process_world.consensus.reset("0c6a3b1e-0000-4000-8000-000000000002")
+        in_process_world.consensus.break_streams()
         with pytest.raises(RostraError, match="another cluster"):
             await receive_all(watch)
-    near.consensus.do(registration("b"))
-    await near.until(lambda: [node.name for node in near.role.driver.state.store.nodes] == ["b"])
+    in_process_world.consensus.do(registration("b"))
+    await in_process_world.until(lambda: [node.name for node in in_process_world.role.driver.state.store.nodes] == ["b"])
 
 
-async def test_a_command_of_an_unknown_kind_stops_the_catalog_loudly(near: World) -> None:
-    near.consensus.commit(command_pb2.Command(request_id=b"1").SerializeToString())
+async def test_a_command_of_an_unknown_kind_stops_the_catalog_loudly(in_process_world: World) -> None:
+    in_process_world.consensus.commit(command_pb2.Command(request_id=b"1").SerializeToString())
     with pytest.raises(ExceptionGroup) as caught:
-        await near.task
+        await in_process_world.task
     assert caught.group_contains(UnknownCommand, match="entry 1 of the log holds a kind of command")
-    near.task = asyncio.create_task(asyncio.sleep(0))
+    in_process_world.task = asyncio.create_task(asyncio.sleep(0))
 
 
 async def test_a_write_is_answered_from_the_catalogs_own_apply(world: World) -> None:

@@ -155,30 +155,34 @@ def test_only_its_agent_renames_a_live_node_at_the_same_address(name: str, membe
     assert decision(holding(None), None, renamed) == TAKEN
 
 
-async def test_the_agent_of_a_server_is_bound_to_its_id_too(near: World) -> None:
-    name = near.role._identity.name
-    await near.client.register(registration(name, node_id=ID_1, service=service(), checks=alive()))
+async def test_the_agent_of_a_server_is_bound_to_its_id_too(in_process_world: World) -> None:
+    name = in_process_world.role._identity.name
+    await in_process_world.client.register(registration(name, node_id=ID_1, service=service(), checks=alive()))
     with pytest.raises(Conflict, match="is reserved by node"):
-        await near.role.writes.write(Deregistration(name, service_id="web"), author=AGENT)
-    await near.role.writes.write(Deregistration(name, service_id="web"))
+        await in_process_world.role.writes.write(Deregistration(name, service_id="web"), author=AGENT)
+    await in_process_world.role.writes.write(Deregistration(name, service_id="web"))
 
 
-async def test_a_clone_is_not_taken_in_until_the_first_is_gone(near: World) -> None:
-    near.consensus.lead(1, here=True)
-    near.gossip.change(at("first", HERE))
-    await near.until(lambda: Book(near.role.driver.state).check("first", "serfHealth") is not None)
-    await near.client.register(registration("first", HERE, node_id=ID_1, skip=True, service=service()))
-    node = Book(near.role.driver.state).node("first")
-    near.gossip.change(at("second", ELSEWHERE))
+async def test_a_clone_is_not_taken_in_until_the_first_is_gone(in_process_world: World) -> None:
+    in_process_world.consensus.lead(1, here=True)
+    in_process_world.gossip.change(at("first", HERE))
+    await in_process_world.until(lambda: Book(in_process_world.role.driver.state).check("first", "serfHealth") is not None)
+    await in_process_world.client.register(registration("first", HERE, node_id=ID_1, skip=True, service=service()))
+    node = Book(in_process_world.role.driver.state).node("first")
+    in_process_world.gossip.change(at("second", ELSEWHERE))
     with pytest.raises(Conflict, match="which gossip shows alive"):
-        await near.client.register(registration("second", ELSEWHERE, node_id=ID_1, service=service("api")))
-    near.consensus.lead(2, here=True)  # taking office, everything is compared
-    near.gossip.change(at("third", "10.0.0.3"))  # of the same ID too
-    await near.until(lambda: "second" in near.role.leader_loop.refused and "third" in near.role.leader_loop.refused)
-    book = Book(near.role.driver.state)
+        await in_process_world.client.register(registration("second", ELSEWHERE, node_id=ID_1, service=service("api")))
+    in_process_world.consensus.lead(2, here=True)  # taking office, everything is compared
+    in_process_world.gossip.change(at("third", "10.0.0.3"))  # of the same ID too
+    await in_process_world.until(
+        lambda: "second" in in_process_world.role.leader_loop.refused and "third" in in_process_world.role.leader_loop.refused
+    )
+    book = Book(in_process_world.role.driver.state)
     assert book.node("first") == node
     assert book.service("first", "web") is not None
     assert (book.node("second"), book.node("third")) == (None, None)
-    near.gossip.change(at("first", HERE, status=MemberStatus.LEFT))
-    await near.until(lambda: any(Book(near.role.driver.state).node(name) is not None for name in ("second", "third")))
+    in_process_world.gossip.change(at("first", HERE, status=MemberStatus.LEFT))
+    await in_process_world.until(
+        lambda: any(Book(in_process_world.role.driver.state).node(name) is not None for name in ("second", "third"))
+    )
     assert book.node("first") is None

@@ -67,12 +67,12 @@ async def test_large_entries_are_reported_before_they_fill_the_window():
         assert attached.reports == [1, 3, 5]
 
 
-async def test_the_driver_counts_the_size_of_entries(near, monkeypatch):
+async def test_the_driver_counts_the_size_of_entries(in_process_world, monkeypatch):
     monkeypatch.setattr(handover_module, "REPORT_PAUSE_S", 1000.0)
     for count in range(1, 5):
         for _ in range(4):
-            near.consensus.do(op("set", b"key", bytes(REPORT_BYTES // 4)))
-        await near.until(lambda index=4 * count: near.consensus.applied == index)
+            in_process_world.consensus.do(op("set", b"key", bytes(REPORT_BYTES // 4)))
+        await in_process_world.until(lambda index=4 * count: in_process_world.consensus.applied == index)
 
 
 @in_virtual_time

@@ -3,8 +3,8 @@
 from rostra.common.model.consistency import Consistency
 
 
-async def test_only_the_page_of_the_connected_consensus_process_counts(near):
-    reads, index = near.role.reads, near.consensus.commit()
+async def test_only_the_page_of_the_connected_consensus_process_counts(in_process_world):
+    reads, index = in_process_world.role.reads, in_process_world.consensus.commit()
     await reads.wait_until_fresh(Consistency.DEFAULT)
     for owner, expected in (("its successor", 0), ("connected", index)):
         reads._read_hint = {owner: ("page", index)}.get

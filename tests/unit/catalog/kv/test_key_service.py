@@ -105,25 +105,25 @@ async def test_a_transaction_takes_effect_whole_or_not_at_all(world: World) -> N
     assert read_index >= index
 
 
-async def test_an_answer_with_several_keys_is_bounded(near: World) -> None:
-    await near.keys.write(put(b"k"))
-    found = await near.keys.find([b"k", b"none"], Consistency.DEFAULT)
+async def test_an_answer_with_several_keys_is_bounded(in_process_world: World) -> None:
+    await in_process_world.keys.write(put(b"k"))
+    found = await in_process_world.keys.find([b"k", b"none"], Consistency.DEFAULT)
     assert [each.record is not None for each in found.keys] == [True, False]
     for number in range(8):
-        await near.keys.write(put(b"%d" % number, bytes(500_000)))
-    assert len((await near.keys.get([b"%d" % number for number in range(8)])).results) == 4
+        await in_process_world.keys.write(put(b"%d" % number, bytes(500_000)))
+    assert len((await in_process_world.keys.get([b"%d" % number for number in range(8)])).results) == 4
 
 
 @pytest.mark.ci
-async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:
-    await near.keys.write(put(b"k"))
-    near.consensus.lead(0)
-    await near.until(lambda: not near.role.leadership.contact(0).known_leader)
-    stale = await near.keys.get([b"k"], Consistency.STALE)
+async def test_without_a_leader_only_stale_reads_answer(in_process_world: World) -> None:
+    await in_process_world.keys.write(put(b"k"))
+    in_process_world.consensus.lead(0)
+    await in_process_world.until(lambda: not in_process_world.role.leadership.contact(0).known_leader)
+    stale = await in_process_world.keys.get([b"k"], Consistency.STALE)
     assert stale.results[0].record.value == b"v"
     assert not stale.meta.known_leader
-    with near.short_hold(), pytest.raises(NoLeader):
-        await near.keys.get([b"k"])
+    with in_process_world.short_hold(), pytest.raises(NoLeader):
+        await in_process_world.keys.get([b"k"])
 
 
 async def test_a_watch_has_the_present_keys_then_every_change_and_can_be_resumed(world: World) -> None:
@@ -175,13 +175,13 @@ async def test_sessions_of_the_catalog_do_not_disturb_other_reads(world: World) 
     assert (await world.client.list_nodes(ReadOptions())).value == []
 
 
-async def test_what_the_leader_has_just_confirmed_is_not_old(near: World) -> None:
-    await near.keys.write(put(b"k"))
-    confirmed = await near.keys.get([b"k"])
+async def test_what_the_leader_has_just_confirmed_is_not_old(in_process_world: World) -> None:
+    await in_process_world.keys.write(put(b"k"))
+    confirmed = await in_process_world.keys.get([b"k"])
     assert (confirmed.meta.known_leader, confirmed.meta.last_contact_ms) == (True, 0)
-    await near.until(lambda: near.role.leadership.contact(0).last_contact_ms > 1)
-    assert (await near.keys.get([b"k"], Consistency.STALE)).meta.last_contact_ms > 1
-    assert (await near.keys.get([b"k", b"l"])).meta.last_contact_ms == 0
+    await in_process_world.until(lambda: in_process_world.role.leadership.contact(0).last_contact_ms > 1)
+    assert (await in_process_world.keys.get([b"k"], Consistency.STALE)).meta.last_contact_ms > 1
+    assert (await in_process_world.keys.get([b"k", b"l"])).meta.last_contact_ms == 0
 
 
 async def test_a_check_is_deleted_whatever_durations_the_operation_has(world: World) -> None:

@@ -19,11 +19,11 @@ BEFORE = {"a": ID_1, "b": ID_2}
 
 
 @pytest.fixture
-async def world(near):
-    near.consensus.lead(1, here=False)
+async def world(in_process_world):
+    in_process_world.consensus.lead(1, here=False)
     for name, node_id in BEFORE.items():
-        await near.client.register(registration(name, node_id=node_id))
-    return near
+        await in_process_world.client.register(registration(name, node_id=node_id))
+    return in_process_world
 
 
 def operation(verb, name, node_id, index=0):

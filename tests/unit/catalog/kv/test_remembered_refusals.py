@@ -30,7 +30,7 @@ LONG = "x" * 100_000
         CheckOperation(CatalogVerb.GET, Check(node="a", check_id=LONG, name="c")),
     ],
 )
-async def test_an_overlong_name_is_not_remembered(near: World, operation: Operation) -> None:
-    _, result = await near.keys.transact(Transaction((KeyOperation(KeyVerb.SET, b"a"), operation)))
+async def test_an_overlong_name_is_not_remembered(in_process_world: World, operation: Operation) -> None:
+    _, result = await in_process_world.keys.transact(Transaction((KeyOperation(KeyVerb.SET, b"a"), operation)))
     assert [each.operation for each in result.errors] == [1]
-    assert sum(len(str(each.error)) for each in near.role.driver.state.results.capture().values()) < 1000
+    assert sum(len(str(each.error)) for each in in_process_world.role.driver.state.results.capture().values()) < 1000

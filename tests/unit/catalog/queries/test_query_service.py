@@ -56,35 +56,38 @@ async def test_a_query_is_stored_found_by_name_or_id_changed_and_removed(world):
             await call
 
 
-async def test_bad_requests_name_the_mistake(near):
-    await near.queries.create(PreparedQuery(name="q", service=WEB))
-    before = near.role.driver.state.applied_index
+async def test_bad_requests_name_the_mistake(in_process_world):
+    await in_process_world.queries.create(PreparedQuery(name="q", service=WEB))
+    before = in_process_world.role.driver.state.applied_index
     lookup = "Prepared Query lookup failed: failed prepared query lookup: index error: UUID must be 36 characters"
     for call, text in (
-        (near.queries.create(PreparedQuery(ID_1, "x", service=WEB)), "ID must be empty when creating a new prepared query"),
-        (near.queries.create(PreparedQuery(name="x", token="<hidden>", service=WEB)), 'Token is "<hidden>", as responses show it'),
-        (near.queries.create(PreparedQuery(name="x")), "Invalid prepared query: Must provide a Service name to query"),
-        (near.queries.update(PreparedQuery("q", "x", service=WEB)), lookup),
-        (near.queries.delete("q"), lookup),
-        (near.queries.list(query_id="q"), "failed prepared query lookup: index error: UUID must be 36 characters"),
+        (in_process_world.queries.create(PreparedQuery(ID_1, "x", service=WEB)), "ID must be empty when creating a new prepared query"),
+        (
+            in_process_world.queries.create(PreparedQuery(name="x", token="<hidden>", service=WEB)),
+            'Token is "<hidden>", as responses show it',
+        ),
+        (in_process_world.queries.create(PreparedQuery(name="x")), "Invalid prepared query: Must provide a Service name to query"),
+        (in_process_world.queries.update(PreparedQuery("q", "x", service=WEB)), lookup),
+        (in_process_world.queries.delete("q"), lookup),
+        (in_process_world.queries.list(query_id="q"), "failed prepared query lookup: index error: UUID must be 36 characters"),
     ):
         with pytest.raises(BadRequest) as refused:
             await call
         assert str(refused.value).startswith(text)
-    assert near.role.driver.state.applied_index == before
+    assert in_process_world.role.driver.state.applied_index == before
     with pytest.raises(Conflict, match="aliases"):
-        await near.queries.create(PreparedQuery(name="Q", service=WEB))
+        await in_process_world.queries.create(PreparedQuery(name="Q", service=WEB))
 
 
-async def test_a_template_answers_names_and_is_not_found_by_its_id(near):
-    await near.client.register(Registration(Node("a", "10.0.0.1"), service=Service("web", "web")))
+async def test_a_template_answers_names_and_is_not_found_by_its_id(in_process_world):
+    await in_process_world.client.register(Registration(Node("a", "10.0.0.1"), service=Service("web", "web")))
     template = PreparedQuery(name="geo-", template=QueryTemplate("name_prefix_match", "^geo-(.*)$"), service=ServiceQuery("${match(1)}"))
-    query_id, _ = await near.queries.create(template)
-    assert nodes(await near.queries.execute("geo-web")) == ["a"]
-    assert (await near.queries.explain("geo-web")).value.service.service == "web"
-    assert (await near.queries.execute("GEO-web")).value.service == ""
+    query_id, _ = await in_process_world.queries.create(template)
+    assert nodes(await in_process_world.queries.execute("geo-web")) == ["a"]
+    assert (await in_process_world.queries.explain("geo-web")).value.service.service == "web"
+    assert (await in_process_world.queries.execute("GEO-web")).value.service == ""
     with pytest.raises(BadRequest, match="can only be resolved up by name, not by ID"):
-        await near.queries.execute(query_id)
+        await in_process_world.queries.execute(query_id)
 
 
 async def test_permissions_to_queries_and_to_what_they_find(tmp_path):

@@ -52,10 +52,10 @@ def held(world: World) -> set[str]:
 
 
 @pytest.fixture
-async def leader(near: World):
-    near.consensus.lead(1, here=True)
+async def leader(in_process_world: World):
+    in_process_world.consensus.lead(1, here=True)
     with stopped_clock():
-        yield near
+        yield in_process_world
 
 
 async def test_a_failed_node_does_not_shorten_the_ttl(leader: World) -> None:

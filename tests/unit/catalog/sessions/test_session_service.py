@@ -147,68 +147,68 @@ async def pass_time(seconds: float) -> None:
     [("the process stands still", 4, 3), ("the process stands still", 60, 21), ("the state is not fresh", 6, 21)],
 )
 async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
-    near: World, cause: str, outage_s: int, ends_within_s: int
+    in_process_world: World, cause: str, outage_s: int, ends_within_s: int
 ) -> None:
-    near.consensus.lead(1, here=True)
-    await near.client.register(registration("a"))
-    await near.sessions.create(session(ttl=TTL))
-    await near.until(lambda: near.role.session_expiry._timers.next_deadline is not None)
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.client.register(registration("a"))
+    await in_process_world.sessions.create(session(ttl=TTL))
+    await in_process_world.until(lambda: in_process_world.role.session_expiry._timers.next_deadline is not None)
     await pass_time(17)
     if cause == "the process stands still":
         with stopped_clock() as move:
             move(outage_s)
     else:
-        near.role.driver.applied.index, near.role.driver.applied.is_unconfirmed = 0, True
+        in_process_world.role.driver.applied.index, in_process_world.role.driver.applied.is_unconfirmed = 0, True
         await pass_time(outage_s)
-        near.role.driver.applied.advance(near.role.driver.state.applied_index)
+        in_process_world.role.driver.applied.advance(in_process_world.role.driver.state.applied_index)
     await pass_time(1)
-    assert len(await ids(near)) == 1
+    assert len(await ids(in_process_world)) == 1
     await pass_time(ends_within_s)
-    assert await ids(near) == []
+    assert await ids(in_process_world) == []
 
 
 @pytest.mark.ci
-async def test_a_renewal_saves_a_session_whose_end_the_log_has_refused(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_renewal_saves_a_session_whose_end_the_log_has_refused(in_process_world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     async def refuse(*_: object, **__: object) -> None:
         raise Busy("the disk is full")
 
-    near.consensus.lead(1, here=True)
-    await near.client.register(registration("a"))
-    made, _ = await near.sessions.create(session(ttl=TTL))
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.client.register(registration("a"))
+    made, _ = await in_process_world.sessions.create(session(ttl=TTL))
     with monkeypatch.context() as full:
-        full.setattr(near.role.writes, "write", refuse)
+        full.setattr(in_process_world.role.writes, "write", refuse)
         await pass_time(22)
-        await near.sessions.renew(made)
+        await in_process_world.sessions.renew(made)
     await pass_time(2)
-    assert await ids(near) == [made]
+    assert await ids(in_process_world) == [made]
 
 
 @pytest.mark.ci
-async def test_a_session_whose_expiry_is_being_written_is_not_renewed(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    write, committed = near.role.writes.write, asyncio.Event()
+async def test_a_session_whose_expiry_is_being_written_is_not_renewed(in_process_world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    write, committed = in_process_world.role.writes.write, asyncio.Event()
 
     async def slow(*arguments: Any, **options: Any) -> int:
         await committed.wait()
         return await write(*arguments, **options)
 
-    near.consensus.lead(1, here=True)
-    await near.client.register(registration("a"))
-    made, _ = await near.sessions.create(session(ttl=TTL))
-    other, _ = await near.sessions.create(session(ttl="60s"))
-    monkeypatch.setattr(near.role.writes, "write", slow)
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.client.register(registration("a"))
+    made, _ = await in_process_world.sessions.create(session(ttl=TTL))
+    other, _ = await in_process_world.sessions.create(session(ttl="60s"))
+    monkeypatch.setattr(in_process_world.role.writes, "write", slow)
     await pass_time(22)
-    assert await near.role.session_expiry.renew_all([made, other]) == {made}
+    assert await in_process_world.role.session_expiry.renew_all([made, other]) == {made}
     committed.set()
     await pass_time(1)
-    assert await ids(near) == [other]
+    assert await ids(in_process_world) == [other]
 
 
-async def test_only_the_leader_ends_sessions(near: World) -> None:
-    await near.client.register(registration("a"))
-    await near.sessions.create(session(ttl=TTL))
-    assert near.role.session_expiry._timers.next_deadline is None
-    near.consensus.lead(1, here=True)
-    await near.until(lambda: near.role.session_expiry._timers.next_deadline is not None)
+async def test_only_the_leader_ends_sessions(in_process_world: World) -> None:
+    await in_process_world.client.register(registration("a"))
+    await in_process_world.sessions.create(session(ttl=TTL))
+    assert in_process_world.role.session_expiry._timers.next_deadline is None
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.until(lambda: in_process_world.role.session_expiry._timers.next_deadline is not None)
 
 
 async def test_a_new_leader_gives_every_session_its_whole_time_again(ready: World) -> None:
@@ -370,25 +370,25 @@ async def test_an_election_needs_a_key(ready: World) -> None:
         Session("", "", node_checks=("app",)),
     ],
 )
-async def test_a_session_depends_on_every_check_that_it_names(near: World, wanted: Session) -> None:
-    near.consensus.lead(1, here=False)
-    await near.client.register(registration(IDENTITY.name, checks=(*alive(), check("app"))))
-    await near.sessions.create(wanted)
-    await near.client.register(registration(IDENTITY.name, checks=(check("app", HealthStatus.CRITICAL),)))
-    assert await ids(near) == []
+async def test_a_session_depends_on_every_check_that_it_names(in_process_world: World, wanted: Session) -> None:
+    in_process_world.consensus.lead(1, here=False)
+    await in_process_world.client.register(registration(IDENTITY.name, checks=(*alive(), check("app"))))
+    await in_process_world.sessions.create(wanted)
+    await in_process_world.client.register(registration(IDENTITY.name, checks=(check("app", HealthStatus.CRITICAL),)))
+    assert await ids(in_process_world) == []
     with pytest.raises(BadRequest, match="critical"):
-        await near.sessions.create(wanted)
+        await in_process_world.sessions.create(wanted)
 
 
 @pytest.mark.parametrize("ttl", ["", "0", "0s", "0h0m", "-0s"])
-async def test_an_election_with_a_zero_ttl_has_the_default(near: World, ttl: str) -> None:
+async def test_an_election_with_a_zero_ttl_has_the_default(in_process_world: World, ttl: str) -> None:
     request = sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl})
-    assert near.role.sessions_servicer._session_for(request).ttl == servicer.ELECTION_TTL
+    assert in_process_world.role.sessions_servicer._session_for(request).ttl == servicer.ELECTION_TTL
 
 
 @pytest.mark.parametrize("ttl", ["-1s", "1ns", "soon"])
-async def test_an_election_with_an_invalid_ttl_is_refused(near: World, ttl: str) -> None:
-    call = SessionServiceStub(near.channel).Elect()
+async def test_an_election_with_an_invalid_ttl_is_refused(in_process_world: World, ttl: str) -> None:
+    call = SessionServiceStub(in_process_world.channel).Elect()
     await call.write(sessions_pb2.ElectRequest(key=b"leader", session={"ttl": ttl}))
     with pytest.raises(aio.AioRpcError, match="Invalid Session TTL"):
         await call.read()

@@ -114,9 +114,11 @@ async def test_requests_that_wait_for_their_token_count_too(guarded: World, requ
 
 
 @pytest.mark.parametrize("kind", [TopicKind.SERVICE, TopicKind.KEY])
-async def test_long_names_have_a_limit_that_short_ones_do_not(near: World, monkeypatch: pytest.MonkeyPatch, kind: TopicKind) -> None:
+async def test_long_names_have_a_limit_that_short_ones_do_not(
+    in_process_world: World, monkeypatch: pytest.MonkeyPatch, kind: TopicKind
+) -> None:
     monkeypatch.setattr(watch_stream, "MAX_LONG_NAME_BYTES", 5 * len(LONG))
-    async with near.streams.watch() as watch:
+    async with in_process_world.streams.watch() as watch:
 
         async def answer(number: int, name: str) -> type:
             await watch.send(Subscribe(number, Topic(kind, name), 0, ""))
@@ -124,7 +126,7 @@ async def test_long_names_have_a_limit_that_short_ones_do_not(near: World, monke
             return type(event.error if isinstance(event, Ended) else event)
 
         assert [await answer(number, f"{number}{LONG}") for number in (1, 2, 3)] == [SnapshotPart, SnapshotPart, Busy]
-        assert near.role.driver.publications.size > 4 * len(LONG)
+        assert in_process_world.role.driver.publications.size > 4 * len(LONG)
         assert await answer(4, "short") is SnapshotPart
         await watch.send(Unsubscribe(1))
         assert await answer(5, LONG) is SnapshotPart

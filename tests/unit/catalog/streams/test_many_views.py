@@ -39,10 +39,10 @@ LARGE = bytes(100_000)
 
 
 @pytest.fixture
-async def leader(near: World) -> World:
-    near.consensus.lead(1, here=True)
-    await near.role.writes.write(registration("n1", service=Service("web", "web")))
-    return near
+async def leader(in_process_world: World) -> World:
+    in_process_world.consensus.lead(1, here=True)
+    await in_process_world.role.writes.write(registration("n1", service=Service("web", "web")))
+    return in_process_world
 
 
 @pytest.fixture

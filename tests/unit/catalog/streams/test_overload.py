@@ -34,10 +34,10 @@ def server_port(world: World, rates: Rates) -> InProcessChannel:
     return InProcessChannel(with_rates(world.handlers, rates, for_clients=False))
 
 
-async def test_a_unary_write_is_refused(near: World) -> None:
+async def test_a_unary_write_is_refused(in_process_world: World) -> None:
     assert OPERATIONS.keys() >= QUEUED
     rates = Rates()
-    keys = KeyValueClient(server_port(near, rates))
+    keys = KeyValueClient(server_port(in_process_world, rates))
     await keys.transact(Transaction((PUT,)))
     async with saturated(rates.writes, refuses=True) as room:
         assert room == MIN_WINDOW
@@ -45,9 +45,9 @@ async def test_a_unary_write_is_refused(near: World) -> None:
             await keys.transact(Transaction((PUT,)))
 
 
-async def test_an_agent_syncs_while_the_writes_of_its_clients_are_refused(near: World) -> None:
+async def test_an_agent_syncs_while_the_writes_of_its_clients_are_refused(in_process_world: World) -> None:
     rates = Rates()
-    client = CatalogStreamClient(server_port(near, rates), IDENTITY, "gateway")
+    client = CatalogStreamClient(server_port(in_process_world, rates), IDENTITY, "gateway")
     async with client.write() as stream, saturated(rates.writes, refuses=True):
         await stream.send([numbered(1, PUT, CLIENT)])
         assert isinstance((await stream.receive())[0].error, Overloaded)
@@ -55,9 +55,9 @@ async def test_an_agent_syncs_while_the_writes_of_its_clients_are_refused(near: 
         assert (await stream.receive())[0].error is None
 
 
-async def test_a_sync_overtakes_the_waiting_writes_of_its_stream_which_keep_their_order(near: World) -> None:
+async def test_a_sync_overtakes_the_waiting_writes_of_its_stream_which_keep_their_order(in_process_world: World) -> None:
     rates = Rates()
-    async with CatalogStreamClient(server_port(near, rates), IDENTITY, "gateway").write() as stream:
+    async with CatalogStreamClient(server_port(in_process_world, rates), IDENTITY, "gateway").write() as stream:
         async with saturated(rates.writes, refuses=False):
             await stream.send([*(numbered(number, PUT, CLIENT) for number in range(1, 5)), numbered(5, SYNC, "")])
             assert [(result.sequence, result.error) for result in await stream.receive()] == [(5, None)]

@@ -75,12 +75,12 @@ async def test_a_watcher_that_writes_is_notified_behind_the_deltas_how_far_it_ha
         assert (result.index, result.notifies_watch) == (1, not is_in_process), "of a write that was done before"
 
 
-async def test_a_large_topic_comes_in_parts_in_order_of_key(near: World) -> None:
+async def test_a_large_topic_comes_in_parts_in_order_of_key(in_process_world: World) -> None:
     names = [f"n{number:04}" for number in range(300)]
     for name in names:
-        near.consensus.do(registration(name))
-    async with near.streams.watch() as watch:
-        await near.role.reads.wait_until_fresh(Consistency.DEFAULT)
+        in_process_world.consensus.do(registration(name))
+    async with in_process_world.streams.watch() as watch:
+        await in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT)
         await watch.send(Subscribe(1, NODES, 0, ""))
         assert await snapshot(watch) == (300, names)
 
@@ -100,9 +100,9 @@ async def test_a_watcher_that_comes_back_gets_what_it_missed(world: World) -> No
         assert delta.index == 2
 
 
-async def test_a_position_of_another_cluster_is_answered_with_a_snapshot(near: World) -> None:
-    await near.client.register(registration("a"))
-    async with near.streams.watch() as watch:
+async def test_a_position_of_another_cluster_is_answered_with_a_snapshot(in_process_world: World) -> None:
+    await in_process_world.client.register(registration("a"))
+    async with in_process_world.streams.watch() as watch:
         await watch.send(Subscribe(1, NODES, 1, "another"))
         assert await snapshot(watch) == (1, ["a"])
 
@@ -127,18 +127,18 @@ async def test_a_barrier_comes_after_the_deltas_up_to_its_index(world: World) ->
 
 
 @pytest.mark.ci
-async def test_a_barrier_without_a_leader_is_answered_so(near: World) -> None:
-    near.consensus.lead(0)
-    async with near.streams.watch() as watch:
+async def test_a_barrier_without_a_leader_is_answered_so(in_process_world: World) -> None:
+    in_process_world.consensus.lead(0)
+    async with in_process_world.streams.watch() as watch:
         await watch.send(BarrierRequest(1, Consistency.CONSISTENT, 0.05))
         response = await next_event(watch)
         assert isinstance(response, BarrierResponse)
         assert isinstance(response.error, NoLeader)
 
 
-async def test_who_waits_for_a_barrier_hears_that_the_catalog_still_looks_for_a_leader(near: World) -> None:
-    near.consensus.lead(0)
-    async with near.streams.watch() as watch:
+async def test_who_waits_for_a_barrier_hears_that_the_catalog_still_looks_for_a_leader(in_process_world: World) -> None:
+    in_process_world.consensus.lead(0)
+    async with in_process_world.streams.watch() as watch:
         while (contact := await watch.receive()) and isinstance(contact, Contact) and contact.known_leader:
             pass
         await watch.send(BarrierRequest(1, Consistency.DEFAULT, 5.0))
@@ -158,8 +158,8 @@ async def test_contact_comes_at_once_and_whenever_it_changes(world: World) -> No
 
 
 @pytest.mark.parametrize("topic", [Topic(TopicKind.SERVICE), Topic(TopicKind.NODES, "x")])
-async def test_a_topic_that_makes_no_sense_is_refused_and_the_stream_goes_on(near: World, topic: Topic) -> None:
-    async with near.streams.watch() as watch:
+async def test_a_topic_that_makes_no_sense_is_refused_and_the_stream_goes_on(in_process_world: World, topic: Topic) -> None:
+    async with in_process_world.streams.watch() as watch:
         await watch.send(Subscribe(1, topic, 0, ""))
         ended = await next_event(watch)
         assert isinstance(ended, Ended)
@@ -168,10 +168,10 @@ async def test_a_topic_that_makes_no_sense_is_refused_and_the_stream_goes_on(nea
         assert await snapshot(watch) == (0, [])
 
 
-async def test_a_catalog_that_never_caught_up_is_not_ready_for_watchers(near: World) -> None:
-    near.role.driver.caught_up = near.role.driver.attached = False
+async def test_a_catalog_that_never_caught_up_is_not_ready_for_watchers(in_process_world: World) -> None:
+    in_process_world.role.driver.caught_up = in_process_world.role.driver.attached = False
     with pytest.raises(NotReady):
-        async with near.streams.watch():
+        async with in_process_world.streams.watch():
             pass
 
 
@@ -189,22 +189,22 @@ async def test_writes_of_a_stream_are_answered_each_with_its_own_result(world: W
         assert isinstance(results[12].error, BadRequest)
 
 
-async def test_leaving_a_stream_lets_go_of_its_subscriptions(near: World) -> None:
-    async with near.streams.watch() as watch:
+async def test_leaving_a_stream_lets_go_of_its_subscriptions(in_process_world: World) -> None:
+    async with in_process_world.streams.watch() as watch:
         await watch.send(Subscribe(1, NODES, 0, ""))
         await snapshot(watch)
-        assert near.role.driver.publications.open(NODES).watched
-    await near.until(lambda: not near.role.driver.publications.open(NODES).watched)
-    assert near.role.stream_servicer.watch_count == 0
+        assert in_process_world.role.driver.publications.open(NODES).watched
+    await in_process_world.until(lambda: not in_process_world.role.driver.publications.open(NODES).watched)
+    assert in_process_world.role.stream_servicer.watch_count == 0
 
 
-async def test_a_catalog_whose_streams_break_as_it_is_stopped_stops(near: World) -> None:
-    near.consensus.down = True
-    near.consensus.break_streams()
+async def test_a_catalog_whose_streams_break_as_it_is_stopped_stops(in_process_world: World) -> None:
+    in_process_world.consensus.down = True
+    in_process_world.consensus.break_streams()
     await asyncio.sleep(0)
     async with asyncio.timeout(60):
-        await stop(near.task)
-    near.task = asyncio.create_task(asyncio.sleep(0))
+        await stop(in_process_world.task)
+    in_process_world.task = asyncio.create_task(asyncio.sleep(0))
 
 
 async def reached(watch: WatchStream) -> int:
@@ -214,19 +214,19 @@ async def reached(watch: WatchStream) -> int:
     return index
 
 
-async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_sent(near: World) -> None:
-    near.consensus.knows_at_once = True
-    await near.client.register(registration("a"))
+async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_sent(in_process_world: World) -> None:
+    in_process_world.consensus.knows_at_once = True
+    await in_process_world.client.register(registration("a"))
     with stopped_clock():  # a regular report would be one more message on its way
-        async with near.streams.watch() as watch:
+        async with in_process_world.streams.watch() as watch:
             await watch.send(Subscribe(7, NODES, 0, ""))
             assert watch.local_barrier_index(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
             assert await snapshot(watch) == (1, ["a"])
             assert await reached(watch) == 1
-            await near.client.register(registration("b"))
-            assert near.role.driver.state.applied_index == 2
+            await in_process_world.client.register(registration("b"))
+            assert in_process_world.role.driver.state.applied_index == 2
             assert watch.local_barrier_index(Consistency.DEFAULT) == 0, "the delta is on its way"
             assert isinstance(await next_event(watch), Delta)
             assert await reached(watch) == 2
-            near.consensus.knows_at_once = False
+            in_process_world.consensus.knows_at_once = False
             assert watch.local_barrier_index(Consistency.DEFAULT) == 0

@@ -42,10 +42,10 @@ async def proposed_batches(world, monkeypatch):
 
 
 @pytest.mark.parametrize(("step_s", "is_whole"), [(0.0, True), (BATCH_SLICE_S, False)])
-async def test_only_cpu_time_cuts_a_batch_of_writes(near, monkeypatch, step_s, is_whole):
-    near.consensus.lead(1)
+async def test_only_cpu_time_cuts_a_batch_of_writes(in_process_world, monkeypatch, step_s, is_whole):
+    in_process_world.consensus.lead(1)
     use_cpu(monkeypatch, step_s)
-    assert (await proposed_batches(near, monkeypatch) == [COUNT]) == is_whole
+    assert (await proposed_batches(in_process_world, monkeypatch) == [COUNT]) == is_whole
 
 
 async def test_a_batch_stays_whole_behind_the_barrier(with_acls, monkeypatch):
@@ -54,19 +54,19 @@ async def test_a_batch_stays_whole_behind_the_barrier(with_acls, monkeypatch):
 
 
 @pytest.mark.parametrize(("step_s", "published"), [(0.0, {COUNT}), (BATCH_SLICE_S * 0.6, {2, 4, 6, 8, 10})])
-async def test_entries_are_published_together_until_the_cpu_time_is_used(near, monkeypatch, step_s, published):
+async def test_entries_are_published_together_until_the_cpu_time_is_used(in_process_world, monkeypatch, step_s, published):
     use_cpu(monkeypatch, step_s)
     for number in range(COUNT):
-        near.consensus.do(registration(f"n{number}"))
-    driver, seen = near.role.driver, set()
+        in_process_world.consensus.do(registration(f"n{number}"))
+    driver, seen = in_process_world.role.driver, set()
     publish = driver._publish
     monkeypatch.setattr(driver, "_publish", lambda: seen.add(driver.state.log_index) or publish())
-    await near.until(lambda: COUNT in seen)
+    await in_process_world.until(lambda: COUNT in seen)
     assert seen == published
 
 
-async def test_slices_stay_short_beside_consensus(near, monkeypatch):
-    driver = near.role.driver
+async def test_slices_stay_short_beside_consensus(in_process_world, monkeypatch):
+    driver = in_process_world.role.driver
     assert type(driver.slice_for_batch()) is BatchSlice
     with monkeypatch.context() as patch:
         patch.setattr(driver._consensus, "in_process_log", object())
