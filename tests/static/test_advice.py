@@ -85,22 +85,24 @@ FOLLOWED = {
         ("local/storage.py", "The file is damaged"),
     ],
     "advice/test_files.py::test_servers_recover_from_a_corrupt_promise_and_a_corrupt_log": [("storage/check.py", "never had a leader")],
-    "advice/test_files.py::test_a_server_with_auto_encrypt_replaces_its_corrupt_client_ca": [("mending.py", "a new client CA")],
-    "advice/test_files.py::test_an_incomplete_admin_env_is_moved_away": [("mending.py", "where you keep the management token")],
+    "advice/test_files.py::test_a_server_with_auto_encrypt_replaces_its_corrupt_client_ca": [("repair.py", "a new client CA")],
+    "advice/test_files.py::test_an_incomplete_admin_env_is_moved_away": [("repair.py", "where you keep the management token")],
     "advice/test_files.py::test_commands_keep_the_secrets_of_another_cluster_and_use_an_empty_directory": [
         ("commands/init.py", "already exists"),
-        ("secrets_folder.py", "is of another cluster"),
+        ("secrets_directory.py", "is of another cluster"),
     ],
     "advice/test_files.py::test_a_rotation_starts_again_without_its_progress_file": [
         ("rotate_all.py", "If a secret has leaked since"),
         ("rotate_all.py", "is damaged"),
     ],
-    "advice/test_files.py::test_the_processes_of_a_server_get_a_node_key_and_a_directory_each": [("one_folder.py", "rostra node key")],
+    "advice/test_files.py::test_the_processes_of_a_server_get_a_node_key_and_a_directory_each": [
+        ("shared_directory.py", "rostra node key")
+    ],
     "advice/test_files.py::test_a_migrated_server_keeps_its_data_whichever_way_the_operator_decides": [
         ("take_over.py", "To move from Consul again"),
         ("take_over.py", "has no UUID"),
     ],
-    "advice/test_files.py::test_dev_services_start_without_the_directory_that_others_could_write": [("dev_folder.py", "not a private")],
+    "advice/test_files.py::test_dev_services_start_without_the_directory_that_others_could_write": [("dev_directory.py", "not a private")],
     "admission/test_data_directory.py::test_an_open_cluster_has_no_second_source_for_its_keyring": [("gossip/storage.py", "-encrypt")],
     "admission/test_fencing.py::test_a_restore_works_beside_a_server_that_cannot_jump": [("backup/index_jump.py", "restore again")],
     "admission/test_lost_cluster.py::test_servers_and_clients_name_the_restore_which_ends_it": [
