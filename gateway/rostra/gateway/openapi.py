@@ -32,6 +32,7 @@ _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
     | {"seal", "revoke-invitation", "deleted", "no-values", "edge"}
 )
+"""The query parameters that may be given without a value."""
 _REPEATABLE: Final = frozenset({"tag", "node-meta", "revive-policy", "revive-role", "revive-auth-method", "revive-binding-rule"})
 DESCRIPTIONS: Final = {
     "edge": "List only DNS and gateway replicas.",

@@ -35,8 +35,8 @@ class GatewayRole:
         ports: Ports = OWN_PORTS,
         on_wait: Callable[[float], None] | None = None,
     ) -> None:
-        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. ``on_wait`` is passed on to the ``Acceptor`` of each
-        socket."""
+        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. When connections queue up at a socket, ``on_wait`` is called
+        with the seconds that they have waited to be accepted."""
         traffic = Traffic()
         self.table, self._reads = build_table(backends, settings, traffic)
         guard = Guard(
@@ -98,13 +98,13 @@ class GatewayRole:
             raise
 
     async def run(self) -> None:
-        """Runs until it is cancelled. The event loop serves the connections."""
+        """Evicts unused cached responses periodically, until it is cancelled. The event loop serves the connections."""
         while True:
             await asyncio.sleep(UNUSED_S)
             self.listener.forget_unused()
 
     def drain(self) -> None:
-        """Moves clients to other replicas: each connection is closed after its next response, and ``stop`` responds to blocking queries."""
+        """Moves clients to other gateways: each connection is closed after its next response, and ``stop`` responds to blocking queries."""
         self._is_draining = self.listener.is_closing = True
 
     async def stop(self) -> None:

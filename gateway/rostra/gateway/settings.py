@@ -53,8 +53,8 @@ class ConsoleSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     dashboards: dict[str, str] = {}
     """Dashboard URLs with placeholders, keyed by what they show, such as ``service``."""
     is_at_replica: bool = False
-    """Whether this gateway is a replica, which belongs to no node. A replica cannot change gossip, so the console only shows the command
-    for that."""
+    """Whether this gateway is a *replica*: a gateway that belongs to no node. A replica cannot make changes through gossip, so the console
+    shows the command for such a change instead."""
     dns_port: int = 8600
     """The DNS port, for the commands that console pages show. -1 means that DNS is off."""
 
@@ -79,6 +79,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     acl_default_policy: str = "allow"
     """Sent in a header of every response."""
     acl_report_only: bool = False
+    """Whether requests without permission are only logged, not refused."""
     is_secure_cluster: bool = False
     """Whether nodes must be admitted to the cluster. If so, a node stays a member until ``rostra node remove``."""
     pretty: bool = False
@@ -99,9 +100,9 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     allow_write_http_from: tuple[str, ...] = ()
     """Networks whose clients may write, that is, use other methods than GET. Empty means all networks."""
     web_origins: tuple[str, ...] = ()
-    """Origins of web pages that may read and write (``https://ops.example``); see ``browsers``."""
+    """Origins of web pages that may read and write (``https://ops.example``). ``browsers`` has the rules for other pages."""
     domains: tuple[str, ...] = ("consul.",)
-    """DNS domains that this cluster serves. An attacker's web page cannot have a name in them; see ``browsers``."""
+    """DNS domains that this cluster serves. An attacker's web page cannot have a name in them, so ``browsers`` trusts these names."""
     console: ConsoleSettings = ConsoleSettings()
     limits: Limits = Limits()
 
@@ -121,8 +122,8 @@ class GrpcSettings(msgspec.Struct, frozen=True, kw_only=True):
     call_limit_s: float
     """The deadline of a forwarded call that does not block."""
     follows_views: bool
-    """Whether calls follow the views to their current server, rather than going to a fixed address. That server's catalog enforces ACLs if
-    this process does."""
+    """Whether calls for the catalog are forwarded to the server that currently provides the views, rather than to a fixed address. That
+    server's catalog enforces ACLs if this process does."""
     block_endpoints: tuple[str, ...]
     allow_write_from: tuple[str, ...]
     refuses_ipv4: bool

@@ -1,7 +1,10 @@
 """Produces the ``backups`` verdict of ``rostra status``: whether the newest backup could restore this cluster. Does no I/O.
 
 A verdict is a state with a description and advice. Each server reports its last backup in its gossip tags. The report includes a *recovery
-mark*, which identifies the members and secrets that the backup contains; it is compared with the current mark from the log.
+mark*, a digest of the members and secrets that the backup contains; it is compared with the current mark from the log. A report's mark is
+``OUTDATED`` if the backup lacks a change, empty outside a secure cluster, and None for version 0.4, which saves only on a schedule.
+
+To *seal* a backup is to encrypt it. ``epoch_of`` returns the generation number of a server's cluster secrets, or 0 if it announces none.
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: Recov
 
 
 def _content_problem(alive: Sequence[Member], reports: Mapping[str, BackupReport], current_mark: RecoveryMark | None) -> Verdict | None:
-    """Returns the problem if the newest backups may lack the current members and secrets."""
+    """Returns a verdict if the newest backups may lack the current members and secrets, and otherwise None."""
     if current_mark is None:
         text = "No server has confirmed that it has the present members and secrets."
         return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader, and all have version 0.5.")

@@ -3,6 +3,7 @@
 There are three sources. Only the leader's autopilot knows that a server is healthy, and querying it needs ``operator:read``
 (``by_autopilot``). Without its response, the state is unknown: gossip shows that a server is gone, but not that a live one has the log or
 could win an election (``by_gossip``). If there is no leader, the servers' consensus role reports who the voters are (``by_consensus``).
+Each function returns JSON fields, in which ``can_lose`` is the number of further servers that may fail, and ``needed`` the quorum.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_ser
     on_etcd, expected = are_on_etcd(gossip_servers), found.expected_voters(gossip_servers)
     if on_etcd:
         rows += _without_lease(found, gossip_servers)
+    # the dev-mode servers that were started with join addresses
     joining_dev = {server.name for server in gossip_servers if DEV_JOIN_TAG in server.tags}
     rows = [{**row, "dev": True} if row["name"] in joining_dev else row for row in rows]
     voters = [row for row in rows if row["voter"]]
@@ -77,7 +79,8 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_ser
 
 
 def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, has_leader: bool, shows_servers: bool) -> Fields:
-    """Describes the cluster from gossip alone, without a response from its leader. The numbers that only the leader knows are 0."""
+    """Describes the cluster from gossip alone, without a response from its leader. The numbers that only the leader knows are 0.
+    ``shows_servers`` is whether the caller may see the servers."""
     remaining = [server for server in servers if server.status is not MemberStatus.LEFT]
     rows = [_gossip_row(server, is_expired=server.name in expired) for server in remaining] if shows_servers else []
     on_etcd = are_on_etcd(servers)
@@ -118,6 +121,7 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
         needed = _quorum(len(rows), on_etcd=False)
         text = f"{_NO_LEADER} Alive: {len(rows) - len(missing)} of {_count(len(rows))}. Needed: {needed}."
     else:
+        # The cluster has not been bootstrapped. ``unjoined`` are this node's join addresses that lead to no live server.
         needed, missing = election.expected, list(election.unjoined) if len(rows) < election.expected else []
         found = f"{len(rows)} of {_count(needed)}" if needed else _count(len(rows))
         names = f": {', '.join(row['name'] for row in rows)}" if shows_servers else ""

@@ -1,5 +1,9 @@
-"""The console lists ``now`` (current problems) and ``cluster`` (the servers). Unlike those in ``lists``, they combine the catalog's data
-with that of the leader's autopilot, gossip and other datacenters."""
+"""The console lists ``now`` (current problems) and ``cluster`` (the servers). A *list* is the JSON behind one console page.
+
+Unlike those in ``lists``, these two combine the catalog's data with that of the leader's autopilot, gossip and other datacenters.
+``hidden`` names the resources that the token may not read completely; ``hidden_from`` checks each for the given name, or for all names if
+that is empty. A *link* is a separate cluster that this one reads like a datacenter, but whose servers it cannot see.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,8 @@ QUERY_TIMEOUT_S: Final = 2.0
 
 
 class ClusterLists(EndpointGroup):
-    """Produces the lists ``now`` and ``cluster``. These two methods have the same signature as those of ``Lists``."""
+    """Produces the lists ``now`` and ``cluster``. Like those of ``Lists``, these two methods take a request and read options, and block if
+    the options have a ``wait_index``."""
 
     def __init__(self, context: EndpointContext, lists: Lists) -> None:
         super().__init__(context)
@@ -83,8 +88,9 @@ class ClusterLists(EndpointGroup):
         return split_processes(await self._role_reports.latest(addresses, refresh_s=QUERY_TIMEOUT_S))
 
     async def cluster_of(self, request: Request, members: Sequence[Member] | None, *, names_missing: bool = False) -> Fields:
-        """Returns the ``cluster`` list without roles. ``members`` is the result of the method of that name. With ``names_missing``, any
-        caller learns which voters are missing while there is no leader."""
+        """Returns the ``cluster`` list without the state of each server's roles. ``members`` are the gossip members, or None if they are
+        unknown. With ``names_missing``, even a caller without ``operator:read`` learns which voters are missing while there is no
+        leader."""
         datacenter, hidden = self._lists.remote_datacenter(request), hidden_from(request, node="", operator="")
         is_link = bool(datacenter) and self._backends.datacenters.is_link(datacenter)
         may_see = "operator" not in hidden and not is_link
@@ -123,6 +129,8 @@ class ClusterLists(EndpointGroup):
             return None
 
     async def _election(self, servers: Sequence[Member]) -> Election | None:
+        """Queries the servers for the voters and their state, to explain why there is no leader. Returns None on etcd, or if that is
+        unknown."""
         query = self._backends.election
         return None if query is None or are_on_etcd(servers) else await query(servers)
 

@@ -1,7 +1,7 @@
 """The routes of ``/v1/console``, which report what is wrong, since when, and what changed.
 
 The web console, ``rostra status``, ``rostra explain`` and ``rostra changes`` use them. Most routes return a *list*: the JSON behind one
-console page.
+console page. Its field ``hidden`` names the resources that the token may not read completely.
 """
 
 from __future__ import annotations
@@ -146,7 +146,8 @@ class ConsoleEndpoints(EndpointGroup):
         ]  # fmt: skip
 
     async def permissions(self, request: Request) -> HttpResponse:
-        """Lists the readable resources from the token's rules alone, so that the console's menu does not wait for the leader."""
+        """Lists the readable resources from the token's rules alone, so that the console's menu does not wait for the leader. A *link*, a
+        separate cluster that this one may read, shows only nodes and services."""
         if (other := self._remote_datacenter(request)) and self._backends.datacenters.is_link(other):
             return self._json(request, {"readable": [each for each in readable_by(request) if each in ("node", "service")], "link": True})
         return self._json(request, {"readable": readable_by(request)})
@@ -165,10 +166,13 @@ class ConsoleEndpoints(EndpointGroup):
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watchable)}")
         caller = request.permissions.caller
-        # Only the servers know whether key names need the list permission.
+        # Streams are shared only among tokens that would get the same data. Only the servers know whether key names need the list
+        # permission, so that permission is always compared for lists that show keys.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
-        sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")  # also enforced in report mode
+        # checked directly, so it applies even if ACLs are otherwise only reported
+        sees_authors = caller.permissions.allows(Resource.ACL, Level.READ, "")
+        # ``visible_set`` identifies what the token may read of these resources.
         share_key = name, _list_parameters(request.parameters), caller.visible_set(*LISTED_RESOURCES), listable, sees_authors, unchecked
         events = await self._watches.stream(name, share_key, partial(source, request), request.permissions)
         if accepts_gzip(request.headers.get("accept-encoding", "")):

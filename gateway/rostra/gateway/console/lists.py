@@ -130,8 +130,8 @@ class Lists:
 
     async def _explain(self, request: Request, service: str, rows: Sequence[Fields]) -> Fields:
         """Adds the field ``dns`` to each row: whether DNS returns the instance, and if not, why. It is None if the dns role does not know
-        the instance, or does not respond. Returns the DNS fields for the service as a whole, which are empty for a list of several
-        services.
+        the instance, or does not respond. Returns the DNS fields for the service as a whole (``dns_answered`` is the number of instances
+        that DNS returns), which are empty for a list of several services.
 
         A gateway has its own dns role, which can explain even while the process with the DNS port is down.
         """
@@ -174,8 +174,9 @@ class Lists:
 
 
 async def _fields(request: Request, response: Message, **names: str) -> Fields:
-    """Converts a response to JSON fields, and adds ``hidden``. ``names`` is passed to ``hidden_from``. Only the servers know whether
-    listing keys needs its own permission, so they report that."""
+    """Converts a response to JSON fields, and adds ``hidden``. ``names`` has the resources that the response depends on, each with the one
+    name that matters, or an empty string for all names. Only the servers know whether listing keys needs its own permission, so they report
+    that."""
     fields = await response_fields(response)
     unlisted = ["key"] if fields.pop("hides_keys", False) else []
     return {**fields, "hidden": sorted({*hidden_from(request, **names), *unlisted})}

@@ -20,6 +20,7 @@ from rostra.gateway.console.messages import Fields
 ABSENT: Final = "absent"
 """The state of a role that the server does not run."""
 _MAY_LACK_TAG: Final = ("0.1.", "0.2.", "0.3.")
+"""The versions whose servers may lack the tag ``down``, so that its absence proves nothing."""
 _HOST_TAGS: Final = {"consensus": SERVER_HOST_TAG, "catalog": ADMISSION_HOST_TAG}
 _GOSSIP: Final = {"alive": ProcessState.RUNNING, "failed": ProcessState.DOWN, "left": ProcessState.STOPPED}
 
@@ -64,6 +65,8 @@ def split_processes(reports: Mapping[str, Report]) -> list[Fields]:
 
 
 def _row(server: Fields, member: Member | None, report: Report) -> Fields:
+    """Returns a server's row with the state of each role. ``roles_reason`` says why the server's own report is missing or incomplete, and
+    is empty if it is complete."""
     processes, reason = ((), report) if isinstance(report, NoReport) else (report, NoReport.NO_GOSSIP)
     is_reported = _is_complete(processes)
     if not is_reported and member is not None and member.status is MemberStatus.ALIVE:

@@ -1,7 +1,14 @@
 """``/v1/console/status``: collects the facts for each verdict of ``rostra status``, concurrently.
 
 A *verdict* is the result for one subject, such as servers or backups: a state, a description and advice. If a query fails or times out, its
-verdict is unknown, and the others are still returned.
+verdict is unknown, and the others are still returned. Further terms:
+
+- ``hidden`` lists the resources that the token may not read completely. A token that no server could check has the empty permissions
+  ``UNCHECKED``.
+- A *trouble* is a persistent problem that a role reports about itself.
+- A *replica* is a DNS or gateway process that belongs to no node.
+- A *runner* is an agent that runs the health checks of nodes without an agent.
+- The subject ``services`` means this node's processes, not the catalog's services.
 """
 
 from __future__ import annotations
@@ -85,8 +92,10 @@ class StatusEndpoint(EndpointGroup):
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}
         for subject, verdict in self._check_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
+        # Only one server reports that the cluster's data is lost, but that is critical at every node.
         if has_lost_cluster(each for each in visible(members.result() or (), request) if each.name != settings.node_name):
             found["identity"] = msgspec.structs.replace(found["identity"], state=verdicts.State.CRITICAL)
+        # A node that the servers reject can check no token, so even a caller without permissions learns of the rejection.
         if "agent" in hidden and (refusal := rejection_verdict(self._backends.processes())) is not None:
             found["identity"] = refusal
         if request.permissions is UNCHECKED:
@@ -136,7 +145,8 @@ class StatusEndpoint(EndpointGroup):
         return None if pool is None else pool.encrypted
 
     async def _check_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
-        # After a restart without a quorum no token can be checked, and a valid token must not see less than a made-up one.
+        # Every caller learns which voters are missing: after a restart without a quorum no token can be checked, and a valid token must not
+        # see less than a made-up one.
         cluster = await self._cluster_lists.cluster_of(request, await members, names_missing=True)
         has_consensus = any("consensus" in each.roles and "gossip" not in each.roles for each in self._backends.processes())
         return verdicts.servers_verdict(
@@ -227,7 +237,8 @@ class StatusEndpoint(EndpointGroup):
         return backups_verdict(servers, time.time(), current_mark)
 
     async def _recovery_mark(self) -> RecoveryMark | None:
-        """Returns the mark that identifies the current members and secrets, or None if no server responds in time."""
+        """Returns the *recovery mark*, a digest of the current members and secrets that an up-to-date backup must match, or None if no
+        server responds in time."""
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
                 return await self._backends.secrets.recovery_mark()
@@ -259,7 +270,8 @@ async def _own_token(callers: Callers, secret: str) -> OwnToken:
 
 
 def _with_versions(admitted: list[Fields] | None, connected: Sequence[ConnectedReplica]) -> list[Fields] | None:
-    """Adds each replica's version, which is empty if unknown. Without admission records, lists the connected replicas."""
+    """Returns the ``admitted`` replicas, each with its version, which is empty if unknown. If ``admitted`` is None, lists the ``connected``
+    replicas instead."""
     if admitted is not None:
         versions = {each.name.lower(): each.version for each in connected}
         return [{**each, "version": versions.get(each["name"].lower(), "")} for each in admitted]

@@ -25,6 +25,7 @@ HEALTHY_TEXTS: Final = {
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
 REJECTION_KINDS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
+"""The kinds of trouble that mean that the servers reject this node."""
 UNKNOWN_KIND: Final = TroubleKind(
     "progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node."
 )
@@ -70,7 +71,8 @@ def rejection_verdict(processes: Sequence[NodeProcess]) -> Verdict | None:
 
 
 def has_lost_cluster(members: Iterable[Member]) -> bool:
-    """Whether a live member reports ``LOST_CLUSTER``. If so, the responses of every node lack the cluster's data."""
+    """Whether a live member reports that the cluster's data is lost (``LOST_CLUSTER``). If so, the responses of every node lack the
+    cluster's data."""
     return any(each.kind == LOST_CLUSTER for member in members if member.status is MemberStatus.ALIVE for each in troubles_in(member.tags))
 
 
@@ -92,6 +94,7 @@ def _subject_verdict(observed: Observations, subject: str, own: Sequence[Trouble
 
 
 def _is_visible(observed: Observations, trouble: Trouble) -> bool:
+    """Whether the token may see what a trouble is ``about``: another node, or a datacenter, which every token may see."""
     return not trouble.about or not KINDS.get(trouble.kind, UNKNOWN_KIND).concerns_nodes or observed.may_see(trouble.about)
 
 

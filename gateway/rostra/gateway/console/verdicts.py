@@ -89,8 +89,13 @@ def query_failed(reason: str) -> Verdict:
 
 
 def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
-    """Returns the verdict on the servers. ``cluster`` is a description from the module ``cluster``. ``unreachable_reason`` says why this
-    node cannot reach a server, and is empty if it can."""
+    """Returns the verdict on the servers.
+
+    ``cluster`` has the JSON fields from the module ``cluster``: ``needed`` is the quorum, ``reasons`` has a line for each unhealthy server,
+    ``from_leader`` is whether the leader supplied the data, and ``hidden`` lists the resources that the token may not read. ``election`` is
+    present if there is no leader and the servers have reported their voters. ``unreachable_reason`` says why this node cannot reach a
+    server, and is empty if it can. ``has_consensus`` is whether this node runs consensus in another process than gossip.
+    """
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{_with_role(reason)}." for reason in cluster["reasons"])])
     if "election" in cluster:
@@ -134,7 +139,8 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
 
 
 def _election_advice(cluster: Fields) -> str:
-    """Returns the advice for a cluster without a leader, as described by ``by_consensus``."""
+    """Returns the advice for a cluster without a leader. ``has_cluster`` is false before the bootstrap; ``needed`` is then the number of
+    servers that the bootstrap waits for. Otherwise it is the quorum, and ``missing`` names the absent voters."""
     missing, absent = cluster["election"]["missing"], cluster["needed"] - cluster["voters"]
     if not cluster["election"]["has_cluster"]:
         if absent > 0:
@@ -168,14 +174,16 @@ def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdi
 
 
 def _with_role(reason: str) -> str:
-    """Adds the role to those of autopilot's reasons that concern consensus without naming it."""
+    """Adds a hint about the consensus role to a reason that only says that a server does not respond to the leader."""
     is_silent = reason.partition(": ")[2].startswith(("it has not answered the leader", "no answer to the leader"))
     return f"{reason} (its consensus is down or partitioned)" if is_silent else reason
 
 
 def first_sync_verdict(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
-    """Returns the ``sync`` verdict if this node has never synced with a cluster, and otherwise None. A lag is reported as a problem only
-    after a while, so the absence of one proves nothing."""
+    """Returns the ``sync`` verdict if this node has never synced with a cluster, and otherwise None. ``is_caught_up`` is whether its server
+    has ever caught up with the leader. This check is needed because a node reports a lag only after a while, so the absence of a report
+    proves nothing."""
+    # the reason of a waiting process lists, after a colon, the parts that it waits for
     waiting = (each.reason.partition(": ")[2].split(", ") for each in processes if each.state is ProcessState.WAITING)
     if is_caught_up and not any("local" in parts for parts in waiting):
         return None
@@ -226,8 +234,8 @@ _RENEWED_AUTOMATICALLY: Final = "Cluster-issued certificates are renewed automat
 
 
 def certificates_verdict(found: Fields, *, sees_all: bool) -> Verdict:
-    """Returns the verdict on expiring certificates. ``found`` comes from the module ``certificates``, and ``sees_all`` is whether the token
-    may read all nodes."""
+    """Returns the verdict on expiring certificates. ``found`` has a row for each certificate that expires soon or has expired (from the
+    module ``certificates``), and ``sees_all`` is whether the token may read all nodes."""
     if rows := found["rows"][:MAX_NAMES]:
         texts = [f"{row['node']}: the certificate for {row['use']} {_expiry_text(row)}." for row in rows]
         if more := found["count"] - len(rows):
@@ -270,7 +278,8 @@ ACCESS_WITHOUT_BLOCK: Final = Verdict(
 
 def access_verdict(node: str, datacenter: str, agent: OwnToken | None, dns: OwnToken | None, *, report_only: bool, denies: bool) -> Verdict:
     """Returns the verdict on the agent's own tokens, for a node with access control. ``dns`` is None if the node has no DNS port. ``agent``
-    is None at a replica, which has no node to write. ``denies`` is whether the default policy is ``deny``."""
+    is None at a *replica* (a DNS or gateway process without a node), which has no node to write. ``report_only`` is whether requests
+    without permission are only logged. ``denies`` is whether the default policy is ``deny``."""
     texts, steps = [], []
     if agent is not None and (agent.permissions is None or not agent.permissions.allows(Resource.NODE, Level.WRITE, node)):
         texts.append(f"{agent.describe_problem('agent', 'write this node')}, so the node cannot update its own entries.")

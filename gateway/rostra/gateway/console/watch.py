@@ -1,7 +1,8 @@
 """``/v1/console/watch``: streams a console list as server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html).
 
-Streams with the same query and the same permissions share one ``WatchedList``. One of its readers sends a blocking query to the servers,
-and the others wait for that reader. So a query costs the same for one reader as for many, and nothing runs without readers.
+Streams with the same query and the same permissions share one ``WatchedList``. A *list* is the JSON behind one console page, and each
+stream is one of its *readers*. One reader sends a blocking query to the servers, and the others wait for that reader. So a query costs the
+same for one reader as for many, and nothing runs without readers.
 
 Events are not queued. A reader that missed one, because its client reads slowly, gets the whole list next.
 """
@@ -48,6 +49,7 @@ class WatchedList:
         self.failure: RostraError | None = None
         """The error that fails all readers together. Otherwise each would wait for its own timeout."""
         self._key = ROW_KEYS.get(name)
+        """Returns the identity of a row. None for a list that is always sent whole."""
         self._wait_s = POLLED_WAIT_S if name in POLLED_LISTS else WAIT_S
         self._response: Fields = {}
         self._full_event: StreamEvent | None = None

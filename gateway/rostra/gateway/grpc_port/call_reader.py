@@ -1,7 +1,8 @@
 """The base class for gRPC calls that are served from a view. It reads a topic from the hub with the permissions of the call's token, and
 waits for changes.
 
-The *hold time* is how long a request waits for a leader. ``contact`` is the server's last heartbeat, which says whether it has a leader.
+The *hold time* is how long a request waits for a leader. ``contact`` is the server's last heartbeat, which says whether it has a leader. A
+call is either a *watch*, which streams changes, or a blocking read. A ``Reading`` is the current view of the topic.
 """
 
 from __future__ import annotations
@@ -79,6 +80,7 @@ class CallReader(ABC):
         """Called before each read. May raise ``PermissionDenied``."""
 
     async def check_token(self) -> None:
+        """Looks up the token again if its permissions may have changed. Raises if it is no longer valid."""
         if not self._has_same_permissions():
             await self._hub.callers.permissions(self._secret)
 
@@ -97,7 +99,10 @@ class CallReader(ABC):
         return self._token if self._hub.callers.is_on else ""
 
     def _has_same_permissions(self) -> bool:
-        if self._permissions is EVERYBODY:  # these permissions never expire: access control was off, or the down policy allowed the call
+        """Whether the permissions of the last read still apply."""
+        # These permissions are never invalidated: access control was off, or the down policy allowed the call. They apply until access
+        # control is on and a server is connected.
+        if self._permissions is EVERYBODY:
             return not (self._hub.callers.is_on and self._hub.upstream)
         return self._permissions.is_current
 
@@ -136,7 +141,8 @@ class CallReader(ABC):
                     self._interruption = None
                     self._waiting.remove(self)
                     stop_listening()
-            if self._has_same_permissions() and reading.views[0].history and changed(reading):  # a dropped view is not an empty list
+            # a dropped view has no ``history`` (the name of its log), and must not be taken for an empty list
+            if self._has_same_permissions() and reading.views[0].history and changed(reading):
                 return reading
         return None
 

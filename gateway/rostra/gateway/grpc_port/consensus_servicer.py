@@ -63,6 +63,7 @@ class PublicConsensus:
     async def WatchLeadership(
         self, request: consensus_pb2.WatchLeadershipRequest, context: Any
     ) -> AsyncIterator[consensus_pb2.WatchLeadershipResponse]:
+        # A ``Hello`` is the handshake message in which each side of a stream describes itself.
         if request.HasField("hello"):
             check_hello(request.hello)
         self._check_rate_limit()
@@ -81,7 +82,7 @@ class PublicConsensus:
 
     async def _wait_for_change(self, sent: int) -> None:
         """Polls for a change of leader, because a heartbeat can also expire without an event. One stream polls for all. The lock is fair,
-        so every waiting stream passes before the next one polls."""
+        so after a change every waiting stream gets the lock and returns before any stream polls again."""
         if self._changes != sent:
             return
         async with self._polling:

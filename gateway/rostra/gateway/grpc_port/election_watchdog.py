@@ -42,7 +42,8 @@ _DENIED: Final = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTIC
 
 class ElectionWatchdog:
     """Watches one ``Elect`` stream to ``upstream``, whose ``first`` request the catalog has accepted. It acts only while the views use
-    another server, because without a reachable server no other candidate can win. ``home`` tracks which server the views use."""
+    another server, because without a reachable server no other candidate can win. ``home.in_use`` is the connection to the server that the
+    views use. ``upstream`` has the address and channel of the stream's catalog."""
 
     def __init__(self, home: Home, upstream: Upstream, first: ElectRequest, session_id: str) -> None:
         self._home = home
@@ -53,8 +54,11 @@ class ElectionWatchdog:
         ttl_s = parse_duration(first.session.ttl or "0")
         self._ttl_s = ttl_s if ttl_s > 0 else parse_duration(ELECTION_TTL)
         self._safe_until = asyncio.get_running_loop().time() + SAFE_SHARE * self._ttl_s
+        """The time until which the session is certain to be alive, less the time for notifying the client."""
         self._leads = asyncio.Event()
+        """Set while the catalog's last response says that the client holds the lock."""
         self._responses = 0
+        """The number of the catalog's responses so far."""
 
     def note_response(self, *, leads: bool) -> None:
         self._responses += 1
@@ -95,6 +99,8 @@ class ElectionWatchdog:
         TTL."""
         while await self._leads.wait():
             connection = self._home.in_use
+            # Wait until the key is lost, or until the views leave their server for any reason (``min(Reason)``). While they use the
+            # stream's own server, there is nothing to watch.
             try:
                 await connection.await_call(
                     asyncio.Future() if self._is_in_use else self._watch_key(connection.upstream.channel), min(Reason)
@@ -105,6 +111,7 @@ class ElectionWatchdog:
                 if error.code() not in _DENIED:  # a running catalog also stops the election of a revoked token
                     await asyncio.sleep(PAUSE_S)
                     continue
+            # Give the catalog a moment to report the loss itself.
             responses = self._responses
             await asyncio.sleep(PAUSE_S)
             if self._leads.is_set() and self._responses == responses:

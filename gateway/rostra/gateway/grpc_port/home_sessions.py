@@ -1,7 +1,8 @@
 """Keeps sessions and elections working unchanged while a server's gateway has failed over from its own (*home*) catalog to another server
 (docs/design/failover.md#a-servers-own-services).
 
-New sessions still default to this server's node, and each ``Elect`` stream gets an ``ElectionWatchdog``.
+New sessions still default to this server's node, and each ``Elect`` stream gets an ``ElectionWatchdog``, which detects a lost election
+while the stream's catalog hangs. ``Home`` tracks which catalog is in use.
 """
 
 from __future__ import annotations
@@ -105,9 +106,11 @@ class _Election:
             upstream = self._home.in_use.upstream
             self._call = upstream.channel.stream_stream(ELECT)()
             self._started.set()
+            # ``follow`` aborts the read if the given connection is closed because its server is silent.
             response = await follow(self._home.in_use, self._call.read(), Reason.SILENT)
             if response is aio.EOF or self._first is None:
                 return
+            # Only the watchdog closes this connection object, so a failover alone no longer aborts the stream.
             connection = Connection(upstream)
             watchdog = ElectionWatchdog(self._home, upstream, self._first, ElectResponse.FromString(response).session)
             self._watching = asyncio.create_task(_close_on_loss(watchdog, connection), name="election: watchdog")

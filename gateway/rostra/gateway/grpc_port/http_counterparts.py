@@ -37,6 +37,7 @@ _TOPICS: Final[Mapping[int, tuple[str, ...]]] = {
     catalog_stream_pb2.TOPIC_KIND_ACCESS: ("GET /v1/acl/token/self",),
     catalog_stream_pb2.TOPIC_KIND_QUERIES: ("GET /v1/query",),
 }
+"""The counterparts of watching each kind of topic. ``{}`` stands for the topic's name."""
 _COMMANDS: Final[Mapping[str, str]] = {
     "register": "PUT /v1/catalog/register",
     "deregister": "PUT /v1/catalog/deregister",
@@ -58,6 +59,7 @@ _COMMANDS: Final[Mapping[str, str]] = {
     "set_query": "PUT /v1/query/*",
     "remove_query": "DELETE /v1/query/*",
 }
+"""The counterpart of each kind of log command."""
 _ACL_KINDS: Final[Mapping[int, tuple[str, str]]] = {
     acl_pb2.ACL_KIND_POLICY: ("policy", "policies"),
     acl_pb2.ACL_KIND_ROLE: ("role", "roles"),
@@ -111,6 +113,8 @@ def _get_keys_counterparts(request: keys_pb2.GetKeysRequest) -> Iterator[str]:
 
 
 def _watch_counterparts(request: catalog_stream_pb2.WatchRequest) -> Iterable[str]:
+    """Returns the counterparts of one message on a Watch stream. The handshake (``hello``), the heartbeat interval (``pace``) and the other
+    control messages name no topic. ``keep`` checks whether a cached response is still valid, and so reads its topic like ``subscribe``."""
     if request.HasField("batch"):
         return [counterpart for each in request.batch.requests for counterpart in _watch_counterparts(each)]
     if request.WhichOneof("content") in ("hello", "unsubscribe", "barrier", "pace", "receipt"):

@@ -1,7 +1,12 @@
-"""Buffers the changes of a view of keys as encoded ``WatchKeys`` messages, which all watchers of the view share.
+"""Buffers the changes of a view of keys as encoded ``WatchKeys`` messages, which all watchers of the view share. This buffer is a *feed*.
 
 A watcher requests the next change after its log index. If the feed no longer has that change, it fetches the missed changes from the
 catalog, once for all watchers.
+
+A *position* says where a watch can resume: a cluster ID, a log index, and a *stamp* that identifies the log entry. A view's *history* is
+the name of the log that its index belongs to; it is empty while the view has no snapshot. In the catalog's messages, ``present`` marks a
+snapshot, which means that the watch could not resume. ``progress`` marks a message without changes, which confirms that the watch is
+current.
 """
 
 from __future__ import annotations
@@ -39,6 +44,7 @@ class KeyFeeds:
 
     def __init__(self) -> None:
         self.size = 0
+        """The bytes buffered by all feeds."""
         self.fetches = asyncio.Semaphore(MAX_FETCHES)
         self._feeds: dict[View, KeyFeed] = {}
 
@@ -104,15 +110,18 @@ class KeyFeed:
         self.view = subscription.view
         self.watchers: set[object] = set()
         self._up_to_date: set[object] = set()
+        """The watchers that have received every change. Once all have, the buffers are freed."""
         self._recent = _Changes(feeds, 0)
+        """The latest changes, taken from the view."""
         self._fetched = _Changes(feeds, 0)
+        """Older changes, fetched from the catalog."""
         self._fetching = asyncio.Lock()
         self._lost_index = -1
         """The catalog cannot resume after this index, or a lower one."""
         self._resume_results: dict[tuple[str, int, int], bool] = {}
         """The catalog's results for ``can_resume``, by history, index and stamp."""
         self._restart()
-        subscription.pins += 1  # also while all watchers are busy sending
+        subscription.pins += 1  # keeps the hub from releasing the view, also while all watchers are busy sending
         self._stop_listening = self.view.listen(self._on_change)
 
     def remove(self, watcher: object) -> None:
@@ -158,7 +167,8 @@ class KeyFeed:
         self._free_if_delivered()
 
     async def fetch(self, index: int, resume: ResumeAtCatalog) -> bool:
-        """Gets the changes after ``index`` from the catalog, once for all watchers that lack them. Returns False if they are gone."""
+        """Gets the changes after ``index`` from the catalog, once for all watchers that lack them. Returns False if they are not available,
+        so that the watcher needs a snapshot. After True, the watcher checks the feed again."""
         origin = self.scope, self.history
         async with self._fetching, self._feeds.fetches:
             if origin != (self.scope, self.history) or self.after(index) is not None:
@@ -198,6 +208,8 @@ class KeyFeed:
             self._restart()
         elif view.index != recent.end:
             self._up_to_date.clear()
+            # A merged delta combines several changes and omits the overwritten values, and an old server does not say which deltas are
+            # merged. Watchers must then fetch the single changes from the catalog.
             if view.index == self._subscription.merged_index or not self._hub.marks_merged_deltas:
                 recent.restart(view.index)
             elif view.delta:
@@ -208,6 +220,7 @@ class KeyFeed:
                 recent.drop_oldest()
 
     def _restart(self) -> None:
+        # The *visible set* identifies which keys the token may read. A position is valid only for the same set.
         visible_set = self._subscription.visible_set if self.view.topic.kind is TopicKind.KEYS else ""
         self.scope = f"{self._hub.cluster_id}/{visible_set}" if visible_set else self._hub.cluster_id
         self.history = self.view.history

@@ -1,4 +1,10 @@
-"""One call of ``WatchKeys``, served from a view. It sends the same messages as the catalog, so a watch can resume at either."""
+"""One call of ``WatchKeys``, served from a view. It sends the same messages as the catalog, so a watch can resume at either.
+
+The watch sends a snapshot of the keys, and then their changes. It takes these from a *feed*, the buffer of encoded changes that all
+watchers of the view share. A *position* says where a watch can resume: a cluster ID (the feed's ``scope``) and a log index. A *history* is
+the name of the log that the indexes belong to; it is empty while the view has no snapshot. A *progress message* has no changes, and
+confirms that the watch is current.
+"""
 
 from __future__ import annotations
 
@@ -41,10 +47,12 @@ class KeyWatch(CallReader):
         self._progress = ProgressTimer(request.progress_interval_ms)
         self.position: WatchPosition | None = request.after if request.HasField("after") else None
         self._history = ""
+        """The history that ``position`` belongs to. Empty until the client's position has been checked."""
         self._may_hide = b""
+        """The encoded field ``may_hide`` (ACLs may have filtered the keys), which is appended to each message."""
 
     def _authorize(self, caller: Caller) -> None:
-        """Checks the permissions for the key. The server enforces the key list policy when the topic is subscribed."""
+        """Checks the permissions for the key. The server enforces the permission to list keys when the topic is subscribed."""
         if self._request.with_prefix:
             self._may_hide = WatchKeysResponse(may_hide=may_hide_keys(caller, self._request.key)).SerializeToString()
         else:
@@ -57,9 +65,11 @@ class KeyWatch(CallReader):
         reading: Reading | None = None
         try:
             while True:
+                # A progress message needs a new default read, which confirms that the view is current.
                 is_confirmed = self._progress.is_due
                 if reading is None or is_confirmed or feed is None or reading.views[0] is not feed.view:
                     reading = await self._read(subscribes=True)
+                # a server before 0.8 does not say when it combines changes, so the feed could miss some
                 if not self._hub.marks_merged_deltas:
                     return
                 if feed is None or reading.views[0] is not feed.view:

@@ -1,4 +1,8 @@
-"""Builds the gRPC port for clients (docs/design/listeners.md)."""
+"""Builds the gRPC port for clients (docs/design/listeners.md).
+
+The port offers the services of this process, and forwards calls for those in other processes. A *replica* is a gateway that belongs to no
+node. A server's gateway has a *home* catalog, that of its own server, from which its hub can fail over to another server.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +64,8 @@ class Channels(Protocol):
 
 
 class GrpcBackends(Struct, frozen=True, kw_only=True):
-    """The dependencies of the gRPC port. ``handlers`` and ``readiness`` belong to the services in this process."""
+    """The dependencies of the gRPC port. ``handlers`` are the methods of the services in this process, and ``readiness`` their health
+    checks."""
 
     identity: Identity
     handlers: Handlers
@@ -96,6 +101,7 @@ def build_port(backends: GrpcBackends, settings: GrpcSettings, credentials: grpc
     handlers = with_rates(guarded(handlers, ListenerKind.GRPC_PORT), backends.rates, for_clients=True)
     if backends.tokens is not None:
         handlers = with_default_token(handlers, backends.tokens)
+    # ``with_near_agent`` makes ``near=_agent`` mean this node.
     handlers = with_near_agent(with_http_rules(handlers, settings), identity.name)
     handlers = with_refusal_log(handlers, RefusalLog())
     ready |= backends.readiness
@@ -129,6 +135,7 @@ def _forwarded(backends: GrpcBackends, settings: GrpcSettings) -> tuple[Handlers
     for role in (*targets, "consensus") if backends.identity.server and "consensus" in remote else targets:
         ready |= readiness(SERVICES_BY_ROLE[role], channels.channel(role))
     catalog_channel: ServerChannel | HomeChannel | None = None
+    # Calls for a catalog in another process go to the server that currently provides the views.
     if settings.follows_views and not channels.is_here("catalog"):
         catalog_channel = ServerChannel(backends.servers)
         targets["catalog"] = cast("aio.Channel", catalog_channel)

@@ -48,7 +48,8 @@ _HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the 
 
 
 class ReplicaAgent:
-    """Implements a part of AgentService, and ``Replica`` of the gateway. ``address_source`` is ``agentless.client_address``."""
+    """Implements a part of AgentService, and the ``Replica`` interface that the HTTP endpoints use. ``address_source`` is the setting
+    ``agentless.client_address``, which says where a client's address is taken from. ``outbox`` queues TTL heartbeats for the leader."""
 
     def __init__(self, identity: Identity, servers: Servers, outbox: HeartbeatOutbox, address_source: str = "") -> None:
         self._identity = identity
@@ -77,7 +78,8 @@ class ReplicaAgent:
     async def create_virtual_session(
         self, request: sessions_pb2.CreateSessionRequest, context: Any
     ) -> sessions_pb2.CreateSessionResponse | None:
-        """Returns None if the session needs a server's node."""
+        """Creates a session on the client's virtual node. Returns None if the servers are too old or that node cannot hold it, so that the
+        session needs a server's node."""
         response: sessions_pb2.CreateSessionResponse | None = None
         address, _ = self._addresses(context)
         try:
@@ -121,7 +123,8 @@ class ReplicaAgent:
     async def WaitForLocalService(self, request: agent_pb2.WaitForLocalServiceRequest, context: Any) -> Any:
         with suppress(Unavailable):
             return await self._forward("wait_for_service", request, context, requested_wait_s(request))
-        # A call is retried only within the hold time. If its server fails later, this fetches the current service from another one.
+        # A call is retried only within the hold time, the time that a request waits for a leader. If its server fails later, this fetches
+        # the current service from another one.
         return await self._forward("wait_for_service", agent_pb2.WaitForLocalServiceRequest(known=request.known), context)
 
     async def _forward(self, kind: str, request: Any, context: Any, wait_s: float = 0.0) -> Any:
@@ -132,7 +135,7 @@ class ReplicaAgent:
                 return (await self._outbox.send(heartbeat)).update_ttl
             return await self._client.call(address, kind, request, wait_s=wait_s)
         except Unsupported as error:
-            if not getattr(request, "paged", True):  # the list may be too large instead
+            if not getattr(request, "paged", True):  # an unpaged list also gets this error if it is too large for one message
                 raise
             raise Unsupported(f"{OLD_SERVERS} ({error})") from None
 
@@ -168,6 +171,8 @@ def with_virtual_sessions(handlers: Handlers, replica: ReplicaAgent, datacenter:
 
 
 def _without_node(data: bytes, datacenter: str) -> CreateSessionRequest | None:
+    """Returns the decoded request if it is for this datacenter, and its session neither names a node nor owns one. Otherwise returns
+    None."""
     if not isinstance(data, bytes) or len(data) > SMALL_REQUEST_BYTES:  # a catalog in this process takes decoded requests
         return None
     try:

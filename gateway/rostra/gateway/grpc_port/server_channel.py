@@ -71,6 +71,7 @@ class ServerChannel:
             try:
                 return await call(request, timeout=timeout, **options)
             except aio.AioRpcError as error:
+                # An error without rostra's detail metadata comes from the connection, not from the server.
                 if error.code() in _LOST and all(key != DETAIL_KEY for key, _ in error.trailing_metadata() or ()):
                     raise error_from_rpc(error) from None
                 raise
@@ -83,8 +84,8 @@ class ServerChannel:
                 raise error if is_read or isinstance(error, NOT_APPLIED) else UnknownOutcome(MAY_BE_APPLIED) from None
 
     def _slots_for(self, path: str, request: bytes) -> _CallSlots:
-        """Returns the slots that a call counts against. Blocking reads last for minutes, so they must leave room for writes; beyond that,
-        they count as streams."""
+        """Returns the slots that a call counts against. A session renewal gets an extra slot if all others are taken. Blocking reads last
+        for minutes, so they must leave ``RESERVED_CALLS`` free for writes; beyond that, they count as streams."""
         if path in URGENT and self._calls.is_full:
             return self._renewals
         if self._calls.free <= RESERVED_CALLS and forwarded_wait_s(path, request):

@@ -1,4 +1,5 @@
-"""Serves watches, and stale or blocking service reads, from the views of this process (docs/design/listeners.md#service-watches)."""
+"""Serves watches, and stale or blocking service reads, from the views of this process (docs/design/listeners.md#service-watches). Each
+datacenter has its own hub. A *link* is a separate cluster whose nodes and services this one may read like those of a datacenter."""
 
 from __future__ import annotations
 
@@ -64,7 +65,8 @@ def with_view_reads(
     from_views = behaviour_of(served.methods[LIST])
 
     async def route(request: Any, context: Any) -> Any:
-        """Bypasses the wrapper of ``from_views`` for reads that need no view, which metrics and traces would count twice."""
+        """Sends a read that needs no view straight to the catalog. It bypasses ``from_views``, because metrics and traces would count the
+        call twice, there and at the catalog's method."""
         if undecoded(request) is None and not _needs_view(request):
             return await reads.call_catalog(LIST, request, context)
         return await from_views(request, context)
@@ -90,7 +92,7 @@ class _ViewReads:
             page = NamedPage(request, f"instances/{request.service.lower()}", parts=2)
             with self._counted() if request.options.wait_index else nullcontext(), _suppress_view_errors(hub):
                 state = await reader.read(request.options)
-                if not hub.has_old_server:  # a new hub knows this only now
+                if not hub.has_old_server:  # a new hub learns its server's version only from this read
                     return await list_response(state, selection, page)
         return await self.call_catalog(LIST, request, context)
 
@@ -109,6 +111,7 @@ class _ViewReads:
     async def watch_keys(self, request: WatchKeysRequest, context: Any) -> AsyncIterator[Any]:
         with self._counted():
             hub = self._hub_for(request) if self._has_key_topic(request) else None
+            # a server before 0.8 does not say when it combines changes, so a view could miss some
             if hub is not None and hub.marks_merged_deltas:
                 watch = KeyWatch(self._waiting_calls_of(hub), self._key_feeds, request, partial(self._resume_at_catalog, request, context))
                 with _suppress_view_errors(hub):
@@ -138,8 +141,8 @@ class _ViewReads:
         return behaviour_of(handler)(request if handler.request_deserializer else request.SerializeToString(), context)
 
     def _hub_for(self, request: InstancesRequest | WatchKeysRequest) -> Hub | None:
-        """Returns the hub for the request's datacenter, or None if the catalog must serve it. That includes hubs with an old server, which
-        may ignore ``after`` and so could not continue a list whose first page came from a view."""
+        """Returns the hub for the request's datacenter, or None if the catalog must serve it. That includes hubs with a server older than
+        0.6, which may ignore ``after`` and so could not continue a list whose first page came from a view."""
         name, hub = request.header.datacenter, self._hub
         if name.lower() not in ("", self._datacenter.lower()):
             if self._others is None or not self._others.knows(name):

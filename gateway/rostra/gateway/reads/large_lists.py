@@ -2,6 +2,10 @@
 (docs/design/gateway.md#large-lists).
 
 Each page is rendered and sent before the next is fetched. A short result is sent as an ordinary response with ``Content-Length``.
+
+A *large* topic gets its view on its second read. A *very large* one gets it only after several reads, because building the view costs as
+much as they do. A ``Read`` is a prepared request; its ``results.index`` is 0 until views have served it. A ``Listing`` describes how to
+read its list from the catalog. A ``Row`` holds encoded JSON, and the name of its node for ``?near``.
 """
 
 from __future__ import annotations
@@ -41,7 +45,7 @@ class ReadHistory:
     def __init__(self, may_be_large: Callable[[Topic], bool]) -> None:
         self._may_be_large = may_be_large
         self._is_very_large: OrderedDict[Topic, bool] = OrderedDict()
-        """For each topic that was read, whether it is very large. ``ViewWarmup`` decides when such a topic gets its view."""
+        """For each topic that was read, whether it is very large."""
 
     def __contains__(self, read: Read) -> bool:
         """Whether this read should be served without a view. A blocking query needs a view, and so does a stale read, which must work
@@ -118,7 +122,7 @@ async def with_completion_callback(parts: RowBatches, on_complete: Callable[[], 
 
 
 async def view_rows(read: Read, views: Views) -> RowBatches:
-    """Yields, in batches, the rows that the read selects from frozen views."""
+    """Yields, in batches, the rows that the read selects from frozen views, which are copies that do not change."""
     steps = read.lookup.filtered_rows(views, read.match)
     while batch := list(islice(steps, PART_ROWS)):
         yield list(filter(None, batch))

@@ -3,7 +3,8 @@ same response.
 
 A parked query consists of its connection, a deadline and an entry in a set. It is *due* when the response differs from the one that its
 index identifies. All due queries then get the same bytes. They are woken in time slices of a millisecond, so that thousands of them do not
-block the event loop.
+block the event loop. A ``Read`` is a prepared request, its ``ResultSet`` the cached response, and a ``Reading`` the current views of its
+topics.
 """
 
 from __future__ import annotations
@@ -92,6 +93,7 @@ class _WaitGroup:
                 await self._wake_due(reading)
 
     def _any_due(self, reading: Reading) -> bool:
+        # too slow to render here
         if not is_quick(self._read, reading.views):
             return True  # possibly due: ``_wake_due`` renders the response in slices and finds out
         results = self._results.refresh(reading.views)

@@ -2,7 +2,10 @@
 read").
 
 A ``Read`` is a prepared request, and its ``ResultSet`` caches the rendered body and its index. A ``Reading`` is the current views of its
-topics, with ``contact``, the server's last heartbeat, which says how fresh they are.
+topics, with ``contact``, the server's last heartbeat, which says how fresh they are. A ``Lookup`` names the topics of a read and renders
+them; its ``listing`` reads the same list from the catalog, without views. A blocking query is *due* when the response differs from the one
+that its index identifies. A read is *quick* if it can be rendered without yielding to the event loop. A view ``hides`` if ACLs omit some of
+its entries.
 
 ``Reads.serve`` handles every case and may wait, so it needs a task. The connection code uses these methods for frequent cases:
 
@@ -154,12 +157,14 @@ class Reads:
         self.reader = reader
         self.query_slots = QuerySlots(settings.limits.blocked_queries)
         self.read_history = ReadHistory(lists.may_be_large)
+        """Which topics were read before. ``read in read_history`` means that the read should be served without a view."""
         self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
         self.results = ResultSets(max_bytes=settings.limits.response_bytes)
         self.slices = SlicedRenderer()
         self._warmup = ViewWarmup(reader, self.slices, is_remote=lists.is_remote)
+        """Builds the view of a very large list in the background, once the list has been read often enough."""
         self._catalog_reads = 0
         """The number of first reads of large lists that are waiting for the catalog."""
         self._generation = _CacheGeneration(-1, Contact(), b"")
@@ -179,11 +184,13 @@ class Reads:
         restricted: tuple[bool, ...] = (),
     ) -> Read:
         """Prepares a read. ``filter_text`` is a filter expression, and ``match`` its compiled form, or None if the lookup applies it.
-        ``permissions`` decide what the response shows."""
+        ``permissions`` decide what the response shows. ``cacheable`` is whether the endpoint supports ``?cached``. ``restricted`` says for
+        each topic whether the token's rules could hide entries."""
         topics = permissions.scope_topics(lookup.topics)
         render = (lookup.render_all or lookup.render) if match is None else partial(lookup.render, match=match)
         key_bytes = len(repr((lookup.key, filter_text))) + sum([len(topic.name) + _TOPIC_BYTES for topic in topics])
         results = self.results.get((topics, lookup.key, filter_text), render, lookup.wake_index, lookup.earlier_index, key_bytes)
+        # when the response must report that an anonymous client would see more with a token
         need = token_need(permissions, topics, has_filter=bool(filter_text))
         return Read(lookup, results, options, topics=topics, filter_text=filter_text, match=match, pretty=pretty, cacheable=cacheable,
                     near=near, gzip=gzip, token_need=need, restricted=restricted)  # fmt: skip
@@ -191,6 +198,7 @@ class Reads:
     async def serve(self, read: Read, *, may_block: bool = True) -> HttpResponse | StreamedResponse:
         """Returns the response. A blocking query waits until the response changes, unless ``may_block`` is false. An error becomes a
         response with the usual headers."""
+        # a stale read becomes a default read if the server's state is older than ``max_stale``
         read = read.with_staleness_limit(self.reader.contact)
         try:
             if read.is_cached:
@@ -215,6 +223,7 @@ class Reads:
         view_read = view_read or read
         if read not in self.read_history or self._warmup.is_ready(view_read):
             return None
+        # Building a view costs about as much as ``READS_PER_VIEW`` reads without one.
         if self._catalog_reads >= READS_PER_VIEW and self.read_history.was_read(read.topics[0]):
             return None  # a burst is served sooner by one view
         assert read.lookup.listing is not None
@@ -228,6 +237,7 @@ class Reads:
         if read.results.index or read.results.in_progress:  # the views have served this read meanwhile, possibly with a lower index
             await found.pages.aclose()
             return None
+        # Counts the read towards building the view. That build needs this request's token, which is in the context.
         count = partial(copy_context().run, self._warmup.count, view_read, (read.lookup.key, read.filter_text))
         return await self._catalog_list_response(read, listing, found, count if is_very_large else None)
 
@@ -329,8 +339,8 @@ class Reads:
         return response
 
     def cached_response(self, read: Read, barrier: Barrier | None, date: bytes, extra: tuple[Header, ...]) -> bytes:
-        """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. If nothing has changed, a repeated
-        stale read costs only a lookup."""
+        """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. ``barrier`` is None for a stale read,
+        and ``extra`` has further headers. If nothing has changed, a repeated stale read costs only a dictionary lookup."""
         generation = self._current_generation(date) if barrier is None else None
         if generation is not None:
             cached = read.results.encoded_responses.get(read.variant)
@@ -343,7 +353,8 @@ class Reads:
         is_first = not read.results.index
         if reading is None or not self.can_render_now(read, reading):
             return b""
-        # Do not cache the first response of a one-shot view: it would be valid for at most a second, and few names repeat so soon.
+        # Do not cache the first response of a one-shot view (records fetched once, without a subscription): it would be valid for at most a
+        # second, and few names repeat so soon.
         if is_first and not reading.views[0].is_full_view:
             return self._encode(read, reading, date, extra)
         encoded = self.encoded_response(read, reading, date, extra)
@@ -421,7 +432,7 @@ class Reads:
         return await list_response(read, read.lookup.listing(), view_rows(read, views), headers, distance)
 
     async def _freeze(self, read: Read, reading: Reading) -> tuple[Views, tuple[Header, ...]]:
-        """Returns frozen views, and the headers of the same state."""
+        """Returns copies of the views that do not change, and the headers of the same state."""
         frozen = Reading(tuple(view.frozen() for view in reading.views), reading.contact, reading.consistency)
         return frozen.views, _view_headers(read, frozen, await self.slices.index_of(read, frozen.views))
 

@@ -12,8 +12,8 @@ client gets a response immediately. That response may be redundant, but no chang
 For some reads, clients treat the index as a sign of changes that the response does not show. Such a read has a ``wake_index`` function, and
 gets a new index when its value grows. So one response can have several indexes.
 
-After a rollback of the log, the views have a new *history*, and the indexes returned before are meaningless. A client that has one gets a
-response immediately, with a lower index.
+After a rollback of the log, the views have a new *history* (the name of the log that their indexes belong to), and the indexes returned
+before are meaningless. A client that has one gets a response immediately, with a lower index.
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ NO_LOAD: Final = -1
 
 
 Variant: TypeAlias = tuple[bool, bool, bool, int, int, tuple[bool, ...]]
-"""What distinguishes the encoded responses of one result set: indentation, compression, ``?cached``, the requested ``Consistency``, the
-``TokenNeed``, and the ``restricted_topics``."""
+"""What distinguishes the encoded responses of one result set: indentation, compression, ``?cached``, the requested consistency, when to
+report that the client needs a token, and for each topic whether the token's rules could hide entries."""
 
 
 IndexOfViews: TypeAlias = Callable[[Sequence[View]], int] | None
@@ -74,7 +74,8 @@ def versions_of(views: Sequence[View]) -> Versions:
 
 
 class EncodedResponse:
-    """A whole response in wire format. ``generation`` is the last cache generation (see ``reads``) in which it was found to be valid."""
+    """A whole response in wire format. ``generation`` is the last cache generation in which it was found to be valid. A generation is a
+    period in which no view, no heartbeat and no ``Date`` header changed."""
 
     __slots__ = ("_contact", "_date", "_hides", "encoded", "generation")
 
@@ -124,8 +125,8 @@ class ResultSet:
         wake_index: IndexOfViews = None,
         earlier_index: IndexOfViews = None,
     ) -> None:
-        """``on_growth`` is called whenever the result set may hold more bytes than before. ``wake_index`` and ``earlier_index`` are those
-        of the ``Lookup``."""
+        """``on_growth`` is called whenever the result set may hold more bytes than before. ``wake_index`` returns a log index whose growth
+        counts as a change. ``earlier_index`` returns an index below that of the views that also identifies the response, or 0."""
         self._render = render
         self._on_growth = on_growth
         self._wake_index = wake_index
@@ -140,6 +141,7 @@ class ResultSet:
         self.index = 0
         """The index for clients: ``changed_index``, or a later one that is known to identify the same response."""
         self.views_index = 0
+        """The highest index of the views that ``body`` was rendered from."""
         self._max_former_index = 0
         """Highest index that this response may have had in an earlier history."""
         self.encoded_responses: dict[Variant, EncodedResponse] = {}
@@ -162,6 +164,7 @@ class ResultSet:
         """Stores the response that ``render`` returns for views with these ``versions``, unless it is older than the current one. Assigns a
         new index if it has changed. ``views`` is passed to ``_wake_index`` and ``_earlier_index``."""
         pairs = list(zip(versions, self._versions, strict=False))
+        # Each version is (history, index, load number). In the same history, compare the indexes; otherwise the load numbers.
         if pairs and any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
             return self  # the views were released, or newer ones were seen since: a response never regresses
         is_new_history = bool(pairs) and any(now[0] != before[0] for now, before in pairs)
@@ -176,6 +179,7 @@ class ResultSet:
             self.compressed_bodies.clear()
             self._on_growth(self)
         previous_wake_index, self._last_wake_index = self._last_wake_index, self._wake_index(views) if self._wake_index else 0
+        # After a rollback the index may decrease. Otherwise a changed response gets a higher index.
         if is_new_history and self.views_index < self.changed_index:
             self.changed_index = self.views_index
             self._set_index(self.changed_index)
@@ -215,6 +219,7 @@ class ResultSet:
             return False
         if index > self.views_index:
             return index <= self._max_former_index
+        # The client's index is that of the current views, so it has this response. Adopt that index.
         if index == self.views_index > self.changed_index:
             self._set_index(index)
             return False
@@ -287,7 +292,9 @@ class ResultSets:
         """Bytes that each result set holds, in order of the last growth."""
         self._total_bytes = 0
         self._by_length: dict[int, ResultSet] = {}
+        """A recent result set for each length of body, to find equal responses."""
         self._long_keys: dict[Hashable, None] = {}
+        """The keys longer than ``LONG_KEY_BYTES``, oldest first. ``_key_bytes`` is their total size."""
         self._key_bytes = 0
         self._period = 0
 

@@ -2,7 +2,9 @@
 
 Slow responses are filters over thousands of records, and long lists that have not been rendered before. Such a response is rendered from
 the views as they were when rendering started. It serves only requests that arrived before then; later ones wait for the next rendering.
-Shorter responses are rendered in one step, but if there are many, each waits for its turn (``rostra.common.loop.time_slices``).
+Shorter responses are rendered in one step, but if there are many, each waits for its *turn*: an iteration of the event loop that has time
+left (``rostra.common.loop.time_slices``). A ``Read`` is a prepared request, and its ``results`` are the cached response. A *frozen* view is
+a copy that does not change.
 """
 
 from __future__ import annotations
@@ -38,7 +40,8 @@ def has_turn(read: Read, views: Sequence[View]) -> bool:
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
-    """Whether the response can be rendered without yielding after each change, so that a blocking query needs no task."""
+    """Whether the response can be rendered without yielding after each change, so that a blocking query can wait without a task (be
+    *parked*)."""
     return _is_light(read) or sum(map(len, views)) <= MAX_UNSLICED_ENTRIES
 
 

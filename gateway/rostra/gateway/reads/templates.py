@@ -2,7 +2,7 @@
 instead of a view.
 
 A template holds everything that the route and the query string determine, so it can be reused for any name in the path. It says what to
-request from the catalog, and renders the returned records.
+request from the catalog, and renders the returned records. ``contact`` is the server's heartbeat, which says how fresh they are.
 """
 
 from __future__ import annotations
@@ -54,7 +54,8 @@ class KeyReadTemplate(Struct, frozen=True, kw_only=True):
 
 
 class NameReadTemplate(Struct, frozen=True, kw_only=True):
-    """The template for reading one service or node. It renders with the same lookup as a read from views, so both give the same bytes."""
+    """The template for reading one service or node. It renders with the same ``Lookup`` (the function from views to JSON) as a read from
+    views, so both give the same bytes."""
 
     consistency: Consistency
     pretty: bool
@@ -66,7 +67,7 @@ class NameReadTemplate(Struct, frozen=True, kw_only=True):
     match: Match | None
 
     def render(self, topic: Topic, view: View, contact: Contact, permissions: TokenPermissions) -> HttpResponse:
-        """Returns the uncompressed response for a one-shot view of the records."""
+        """Returns the uncompressed response for a one-shot view: records that were fetched once, without a subscription."""
         views = (view,)
         body = self.lookup.render(views, self.match)
         headers = (CONSISTENCY_HEADERS[self.consistency], *contact_headers(view.index or 1, contact))

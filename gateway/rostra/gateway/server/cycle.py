@@ -1,4 +1,5 @@
-"""The steps of every request after its head is parsed: rules, token, route, response.
+"""The steps of every request after its head is parsed: rules, token, route, response. The *rules* refuse blocked endpoints, writes from
+forbidden addresses, and requests from foreign web pages. The *guard* resolves the token and checks its permissions.
 
 Any request can be served in a task (``_serve``). But a task costs more than the most frequent requests themselves. So if the token's
 permissions are already known, two kinds of reads run without one:
@@ -47,11 +48,12 @@ class RequestCycle(ResponseWriter):
     streams_body: bool = False
     awaits_continue: bool = False
     excess_bytes: int = 0
-    """The memory that a blocking query with a long head takes beyond the usual; see ``long_queries``."""
+    """The memory that a blocking query with a long head takes beyond the usual. ``long_queries`` limits the total."""
     is_from_memo: bool = False
-    """Whether the head was recognized without parsing."""
+    """Whether the head was recognized without parsing, by the *memo*, a cache of known requests."""
     is_started: bool = False
     logged: StartedRequest | None = None
+    """The request's entry for the request log, if that is enabled."""
     step: Step | None = None
     """The tracing step of a traced request, if it has a span or calls other services."""
     read_path: str = "route"
@@ -123,7 +125,7 @@ class RequestCycle(ResponseWriter):
 
     def _serve_versioned(self, route: Route, version: object) -> None:
         """Resends the route's last response if neither its ``version`` nor the token's permissions have changed. Otherwise runs the
-        handler."""
+        handler. ``version`` is a value that changes whenever the route's response does."""
         listener = self.listener
         request = listener.guard.admit_now(route, self.head.request(b"", self._protocol.peer))
         # a recorded trace must show the call to the service
@@ -144,6 +146,7 @@ class RequestCycle(ResponseWriter):
         return response
 
     def _start_without_task(self, route: Route) -> bool:
+        """Starts the request as a view read or a small read. Returns False if it needs a task."""
         listener = self.listener
         if (known_template := listener.router.template(self.head)) is not None and self._read_with_template(known_template):
             return True
@@ -155,6 +158,8 @@ class RequestCycle(ResponseWriter):
             return False
         if isinstance(read, KeyReadTemplate):
             return self._start_small_read(read, request.secret, request.permissions)
+        # A nonzero ``results.index`` means that views have served this read before, so they serve it again. Otherwise a small read is tried
+        # first.
         if (
             read.results.index
             or (template := template_of(read)) is None
@@ -178,6 +183,7 @@ class RequestCycle(ResponseWriter):
         ):
             self._read_views(read, permissions)
             return True
+        # A key that is read repeatedly is served from a view. The reads of one loop iteration share a barrier.
         is_repeated = (
             isinstance(template, KeyReadTemplate)
             and self.listener.small_reads.is_repeated(head, template)

@@ -1,9 +1,10 @@
 """The fast path for *small reads* on a server: serves a key, a service or a node from the catalog in this process, straight from the bytes
-of the request (docs/design/gateway.md).
+of the request (docs/design/gateway.md). A read's *template* holds everything that the route and the query determine, and renders the
+response for any name.
 
 For requests with the same headers, route and query, the normal request steps (``RequestCycle``) always reach the same decision: no rule
-refuses the request, and it uses a certain read template. The ``Memo``, which recognizes such requests, therefore caches that decision. Only
-the name, the token and the trace headers may differ. The catalog still checks the permissions of each request.
+refuses the request, and it uses a certain read template. The *memo*, a cache that recognizes such requests without parsing them, therefore
+caches that decision. Only the name, the token and the trace headers may differ. The catalog still checks the permissions of each request.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ class Guard:
         datacenters: Datacenters | None = None,
     ) -> None:
         self.is_configured = is_on
-        """Whether this process has the block ``acl``, and so the routes of access control."""
+        """Whether this process has an ``acl`` block in its configuration, and so the routes for access control."""
         self._node = node
         self._callers = callers
         self.default_token = default_token
@@ -69,7 +69,7 @@ class Guard:
 
     def admit_now(self, route: Route, request: Request) -> Request | None:
         """Checks the request without waiting, and returns it with its token and permissions. Returns None if these must be looked up first.
-        Raises as ``_admit`` does."""
+        Raises ``PermissionDenied`` if the token lacks a permission that the route always needs."""
         secret = self.secret_of(request)
         if not secret and not self.is_on:
             return request
@@ -99,6 +99,7 @@ class Guard:
             try:
                 await callers.permissions(secret)
             except (Unavailable, Timeout):
+                # no server can check the token: continue without any permission
                 return await attempt(UNCHECKED)
         return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.permissions(secret)))
 
@@ -112,12 +113,14 @@ class Guard:
         try:
             return self._datacenters.reach(remote).callers
         except NoPath as error:
-            if not self.is_on:  # the catalog may know a path already
+            if not self.is_on:  # leave the request to the catalog, which may already know a path to that datacenter
                 return self._callers
             raise no_path(error) from error
 
     def _admit(self, request: Request, needed: Sequence[Requirement], secret: str, permissions: TokenPermissions) -> Request:
         """Raises ``PermissionDenied`` if the token lacks a permission that the endpoint always needs."""
+        # Skipped are permissions whose absence only filters the response (``hides``), those of which any one suffices, and those that are
+        # checked elsewhere.
         for permission in needed:
             if (
                 permission.hides

@@ -40,7 +40,7 @@ QUERIES_PER_ITERATION: Final = 4
 may arrive together."""
 SWEEP_BATCH_SIZE: Final = 1000
 HAND_OVER_S: Final = 1.0
-"""Replaces ``drain_s`` if another gateway has taken over the port."""
+"""How long requests on keep-alive connections are still served if another gateway has taken over the port. It replaces ``drain_s``."""
 STOP_S: Final = 5.0
 """How long responses in progress may take when the listener closes."""
 
@@ -55,9 +55,11 @@ class ListenerConnection(Protocol):
 
     def has_blocking_query(self) -> bool: ...
 
-    def finish(self) -> bool: ...
+    def finish(self) -> bool:
+        """Closes the connection. Returns True if it stays open until a running handler has responded."""
 
-    def hand_over(self) -> bool: ...
+    def hand_over(self) -> bool:
+        """Like ``finish``, but every request gets a normal response, because another gateway continues on the port."""
 
     def abort(self) -> None: ...
 
@@ -86,23 +88,29 @@ class HttpListener:
         self.client_address_header = settings.client_address_header
         self.clients = ConnectionCounts()
         self.rules = Rules(settings)
+        """Refuses blocked endpoints, writes from forbidden addresses, and requests from foreign web pages."""
         self.router = Router(table, reads, self.rules, self.guard, settings, self.rates.writes)
         self.date = DateHeader()
         self.last_responses = LastResponses(self.date, self.rules.headers)
         self.batches = {each: ReadBatch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        """For each consistency, collects the reads of one loop iteration, so that they share a barrier."""
         self.small_reads = SmallReads(reads, keys, in_process, self.spawn, read_hint)
+        """Serves keys, services and nodes directly from the catalog, without views."""
         self.parking = Parking(reads, self.spawn)
+        """Holds the waiting blocking queries, without a task for each."""
         self.burst_limit = TurnLimit(QUERIES_PER_ITERATION)
         self.excess_bytes = 0
-        """The extra memory of all blocking queries with long heads; see ``long_queries``."""
+        """The extra memory of all blocking queries with long heads. ``long_queries`` has its limit."""
         self.request_log = RequestLog()
         self.refusal_log = RefusalLog()
         fast_path = FastPath(self.small_reads, self.router, self.guard, self.rules, self.rates, self.request_log, self.date)
         self.memo = Memo(self.router.head, None if in_process is None else fast_path)
+        """Recognizes repeated requests without parsing them."""
         self.served = dict.fromkeys(metrics.REQUESTS_BY_READ_PATH, 0)
         """Requests served on each read path since the last sweep, which adds them to the metrics."""
         self.traffic = traffic or Traffic()
         self.tally = self.traffic.tally
+        """The error count and sampled latencies since the last sweep. Connections write to it directly."""
         self._drain_s = settings.drain_s
         self.is_closing = False
         """Whether each further response closes its connection."""
@@ -119,7 +127,8 @@ class HttpListener:
         return len(self._connections)
 
     def cached_response(self, read: Read, barrier: Barrier | None = None) -> bytes:
-        """Returns the encoded response for a keep-alive connection if it needs no waiting, and otherwise empty bytes."""
+        """Returns the encoded response for a keep-alive connection if it needs no waiting, and otherwise empty bytes. ``barrier`` is None
+        for a stale read."""
         return self.reads.cached_response(read, barrier, self.date.now(), self.rules.headers)
 
     def defer(self, callback: Callable[[], None]) -> None:
@@ -161,7 +170,7 @@ class HttpListener:
 
     def forget_unused(self) -> None:
         """Clears the caches that hold secrets and permissions, because their tokens may have been deleted. Each read that is still in use
-        then requests its result set again, which marks that as used."""
+        then requests its result set (its cached response) again, which marks that as used."""
         self.memo.clear()
         self.last_responses.clear()
         self.router.clear_caches()
@@ -212,7 +221,8 @@ class HttpListener:
         continue at that gateway.
         """
         self.is_closing = True
-        # No request is in flight behind a blocking query. The port is already closed, so each needless wait prolongs a restart.
+        # A client that waits for a blocking query sends no further request, so such connections need no drain time. The port is already
+        # closed, so each needless wait prolongs a restart.
         may_send = [each for each in self._connections if not each.has_blocking_query()]
         await self._wait_until_closed(may_send, HAND_OVER_S if has_successor else self._drain_s)
         busy = [each for each in tuple(self._connections) if (each.hand_over() if has_successor else each.finish())]

@@ -1,8 +1,10 @@
-"""Recognizes known requests without the HTTP parser, because a client sends nearly the same bytes again and again.
+"""The *memo* recognizes known requests without the HTTP parser, because a client sends nearly the same bytes again and again.
 
-This saves the parsing. For small reads on a server, it also saves the further request steps (``FastPath``). The memo learns headers only
-from requests that the parser has accepted, and that arrived in one piece on a keep-alive connection. It recognizes a request only if that
-also arrives in one piece, with a request line of the simplest form.
+It learns headers only from requests that the parser has accepted, and that arrived in one piece on a keep-alive connection. It recognizes a
+request only if that also arrives in one piece, with a request line of the simplest form.
+
+A *small read* gets a key, a service or a node directly from the catalog. On a server, ``FastPath`` responds to it without the further
+request steps. It needs a *decision* for that, which the memo caches: how to serve all requests with the same headers, route and query.
 
 The token and the tracing headers may vary between requests. A client that varies other headers would pay for each miss, and evict what
 other clients repeat. So after several misses in a row, a connection rarely uses the memo until it has a hit again.
@@ -75,6 +77,7 @@ class Memo:
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:
             return head, b""
         line_end, head_end = _find_ends(data)
+        # ``pieces`` repeats: fixed bytes, the name of a varying header, its value. Without the values, it is the key.
         pieces = _VARYING.split(data[line_end:head_end])
         values = pieces[2::3]
         del pieces[2::3]

@@ -1,7 +1,8 @@
 """One HTTP connection. It parses requests, applies the limits, and runs the ``RequestCycle`` of each request, one after another.
 
 Responses are sent in the order of the requests. While a client does not read what it was sent, none of its further requests is read or
-started. The listener's *memo* recognizes repeated requests without the parser, and its *sweep* checks the timeouts once a second.
+started. The listener's *memo* recognizes repeated requests without the parser, and its *sweep* checks the timeouts once a second. A *cycle*
+is one request with its response, and a *head* is a request line with its headers.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head, is_blocking
 
 MAX_HELD_BYTES: Final = 4096
-"""Blocking queries are deferred during a burst, but only if they are at most this long."""
+"""During a burst, blocking queries are *held*: they are parsed in a later iteration of the event loop. Longer ones than this are not."""
 MESSAGE_SLACK_BYTES: Final = 64 * 1024
 """Bytes that the framing of a chunked body may add."""
 STILL_SENDING: Final = frozenset({"header_bytes", "body_bytes"})
@@ -46,7 +47,7 @@ CLOSE_S: Final = 30.0
 """How long a closing connection with nothing left to send waits for the client's TLS ``close_notify``."""
 RESPONSE_START: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
-"""Time between the first two bytes of a probe. It doubles with each further one."""
+"""Time between the first two bytes that ``_probe`` sends to find out whether a client still waits. It doubles with each further one."""
 STOPPING: Final = text_response(500, "The agent is stopping, so no catalog answers")
 """The response during shutdown. Consul's Go library and Patroni retry after a 500, but not after a 503, with which Vault would give up its
 lock. ``rostra.client``, including its released versions, recognizes by the last three words that the request had no effect and can be
@@ -68,6 +69,7 @@ class HttpProtocol(asyncio.Protocol):
         self.listener = listener
         self.peer = ""
         self.use = ConnectionUse.NEW
+        """Which of the client's connection limits applies: a connection that has sent a blocking query is a ``WATCH``, and has its own."""
         self.is_tls = False
         self._client: tuple[str, int] | None = None
         self._discards_input = False
@@ -75,8 +77,11 @@ class HttpProtocol(asyncio.Protocol):
         self._is_finished = False
         """Whether the last response is sent."""
         self._lingers = False
+        """Whether the socket stays open for ``LINGER_S`` after the last response."""
         self._is_active = True
+        """Whether there was traffic since the idle timeout last started."""
         self._timeout_start = 0.0
+        """When a sweep first saw the connection in its current state, or 0 if none has yet."""
         self._is_read_paused = False
         self._writable: asyncio.Event | None = None
         """Exists while the write buffer is full, and is set when it has drained."""
@@ -89,16 +94,19 @@ class HttpProtocol(asyncio.Protocol):
         self._current: RequestCycle | None = None
         self._queue = NO_QUEUE
         self._excess_bytes = 0
+        """The extra memory that this connection's blocking queries take for unusually long heads. The listener limits the total."""
         self._is_starting = False
+        """Whether ``_advance`` is running."""
         self._probed_bytes = 0
         """Bytes of the current response that ``_probe`` has sent before the response was known."""
         self._deferred_response = b""
         """A response that is written at the end of this event loop iteration."""
         # The request that is being received
         self._held_query = b""
-        """The bytes of a blocking query that is deferred during a burst, not yet parsed."""
+        """The bytes of a blocking query that is held during a burst, not yet parsed."""
         self._parser: httptools.HttpRequestParser | None = None
         self._in_message = False
+        """Whether a request has started to arrive, and is not complete."""
         self._in_request_line = False
         self._receiving: RequestCycle | None = None
         """Exists from the end of the head to the end of the body."""
@@ -188,7 +196,7 @@ class HttpProtocol(asyncio.Protocol):
     # Bytes in
 
     def data_received(self, data: bytes) -> None:
-        """Processes received bytes. Data that resembles a blocking query may be deferred during a burst. A wrong guess changes only the
+        """Processes received bytes. Data that resembles a blocking query may be held during a burst. A wrong guess changes only the
         order among connections."""
         if self._held_query:
             self._process_held()
@@ -209,6 +217,7 @@ class HttpProtocol(asyncio.Protocol):
         if self._discards_input:
             return
         self._is_active = True
+        # The tally has the listener's traffic counters. The latency of one in ``stride`` requests is measured.
         tally = self.listener.tally
         if self._current is None and not self._in_message:
             tally.until_timed -= 1
@@ -220,6 +229,7 @@ class HttpProtocol(asyncio.Protocol):
             if not uses_memo or (known := self.listener.memo.find(data, may_respond=is_idle and not self.listener.is_closing)) is None:
                 self._parse(data, may_memoize=uses_memo)
             elif isinstance(known, bytes):
+                # the memo has returned the whole response
                 self._misses = 0
                 self.listener.served["memo"] += 1
                 if self._timed_since:
@@ -259,7 +269,8 @@ class HttpProtocol(asyncio.Protocol):
         while data:
             if self._parser is None:
                 self._parser = httptools.HttpRequestParser(self)
-                self._parser.set_dangerous_leniencies(lenient_data_after_close=True)  # else the request before such data has no response
+                # otherwise a request with ``Connection: close`` gets no response if more data follows it
+                self._parser.set_dangerous_leniencies(lenient_data_after_close=True)
             try:
                 self._parser.feed_data(data)
                 return
@@ -428,6 +439,7 @@ class HttpProtocol(asyncio.Protocol):
         the client has too many connections. With ``expects_continue``, the client sends the body only after ``100 Continue``."""
         listener, route = self.listener, head.route
         may_wait = head.parameters and not head.parameters.isdisjoint(BLOCKING_PARAMETERS)
+        # Reclassify the connection for the client's limits, if this request can change its use.
         if (may_wait or self.use is not ConnectionUse.ORDINARY) and self.use is not ConnectionUse.WATCH:
             use = listener.clients.use_after(head, self.peer, self.use, listener.limits)
             if isinstance(use, str):
@@ -601,8 +613,9 @@ class HttpProtocol(asyncio.Protocol):
             limit_s, timeout_error = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
         elif self._current is None:
             limit_s, timeout_error = limits.idle_timeout_s, ("idle_timeout", 0, "")
+            # A connection over the client's limit may stay open only if it soon sends a blocking query.
             if self.listener.clients.is_surplus(self.peer, self.use, limits):
-                # Without a 429, which would be mistaken for the response to the next request.
+                # It is closed without a 429, which would be mistaken for the response to the next request.
                 limit_s, timeout_error = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
             if self._is_active:
                 self._timeout_start, self._is_active = now, False
@@ -630,7 +643,7 @@ class HttpProtocol(asyncio.Protocol):
             self._is_active = True
 
     def _time_out(self, why: str, status: int, text: str) -> None:
-        if self.transport.is_closing() or has_unread_bytes(self.transport):  # this process was too busy to read them
+        if self.transport.is_closing() or has_unread_bytes(self.transport):  # unread bytes mean that this process was slow, not the client
             self._timeout_start = 0.0
         elif status:
             self._refuse(why, status, text)

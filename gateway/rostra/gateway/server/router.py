@@ -1,7 +1,8 @@
 """Finds the route of a request and runs it. Also handles the paths without a route: the console, redirects and errors.
 
 The router caches two things for later requests: the *prepared read* for each URL, and the read *template* for each route and query, which
-applies to any name in the path.
+applies to any name in the path. A prepared read (``Read``) is served from views. A template serves a key, a service or a node directly from
+the catalog. The ``Guard`` checks a request's token, and ``Rules`` refuses blocked endpoints.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ from rostra.views.access.callers import TokenPermissions
 KV_PATH: Final = b"/v1/kv/"
 _KEY_PATH_PREFIXES: Final = (KV_PATH, b"/v1/kv-history/", b"/v1/operator/kv-history/")
 QUEUED_PATHS: Final = ("/v1/kv/", "/v1/txn", "/v1/catalog/register", "/v1/catalog/deregister", "/v1/session/create", "/v1/session/destroy/")
-"""Writes to these paths use the write queue, like their gRPC counterparts (``rostra.common.listener.rate_limited_methods``)."""
+"""Writes to these paths use the write queue, which limits concurrent writes, like their gRPC counterparts
+(``rostra.common.listener.rate_limited_methods``)."""
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """Maximum number of prepared reads. A full table is cleared."""
 MAX_PREPARED_BYTES: Final = 2048
@@ -73,6 +75,7 @@ class Router:
         self.prepared: dict[tuple[object, ...], Read] = {}
         self.templates: dict[tuple[object, ...], ReadTemplate] = {}
         self._key_reads: dict[tuple[object, ...], Read | None] = {}
+        """The prepared reads of keys that are requested repeatedly, and so are served from views."""
         self._targets: dict[bytes, Head] = {}
         """Cached heads for request targets that have no name and no query. There is at most one for each route."""
         self._table = table
@@ -166,6 +169,7 @@ class Router:
     def serve(self, head: Head, request: Request, *, may_block: bool = True) -> Awaitable[HttpResponse | StreamedResponse]:
         """Runs the route of an authorized request, and returns its response. Raises ``RostraError``."""
         assert head.route is not None
+        # A trivial handler costs less than waiting for a time slice of the event loop.
         if head.route.is_trivial and not head.query:  # with ?dc, it calls a server
             return head.route.handle(request)
         is_queued = head.method not in READING_METHODS and (head.path.startswith(QUEUED_PATHS) or head.route.is_queued)
@@ -222,6 +226,8 @@ def _read_header_values(headers: Mapping[str, str]) -> tuple[str | None, ...]:
 
 
 def _cache_key(head: Head, permissions: TokenPermissions) -> tuple[bytes, object, tuple[str | None, ...]]:
+    # If the route permits sharing, the key has the token's *visible set*, which is equal for tokens that may read the same records of this
+    # topic kind. Otherwise it has the permissions object.
     kind = head.route and head.route.read_shared_by
     return head.url, (kind and permissions.visible.get(kind)) or permissions, _read_header_values(head.headers)
 

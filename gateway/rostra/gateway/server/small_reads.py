@@ -3,7 +3,8 @@
 
 The catalog selects the records with the token's permissions, and the read's *template*, which holds its route and query options, renders
 them. If the catalog is in this process and fresh enough, this is a synchronous call. Otherwise it takes one round trip. A service or node
-is then a one-shot read of the hub, which keeps the result for an outage. The key reads of one event loop iteration share one call.
+is then a *one-shot read*: the hub fetches it once, without a subscription, and keeps the result for an outage. The key reads of one event
+loop iteration share one call.
 
 Reads that turn out to be large, or are denied, fall back to a task.
 """
@@ -82,7 +83,8 @@ behind them."""
 
 
 class SmallReads:
-    """The small reads of one listener. ``in_process`` is the catalog, if it is in this process."""
+    """The small reads of one listener. ``in_process`` is the catalog, if it is in this process. ``read_hint`` returns the read index that
+    consensus publishes on this host, or None if a barrier needs a message to a server."""
 
     def __init__(
         self,
@@ -101,6 +103,7 @@ class SmallReads:
         """The next batch of each queue that has a call in progress."""
         self._read_hint = read_hint
         self._read_counts: dict[object, int] = {}
+        """How often each small key was read from the catalog."""
 
     def start(self, cycle: PendingRequest, template: ReadTemplate, secret: str, permissions: TokenPermissions) -> bool:
         """Serves a request, now or later. Returns False, and does nothing, if it needs a view or a task. Raises ``PermissionDenied``."""
@@ -114,6 +117,7 @@ class SmallReads:
         """Returns the response to the first read of a service or node, if the catalog in this process can serve it synchronously. A stale
         read is left to the views: they may lag behind the catalog, and a later read must not return an older state."""
         in_process, read_history = self._in_process, self._reads.read_history
+        # The third field, the token's *visible set*, identifies which records the token may read.
         topic = Topic(template.kind, name, permissions.visible.get(template.kind, ""))
         if (
             in_process is None
@@ -122,8 +126,10 @@ class SmallReads:
             or not self._can_skip_view(template, topic, permissions)
         ):
             return None
+        # the server's heartbeat, or None if its state is not fresh enough
         contact = in_process.fresh_now(template.consistency)
         found = contact and in_process.select(Topic(template.kind, name.lower()), secret)
+        # A larger result is rendered only if this iteration of the event loop has time left.
         if contact is None or not isinstance(found, FoundEntries) or not (len(found.entries) <= SMALL_VIEW_ENTRIES or try_start_request()):
             return None
         view = first.OneShotView(topic, index=found.index, entries=found.entries)
@@ -144,7 +150,7 @@ class SmallReads:
 
     def _can_skip_view(self, template: NameReadTemplate, topic: Topic, permissions: TokenPermissions) -> bool:
         """Whether the read may be served without a view. Not if the views have served it before: their index may be below that of the
-        topic, and an index must never decrease."""
+        topic, and an index must never decrease. Nor for the agent's recovery token, which may not read the catalog."""
         if not 0 < len(topic.name) <= MAX_NAME_LENGTH or (template.kind is TopicKind.NODE and is_node_id(topic.name)):
             return False
         return not isinstance(permissions, RecoveryPermissions) and not self._reads.results.has_served(
@@ -182,7 +188,7 @@ class SmallReads:
     # Keys
 
     def is_repeated(self, head: Head, template: KeyReadTemplate) -> bool:
-        """Whether to read a key from a view. As for a service, that starts with its third read, but only while a barrier (the check that
+        """Whether to read a key from a view. Like a service, a key gets a view on its third read, but only while a barrier (the check that
         the view is up to date) needs no message to a server."""
         if not self._read_counts or template.is_list or template.consistency is not Consistency.DEFAULT:
             return False

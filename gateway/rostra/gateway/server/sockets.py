@@ -29,8 +29,9 @@ REFUSAL: Final = (
 
 
 class Sockets:
-    """The sockets of one listener. ``start`` binds them, and ``stop`` closes them and the listener. ``on_wait`` is passed to each
-    ``Acceptor``."""
+    """The sockets of one listener. ``start`` binds them, and ``stop`` closes them and the listener. ``ports`` opens them, and may share
+    them with other gateway processes. When connections queue up at a socket, ``on_wait`` is called with the seconds that they have waited
+    to be accepted."""
 
     def __init__(
         self,
@@ -52,6 +53,7 @@ class Sockets:
         self._servers: list[Acceptor] = []
         self._paths: list[str] = []
         self._taken = TakenPorts()
+        """The optional ports that another process uses. Each opens once it is free."""
 
     async def start(self) -> None:
         """Binds every address, or none: raises an error that names an address in use. If the HTTP port is optional and in use, it opens
@@ -96,6 +98,7 @@ class Sockets:
         host, port = listener.getsockname()[:2]
         self._serve(listener, tls)
         addresses = self._settings.http_addresses if tls is None else self._settings.https_addresses
+        # ``0.0.0.0`` may imply a second socket, for all IPv6 addresses.
         if address == ALL_IPV4 and (implied := self._ports.implied_port(f"{kind} port", addresses, port, socket.SOCK_STREAM)):
             self._serve(implied, tls)
         return host_port(host, port)
@@ -107,7 +110,8 @@ class Sockets:
         )
 
     async def stop(self, *, has_successor: bool = False) -> None:
-        """Accepts no more connections, and closes the open ones after their responses. For ``has_successor``, see ``HttpListener.stop``."""
+        """Accepts no more connections, and closes the open ones after their responses. With ``has_successor``, or if the port is shared,
+        another gateway continues to serve, so blocking queries get a normal response instead of an error."""
         await self._taken.close()
         is_shared = self._ports.is_shared()
         await asyncio.gather(*(server.finish() for server in self._servers))

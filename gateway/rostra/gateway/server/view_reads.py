@@ -1,7 +1,8 @@
 """Serves a read from the views without a task: immediately, after a barrier, or when its response changes.
 
 A *barrier* is the leader's confirmation that the views contain every acknowledged write; stale reads need none. A blocking query is
-*parked*: it waits in ``Parking`` until its response changes or it times out.
+*parked*: it waits in ``Parking`` until its response changes or it times out. A ``Read`` is the prepared request, and a ``Reading`` the
+current views of its topics. A query is *due* when the response differs from the one that its index identifies.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from rostra.views.reader import Reading
 
 class ViewRead(Struct, eq=False):
     """One request that is served from views. ``_read`` was prepared for ``_permissions``. If these change, or the read is slow,
-    ``_fall_back`` takes over the request."""
+    ``_fall_back`` serves the request in a task. ``_may_block`` is whether it is a blocking query that has not yet woken or timed out."""
 
     _reply: ResponseWriter
     _read: Read
@@ -44,9 +45,11 @@ class ViewRead(Struct, eq=False):
             listener.reads.reader.subscribe(read.topics)
         if read.options.max_stale_s:
             read = self._read = read.with_staleness_limit(listener.reads.reader.contact)
+        # Sorting by distance needs a task. So does the first read of a large list, which the catalog serves without a view.
         if read.near or (not read.results.index and read in listener.reads.read_history):
             self._fall_back(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
+            # The reads of one loop iteration share a barrier. The batch then calls ``write`` or ``on_barrier``.
             listener.batches[read.consistency].join(self)
         elif self.shared_read is not None and (encoded := listener.cached_response(read)):
             self._reply.write(encoded)
@@ -139,7 +142,7 @@ class ViewRead(Struct, eq=False):
 
     def _serve(self, reading: Reading | None) -> None:
         read = self._read
-        # a blocking query must not wait for a time slice, because it would then stay in a task
+        # Continue here only if rendering is cheap. A blocking query must not wait for a time slice, because it would then stay in a task.
         can_continue = can_park if self._may_block else has_turn
         if reading is None or not is_quick(read, reading.views) or not can_continue(read, reading.views):
             self._fall_back(may_block=self._may_block)

@@ -1,7 +1,7 @@
 """``/v1/acl``: policies, roles, tokens, auth methods and binding rules. https://developer.hashicorp.com/consul/api-docs/acl
 
-These endpoints exist only if access control is on. As in Consul, a rejected record gets a 500, because provisioning tools compare the
-status and the text.
+These endpoints exist only if access control is on. ``request.tail`` is the rest of the path after the route's prefix: an ID or a name. As
+in Consul, a rejected record gets a 500, because provisioning tools compare the status and the text.
 """
 
 from __future__ import annotations

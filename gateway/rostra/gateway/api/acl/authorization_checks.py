@@ -56,7 +56,8 @@ class AuthorizationResultRecord(Struct, rename="pascal"):
 
 class DecisionRecord(Struct, rename="pascal"):
     """The decision about one permission that a request needs. With ``prefix``, it is needed on every name that starts with ``name``. With
-    ``hides``, the request succeeds without the permission, but its response omits the entries."""
+    ``hides``, the request succeeds without the permission, but its response omits the entries. ``granted`` is the level that the token has.
+    ``policy``, ``rule`` and ``line`` identify the rule that decides; an empty ``policy`` means the default policy."""
 
     resource: str
     name: str
@@ -137,6 +138,7 @@ def permissions_of(table: Table, method: str, target: str, node: str, names: Map
 
 def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str, names: Mapping[str, str]) -> Iterator[PermissionCheck]:
     for permission in permissions:
+        # ``on`` says which names the permission is needed on. An empty prefix stands for all names.
         name, is_prefix = {On.PATH: (tail, False), On.PATH_PREFIX: (tail, True), On.AGENT: (node, False)}.get(permission.on, ("", True))
         if permission.on is On.BODY_OR_RECORD and names:
             if permission.resource.value not in names:
@@ -148,7 +150,8 @@ def _permission_checks(permissions: Sequence[Requirement], tail: str, node: str,
 
 
 def is_permitted(permissions: Sequence[PermissionCheck], allowed: Sequence[bool]) -> bool:
-    """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it."""
+    """Whether a request succeeds. ``allowed`` says for each of its ``permissions`` whether the token has it. Of the alternatives, one
+    suffices. A permission with ``hides`` may be missing, because that only filters the response."""
     alternatives = [is_granted for needed, is_granted in zip(permissions, allowed, strict=True) if needed.permission.is_alternative]
     others = [
         is_granted or needed.permission.hides

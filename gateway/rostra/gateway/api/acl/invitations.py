@@ -1,4 +1,8 @@
-"""``/v1/acl/invitation``: invitations for new machines (docs/design/admission.md). Consul does not have these endpoints."""
+"""``/v1/acl/invitation``: creates, lists and revokes invitations (docs/design/admission.md). Consul does not have these endpoints.
+
+An *invitation* is a secret with which a new machine joins a secure cluster. It is stored as an ACL token with further fields. A *replica*
+is a DNS or gateway process that belongs to no node.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,8 @@ class InvitationBody(Body):
 
 class InvitationRecord(Struct, rename="pascal"):
     """An invitation. ``invitation`` is its text, which contains the secret and is returned only on creation. ``expiration_time`` is null if
-    it never expires."""
+    it never expires. ``uses`` is the limit, and ``used`` the number of machines so far. With ``link``, it admits no machines, but another
+    cluster that may read this one."""
 
     id: str = field(name="ID")
     server: bool

@@ -34,7 +34,7 @@ NO_TIME: Final = "0001-01-01T00:00:00Z"
 
 
 class LinkRecord(Struct, rename="pascal"):
-    """A link to a policy or role."""
+    """A reference to a policy or role."""
 
     id: str = field(name="ID")
     name: str

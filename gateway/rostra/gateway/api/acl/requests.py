@@ -18,11 +18,11 @@ READ_ONLY_FIELDS: Final = frozenset({"hash", "createtime", "createindex", "modif
 """Fields of responses that a client may send back. They are ignored."""
 MAX_NS: Final = 2**63 - 1
 _NO_TIME_NS: Final = -62_135_596_800 * SECOND_NS
-"""``NO_TIME`` in another spelling, such as with an offset."""
+"""Go's zero time (``NO_TIME``) in nanoseconds. It recognizes that time in another spelling, such as with an offset."""
 
 
 class LinkBody(Body):
-    """A link to a policy or role, by ID or name."""
+    """A reference to a policy or role, by ID or name."""
 
     id: str = field(name="ID", default="")
     name: str = ""
@@ -243,7 +243,7 @@ def _check_id(in_body: str, in_path: str, what: str) -> None:
 
 
 def _time(text: str) -> int:
-    """Returns an expiration time within 64 bits. Only the empty time is 0, which means "never"."""
+    """Parses an expiration time to nanoseconds within 64 bits. Returns 0, which means "never", only for an empty text or Go's zero time."""
     if text in ("", NO_TIME):
         return 0
     try:

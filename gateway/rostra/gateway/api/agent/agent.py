@@ -1,4 +1,5 @@
-"""``/v1/agent``: the agent itself and its members. ``local`` has its services and checks.
+"""``/v1/agent``: the agent itself and its members. The module ``local`` has its services and checks. A *replica* is a gateway that belongs
+to no node.
 
 https://developer.hashicorp.com/consul/api-docs/agent
 """
@@ -180,7 +181,8 @@ class AgentEndpoints(EndpointGroup):
         return DONE
 
     async def _own_member(self, node: str) -> tuple[Member | None, Coordinate]:
-        """Returns the gossip member and the coordinate of this node. A replica (a gateway without a node) needs no server for them."""
+        """Returns the gossip member and the coordinate of this node. A replica is not in gossip, so it returns a description of itself and
+        the default coordinate."""
         if self._backends.replica is not None:
             return self._backends.replica.member, Coordinate()
         members, _ = await self._backends.gossip.list_members(name=node)
@@ -188,8 +190,8 @@ class AgentEndpoints(EndpointGroup):
         return next((each for each in members if each.name == node), None), coordinates.get(node, Coordinate())
 
     def _require_known_to_gossip(self) -> None:
-        """Raises 500 if this process has never been accepted by the gossip process. A command for all processes of the node has then missed
-        this one, and the others cannot report that."""
+        """Raises 500 if the gossip process has never accepted this process. A command that is sent to all processes of the node has then
+        missed this one, and the other processes cannot report that."""
         for each in self._backends.processes():
             if "gossip" in each.roles and each.state is ProcessState.UNKNOWN:
                 raise HttpError(500, f"the command has not reached this gateway: {each.reason}")

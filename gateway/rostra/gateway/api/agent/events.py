@@ -80,7 +80,8 @@ class EventEndpoints(EndpointGroup):
         async with contextlib.aclosing(self._backends.events.watch_events(name)) as arriving:
             events = await _matching(await anext(arriving), patterns)
             if options.index == index_of(events):
-                with self._query_slots, contextlib.suppress(TimeoutError, Unavailable):  # the next query waits for the local role
+                # if the local role is unavailable, this returns the known events, and the client's next query waits for that role
+                with self._query_slots, contextlib.suppress(TimeoutError, Unavailable):
                     async with asyncio.timeout(options.wait_s):
                         while not (later := await _matching(await anext(arriving), patterns)):
                             pass
@@ -94,6 +95,7 @@ class EventEndpoints(EndpointGroup):
 
 
 def _needs_token(caller: Caller, name: str) -> bool:
+    """Whether the request has no token, and the anonymous token may not read all the requested events."""
     return is_anonymous(caller) and not (caller.allows(Resource.EVENT, READ, name) if name else caller.allows_all(Resource.EVENT, READ, ""))
 
 

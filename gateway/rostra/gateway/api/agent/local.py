@@ -74,8 +74,8 @@ class LocalEndpoints(EndpointGroup):
         return [self._on_virtual_node(route) for route in self._routes()]
 
     def _on_virtual_node(self, route: Route) -> Route:
-        """Adapts a route for a replica, which is a gateway without a node. There, "this node" means a virtual node that the servers keep
-        for the client."""
+        """Adapts a route for a *replica*, which is a gateway without a node. There, "this node" means a *virtual node*: a catalog node
+        without an agent, which the servers keep for each client address."""
         replica = self._backends.replica
         if replica is None:
             return route
@@ -87,6 +87,7 @@ class LocalEndpoints(EndpointGroup):
             except Conflict as error:
                 raise HttpError(409, str(error)) from None
 
+        # At a replica, each PUT is a write to the servers, and so uses the write queue. Heartbeats are exempt.
         is_queued = route.method == "PUT" and route.handle not in (self.check_pass, self.check_warn, self.check_fail, self.check_update)
         return msgspec.structs.replace(route, handle=handle, is_queued=is_queued, errors={**route.errors, **REPLICA_ERRORS})
 
@@ -146,7 +147,7 @@ class LocalEndpoints(EndpointGroup):
 
     async def _object_by_id(self, request: Request, records: Iterator[tuple[str, msgspec.Struct]], *, hides: bool) -> HttpResponse:
         """Returns a JSON object of records keyed by ID; ``records`` must be sorted by ID. Encoding yields to the event loop regularly,
-        because an agent may have thousands."""
+        because an agent may have thousands. ``hides`` is whether ACLs may have filtered the records."""
         time_slice, parts = await start_request(), []
         while part := dict(islice(records, CHECK_EVERY)):
             parts.append(encode_json(part)[1:-1])

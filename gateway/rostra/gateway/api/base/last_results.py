@@ -84,8 +84,9 @@ class LastResults:
         return result
 
     def _timeout_steps_s(self, key: tuple[str, ...], request: Request) -> Iterator[float]:
-        """Yields the intervals of the request's timeout. They continue while this process has a server, or has no last result to fall back
-        to."""
+        """Yields the steps of the request's timeout; the request times out when they run out. They continue while this process has a
+        server, or has no last result to fall back to. Otherwise the request waits ``RECONNECT_S`` for a server, or not at all during a
+        known outage."""
         while True:
             if not self._backends.unreachable_reason():
                 self._is_outage = False
@@ -100,6 +101,8 @@ class LastResults:
             yield RECONNECT_S
 
     def _last(self, key: tuple[str, ...], request: Request) -> RenderedResult | None:
+        """Returns the last result with its current age. Returns None if there is none, if the token's permissions have changed, or if it is
+        too old for the request."""
         entry = self._entries.get(key)
         if entry is None or entry.permissions is not request.permissions:
             return None

@@ -1,7 +1,8 @@
 """``Route`` describes one endpoint of the HTTP API, and ``Table`` finds the route for a path.
 
 In a path that ends in ``{NAME}``, the name is the whole rest of the path, slashes included. A suffix may follow it, as in
-``{NAME}/execute``: then only paths with that suffix match the route.
+``{NAME}/execute``: then only paths with that suffix match the route. A ``Read`` is a request that is prepared for the views, and a
+``KeyReadTemplate`` one for reading keys directly from the catalog. Both can be cached for later requests.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class RateLimiting(enum.Enum):
     UNLESS_CACHED = enum.auto()
     """Not with ``?cached``. Consul's agent serves such requests itself, and so do the views here."""
     OPERATOR = enum.auto()
+    """As an operator's request, whether it reads or writes."""
     NEVER = enum.auto()
     """For requests that need no server, and for session renewals."""
 
@@ -73,21 +75,22 @@ class Route(Struct, frozen=True):
     """Functions that reject invalid parameters before ``handle`` or ``read`` gets the request."""
     rated: RateLimiting = RateLimiting.ALWAYS
     read_shared_by: TopicKind | None = None
-    """If set, tokens that may read the same records of this topic kind share what ``read`` returns. ``read`` must then check no permission,
-    and must not depend on what a token may read of other kinds."""
+    """If set, requests share the result of ``read`` if their tokens may read the same records of this topic kind. ``read`` must then check
+    no permission, and must not depend on what a token may read of other kinds."""
     is_read_only: bool = False
     """Whether the route changes nothing, although its method is not GET."""
     is_queued: bool = False
-    """Whether the route uses the write queue although its path is not in ``router.QUEUED_PATHS``, because it does so only at some
-    gateways."""
+    """Whether requests wait in the write queue, which limits concurrent writes, although the path is not in ``router.QUEUED_PATHS``. It is
+    for routes that write to the servers only at some gateways."""
     version: Callable[[], object] | None = None
     """Returns a value that changes before the response does, or None if unknown. While it stays the same, the last response is reused."""
     read_view: Callable[[Request], Read | None] | None = None
-    """Prepares the read of a key that is requested repeatedly."""
+    """Prepares the read of a key from a view, which is used once the key is requested repeatedly."""
     is_trivial: bool = False
     """Whether the handler always costs less than waiting for a time slice of the event loop, whatever the size of the cluster."""
     allows_unchecked_token: bool = False
-    """If no server can check the token, the request continues with the permissions ``UNCHECKED``. The handler must then read no views."""
+    """Whether the request continues if no server can check its token. It then has the empty permissions ``UNCHECKED``, and the handler must
+    read no views."""
 
     body: type[Struct] | None = None
     is_list: bool = False

@@ -59,7 +59,8 @@ class OwnTokens(Protocol):
 
 
 class Replica(Protocol):
-    """A gateway that belongs to no node. It registers each client's services and sessions on a virtual node for that client."""
+    """A gateway that belongs to no node. It registers each client's services and sessions on a *virtual node*: a catalog node without an
+    agent, one for each client address."""
 
     @property
     def member(self) -> Member:
@@ -101,6 +102,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     snapshots: SnapshotClient
     secrets: SecretsClient
     links: LinkClient | None = None
+    """Manages links, which let one secure cluster read another."""
     in_process_reads: InProcessReads | None = None
     """Direct access to the catalog, if it runs in this process."""
     acl: AccessClient | None = None
@@ -108,9 +110,11 @@ class Backends(Struct, frozen=True, kw_only=True):
     callers: Callers | None = None
     """Resolves a token to its permissions."""
     members_version: Callable[[], object] = lambda: None
+    """Returns a value that changes whenever the member list does, so that a response can be reused until then."""
     services_version: Callable[[], object] = lambda: None
+    """The same for the services of this node."""
     leader_version: Callable[[], object] | None = None
-    """See ``Route.version``."""
+    """The same for the leader. Each is the ``Route.version`` of a route."""
     read_hint: Callable[[], object] = lambda: None
     """Returns the read index that consensus publishes on this host. While it returns None, every barrier for a default read needs a message
     to a server."""

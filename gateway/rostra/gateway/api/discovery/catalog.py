@@ -1,7 +1,8 @@
 """The read endpoints of ``/v1/catalog`` and ``/v1/health``.
 
 Each endpoint parses a request and chooses a *lookup*, which names the topics that the response needs and renders it from their views.
-``Reads`` then executes it. https://developer.hashicorp.com/consul/api-docs/catalog and …/health
+``Reads`` then executes it. A ``Read`` is the prepared request, and a ``Reading`` the current views of its topics. A list that is too large
+for views is selected by the catalog instead. https://developer.hashicorp.com/consul/api-docs/catalog and …/health
 """
 
 from __future__ import annotations
@@ -127,6 +128,7 @@ class CatalogRoutes(EndpointGroup):
 
     async def _with_remote_permissions(self, request: Request, datacenter: str) -> Request:
         """Returns the request with the permissions that its token has in another datacenter."""
+        # access control is off
         if request.permissions is EVERYBODY:
             return request
         return request.with_token(request.secret, await self._backends.datacenters.reach(datacenter).callers.permissions(request.secret))
@@ -155,7 +157,7 @@ class CatalogReads:
         self._schemas = schemas_of(settings.datacenter)
 
     def nodes(self, request: Request) -> Read:
-        """Plans ``GET /v1/catalog/nodes``. docs/architecture.md#follow-a-request names the functions that carry out the plan."""
+        """Prepares ``GET /v1/catalog/nodes``. docs/architecture.md#follow-a-request names the functions that execute the read."""
         options = self._discovery_options(request)
         return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
 
@@ -168,6 +170,8 @@ class CatalogReads:
             return await self._reads.serve(single_read)
         match = compile_filter(text, self._schemas.catalog_service) if text else None
         list_topics = request.permissions.scope_topics((SERVICES_WITH_INSTANCES,))
+        # If the service list was never read or is very large, try the catalog first: views pay off only for repeated reads. ``SUMMARY`` has
+        # the filter fields for a service's name and tags, which need no instances.
         if self._reads.read_history.may_skip_view(list_topics[0]) and (meta or not uses_only(text, SUMMARY)):
             names_read = self._reads.prepare(lookups.services(), options, permissions=request.permissions)
             if response := await self._reads.serve_first_read(self._read_by_catalog(request), names_read):
@@ -194,6 +198,7 @@ class CatalogReads:
                 return response
             read = self.prepare(request, options, lookups.services_by_instances(names, meta, text, match), None, cacheable=True)
             response = await self._reads.serve(read)
+            # The response is complete unless a service was added since ``names`` was read. In that case, read again.
             if isinstance(response, StreamedResponse) or set(names).issuperset(
                 service_names(self._reads.reader.peek(list_topics) or reading)
             ):
@@ -259,7 +264,8 @@ class CatalogReads:
         return with_max_stale(self.options(request), request.parameters, self._settings.discovery_max_stale_s)
 
     def prepare(self, request: Request, options: ReadOptions, lookup: Lookup, schema: Schema | None, *, cacheable: bool = False) -> Read:
-        """Prepares the read. ``schema`` has the fields for the filter; None if the lookup itself applies the filter."""
+        """Prepares the read. ``schema`` has the fields for the filter; None if the lookup itself applies the filter. ``cacheable`` is
+        whether the endpoint supports ``?cached``."""
         text = request.parameters.get("filter")
         match = compile_filter(text, schema) if text and schema is not None else None
         near = request.parameters.get("near") if lookup.supports_near else ""

@@ -40,8 +40,9 @@ class InventoryReads(EndpointGroup):
         ]  # fmt: skip
 
     async def usage(self, request: Request) -> HttpResponse:
-        """Returns the usage counts. With ``?global``, they cover all datacenters, and the index is that of the requested one. The request
-        fails if any datacenter does not respond, because a partial sum would look complete."""
+        """Returns the usage counts. With ``?global``, they cover all datacenters except linked clusters (separate clusters that this one
+        may only read), and the index is that of the requested one. The request fails if any datacenter does not respond, because a partial
+        sum would look complete."""
         options, datacenter = self._read_options(request), self._datacenter(request)
         with self._slot(options):
             result = await self._catalog_client(request).get_usage(options)

@@ -1,8 +1,10 @@
-"""The lookups for catalog and health reads.
+"""The lookups for catalog and health reads. A *fragment* is the JSON of one entry, which its view caches. A ``Row`` is a record, the name
+of its node (for ``?near``), and its JSON.
 
 A ``Lookup`` is a read as a pure function: it names the topics that a response needs, selects rows from their views, and joins them into
 JSON. A ``rows`` function yields None for each skipped entry, so that its caller can yield to the event loop. ``render_all`` is a shortcut
-for reads without conditions, and ``listing`` reads the same list without views.
+for reads without conditions, and ``listing`` reads the same list without views. When a lookup's ``wake_index`` grows, blocking queries wake
+even if the response is unchanged.
 """
 
 from __future__ import annotations

@@ -2,8 +2,11 @@
 
 https://developer.hashicorp.com/consul/api-docs/catalog#register-entity, …/agent/service#register-service, …/agent/check#register-check
 
-Clients send the fields of their own Consul version, and some applications send back what a read returned. ``Body`` describes the fields
-that are accepted without effect.
+Clients send the fields of their own Consul version, and some applications send back what a read returned. So each class lists further
+names: ``ignored`` fields have no effect, ``unsupported`` ones are refused unless they are empty or ``default``, and ``aliases`` are other
+names of fields. In ``free_text`` fields, invalid Unicode is replaced instead of refused. ``wrappers`` are the keys under which a
+configuration file nests the object; they get a specific error. ``with_check_kind_fields`` adds a text field for each kind of check, such as
+``HTTP``.
 """
 
 from __future__ import annotations

@@ -385,6 +385,7 @@ def agent_health_check_record(check: Check) -> AgentHealthCheckRecord:
 
 
 _same_fields = copier(CheckDefinition, DefinitionRecord)
+"""Yields the name and value of each field that both classes have and that is set."""
 
 
 def definition_record(definition: CheckDefinition) -> DefinitionRecord:

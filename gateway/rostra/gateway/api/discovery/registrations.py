@@ -54,6 +54,7 @@ BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
 NO_SESSION_CHECKS: Final = "a check cannot follow a session; use a TTL check"
 
 _from_agent_check = copier(AgentCheckBody, CheckDefinition)
+"""Yields the name and value of each field that both classes have and that is set. So does ``_from_definition``."""
 _from_definition = copier(DefinitionBody, CheckDefinition)
 
 
@@ -198,8 +199,8 @@ def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
 
 
 def refuse_session_type(check: Check) -> None:
-    """Raises 400 for a session check. In Consul, it fails with its session. Here it would never fail, and show a dead instance as
-    healthy."""
+    """Raises 400 for a check of the type "session". In Consul, such a check fails when its session is invalidated. Here it would never
+    fail, and would show a dead instance as healthy."""
     if check.type == "session":
         raise HttpError(400, f'The check "Type" "session" is not served: {NO_SESSION_CHECKS}')
 

@@ -130,6 +130,7 @@ def _time(time_ns: int) -> str | None:
 
 
 def _prefix(prefix: keys_pb2.HistoryPrefix, limits: keys_pb2.HistoryPrefix | keys_pb2.ListKeyVersionsResponse) -> dict[str, Any]:
+    """Returns the JSON fields of a prefix. ``limits`` says from which index and time on the history is complete."""
     complete = {"CompleteFrom": limits.complete_from, "CompleteFromTime": _time(limits.complete_from_ns)}
     return {"Prefix": prefix.prefix.decode(errors="replace"), "Keep": prefix.keep, **complete}
 

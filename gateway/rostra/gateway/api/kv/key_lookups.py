@@ -1,5 +1,5 @@
 """The lookups for reads of keys and sessions. A ``Lookup`` is a pure function: it names the topics that a response needs, selects rows from
-their views, and joins them into the response.
+their views, and joins them into the response. A ``Row`` is a record, the name of its node if it has one, and its encoded form.
 
 A server of version 0.2 sends a larger topic than the requested one (``for_older_server``). Each lookup therefore filters its rows itself.
 """
@@ -65,8 +65,8 @@ def key_tree(prefix: bytes) -> Lookup:
 
 
 def key_names(prefix: bytes, separator: bytes) -> Lookup:
-    """``/v1/kv/PREFIX?keys``. As in Consul, a query wakes when a value changes, although the response does not show it. So the body
-    starts with the index of the view."""
+    """``/v1/kv/PREFIX?keys``. As in Consul, a query wakes when a value changes, although the response does not show it. So the cached body
+    starts with the index of the view, which makes it differ after every change. ``present`` removes that line."""
 
     def rows(views: Views) -> Iterable[Row]:
         last = None

@@ -1,7 +1,8 @@
 """``/v1/kv``: https://developer.hashicorp.com/consul/api-docs/kv
 
 Reads that do not block query the catalog: ``server/small_reads`` for single keys and short lists, ``key_lists`` for other lists. Blocking
-queries use the views, which hold only the watched keys.
+queries use the views, which hold only the watched keys. A ``KeyReadTemplate`` holds the options of a non-blocking read, and renders its
+response. A ``Read`` is a prepared read from views.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from rostra.views.reader import Outcome
 
 
 class KeyEndpoints(EndpointGroup):
-    """The endpoints of ``/v1/kv``. ``catalog`` serves their blocking queries from views."""
+    """The endpoints of ``/v1/kv``. ``catalog``, which has the routes of ``/v1/catalog``, serves their blocking queries from views."""
 
     def __init__(self, context: EndpointContext, catalog: CatalogRoutes) -> None:
         super().__init__(context)
@@ -76,7 +77,7 @@ class KeyEndpoints(EndpointGroup):
             return await self._read_from_catalog(request, options)
         try:
             response = await self._read_from_catalog(request, options)
-        except PermissionDenied:  # a rule for the clean name need not cover the name as written
+        except PermissionDenied:  # the token may be allowed to read the key without those segments, but not the key as written
             return await self._read_from_catalog(clean, options)
         if isinstance(response, HttpResponse) and response.status == 404:
             with suppress(PermissionDenied):

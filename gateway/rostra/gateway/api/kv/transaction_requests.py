@@ -177,7 +177,8 @@ def _operation(body: OperationBody, number: int) -> Operation:
 
 
 def _check_operation(verb: str, body: CheckRecordBody) -> CheckOperation:
-    """Refuses to store a session check, but allows reading and deleting one."""
+    """Converts an operation on a check. It refuses to store a check that is tied to a session, which rostra does not support, but allows
+    reading and deleting one."""
     is_stored = verb in (CatalogVerb.SET.value, CatalogVerb.CAS.value)
     if not is_stored:
         body = replace(body, definition=replace(body.definition, session_name=""))

@@ -38,7 +38,7 @@ class TransactionEndpoint(EndpointGroup):
     """The endpoint for transactions. The response to a read-only transaction also says how fresh the server is."""
 
     def routes(self) -> Sequence[Route]:
-        # These are needed for each write. Results that the token may not read are omitted.
+        # These permissions are needed for each write. Results that the token may not read are omitted.
         permissions = (Requirement(Resource.KEY, WRITE, On.BODY_OR_RECORD), WRITE_NODE, WRITE_SERVICE)
         return [
             Route("PUT", "/v1/txn", "Applies several operations atomically.", self.apply, permissions, ("dc", "stale", "consistent"),

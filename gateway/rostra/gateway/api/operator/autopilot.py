@@ -1,6 +1,7 @@
 """``/v1/operator/autopilot``: configuration of autopilot, and health of the servers.
 
-https://developer.hashicorp.com/consul/api-docs/operator/autopilot. Consul's enterprise keys have no effect. Only the tags are stored.
+https://developer.hashicorp.com/consul/api-docs/operator/autopilot. The settings of Consul Enterprise have no effect. Of those, only
+``RedundancyZoneTag`` and ``UpgradeVersionTag`` are stored.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ from rostra.views.access.callers import current_caller
 
 POLL_INTERVAL_S: Final = 5.0
 """Interval at which a blocking query polls for changes. Coordinates of members change every second; Consul's servers collect these changes
-for the same time."""
+for the same interval."""
 
 
 class CoordinateRecord(Struct, rename="pascal"):
@@ -187,6 +187,7 @@ class CoordinateEndpoints(EndpointGroup):
     async def _poll(self, datacenter: str, max_age_s: float = 0.0) -> CoordinateIndex:
         """Returns the coordinates of a datacenter, at most ``max_age_s`` old."""
         loop = asyncio.get_running_loop()
+        # Tokens that may read the same nodes share an entry. For another datacenter that is not known here, so each token has its own.
         cache_key = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
         changes = self._changes.get(cache_key)
         if changes is None or loop.time() - changes.polled_at >= max_age_s:

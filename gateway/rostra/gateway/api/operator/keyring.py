@@ -103,6 +103,7 @@ class KeyringEndpoints(EndpointGroup):
         await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
         gossip, catalog = self._backends.gossip, self._backends.catalog
         status = await gossip.get_status()
+        # ``has_private_keys`` means that the replicated log stores the keys of both pools.
         is_in_log = status.pools[LAN].has_private_keys
         if status.identity.server or is_in_log:
             pools = [LAN] if is_in_log else await self._pools()
@@ -111,6 +112,7 @@ class KeyringEndpoints(EndpointGroup):
             change = partial(gossip.change_key, action, key, relay_factor=factor)
             local_results = await asyncio.gather(*(self._run_in_pool(pool, change) for pool in pools))
             return await self._apply_in_other_datacenters(local_results, names, action, key, factor)
+        # This is a client agent. Without an action, ``mirror_key_change`` changes nothing; the call checks that the servers support it.
         try:
             wan_size = (await catalog.mirror_key_change(None)).members
         except Unsupported:

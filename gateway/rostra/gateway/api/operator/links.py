@@ -1,4 +1,8 @@
-"""``/v1/links``: links, which let one secure cluster read another (docs/design/links.md). Consul has no such endpoints."""
+"""``/v1/links``: manages links (docs/design/links.md). Consul has no such endpoints.
+
+A *link* lets one secure cluster read the nodes and services of another. It is *outbound* at the cluster that reads, and *inbound* at the
+one that is read. The latter creates an *invitation*, a secret with which the reader adds the link.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,12 @@ class OfferRecord(Struct, rename="pascal"):
 
 
 class SummaryRecord(Struct, rename="pascal"):
-    """One link. ``LinkSummary`` in link.proto describes the fields."""
+    """One link.
+
+    ``state`` is "up", "down" or "refused" for an outbound link, and "invited", "reporting" or "silent" for an inbound one. An inbound link
+    has ``policies``, which determine what the reader sees. An outbound link has ``fingerprint``, the SHA-256 of the other cluster's CA, and
+    ``error``, the reason why it is not up.
+    """
 
     name: str
     direction: str

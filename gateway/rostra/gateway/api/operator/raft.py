@@ -65,8 +65,8 @@ class RaftOperator(EndpointGroup):
         return self._json(request, ConfigurationRecord(servers, found.index))
 
     async def remove_peer(self, request: Request) -> HttpResponse:
-        """Removes the server with this ``id`` or ``address``. If a node is a member with several log stores, ``id`` names one as
-        ``NODE/STORE``."""
+        """Removes the server with this ``id`` or ``address``. A member is a node together with its log store (its Raft log on disk), so one
+        node can be listed several times. ``id`` then names one member as ``NODE/STORE``."""
         node_id, address = request.parameters.get("id"), request.parameters.get("address")
         if node_id and address:
             raise HttpError(400, "Bad request: Must specify only one of ?id or ?address")

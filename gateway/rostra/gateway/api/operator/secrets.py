@@ -1,7 +1,9 @@
 """``/v1/operator/secrets``: rotation of a secure cluster's secrets (docs/design/admission.md). Consul has no such endpoints.
 
 The secrets are the gossip key, the CA (``authority`` in field names) and the backup key. A rotation proceeds in steps, and each step waits
-for the nodes to adopt it. In field names, "seal" means to encrypt a backup.
+for the nodes to adopt it. In field names, "seal" means to encrypt a backup. A *follower* here is a node that a rotation waits for, not a
+Raft follower. An *invitation* is a secret with which a new machine joins. A *replica* is a DNS or gateway process without a node. An
+inbound *link* is another cluster that may read this one.
 """
 
 from __future__ import annotations
@@ -48,7 +50,8 @@ class ChangeRecord(Struct, rename="pascal"):
 
 
 class SavingRecord(Struct, rename="pascal"):
-    """The backup state of a live server. ``save_time`` and ``sealed_to`` describe its newest backup."""
+    """The backup state of a live server. ``saves`` is whether it saves backups. ``save_time`` is the time of its newest backup, and
+    ``sealed_to`` the key that this backup is encrypted to."""
 
     node: str
     saves: bool
@@ -205,6 +208,7 @@ class SecretsEndpoints(EndpointGroup):
         return self._render(request, status)
 
     def _render(self, request: Request, status: SecretsStatus) -> HttpResponse:
+        # the log has no secrets, so there is nothing to rotate
         if not status.epoch:
             raise Conflict(status.refusal)
         followers = status.followers
@@ -219,8 +223,8 @@ class SecretsEndpoints(EndpointGroup):
         return self._json(request, record)
 
     async def _old_servers_message(self) -> str:
-        """Returns the error that names the servers to upgrade. The server has not checked the token, so only this agent's rules decide
-        which names it may see."""
+        """Returns the error that names the servers of version 0.3, which must be upgraded. No server has checked the token, so only this
+        agent's rules decide which names the token may see."""
         members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
         caller = await current_caller(self._backends.callers)
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))

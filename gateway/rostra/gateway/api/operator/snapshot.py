@@ -65,7 +65,8 @@ class SnapshotEndpoints(EndpointGroup):
         """Restores a snapshot, and responds once the restored catalog is in effect. The body is empty, as in Consul, unless there is
         something to report.
 
-        With ``progress``, the response starts once the file is checked. It has one line of JSON for each step."""
+        With ``progress``, the response starts once the file is checked. It has one line of JSON for each step. The ``revive-…`` parameters
+        name ACL records to bring back to their state in the backup."""
         steps = self._steps(request)
         if "progress" in request.parameters:
             return StreamedResponse([LINES, VARY], _lines(await anext(steps), steps), is_finite=True)

@@ -102,7 +102,7 @@ class QueryEndpoints(EndpointGroup):
             return _rendered(await found_json(found, options.consistency), result)
 
         async def run_or_use_last(client: QueryClient) -> RenderedResult:
-            if not self._knows_datacenter(request):  # the results of a removed datacenter or link must not stay available
+            if not self._knows_datacenter(request):  # the results of a removed datacenter or linked cluster must not stay available
                 return await run(client)
             return await self._last_results.read(request, (name, parameters.encoded(), origin.address), partial(run, client))
 
