@@ -48,6 +48,7 @@ RETRY_S: Final = 0.5
 
 
 ViewState: TypeAlias = tuple[int, ...] | str
+"""What identifies the contents of a view: its snapshot number and index, or for an empty view the reason for a denial, if any."""
 
 
 class Watcher(Protocol):
@@ -102,6 +103,7 @@ class Assignments(Part):
         self._reader_for = reader_for
         self._shared: dict[AssignmentKey, _SharedAssignment] = {}
         self._caught_up = asyncio.Event()
+        """Set once a default read has succeeded, which shows that the catalog has caught up with the leader."""
         self._tasks: asyncio.TaskGroup | None = None
         self._reported: set[tuple[str, str]] = set()
 
@@ -194,6 +196,7 @@ class Assignments(Part):
         clock = asyncio.get_running_loop().time
         while True:
             reading = await self._wait(key, shared, reader, topic)
+            # A view without a ``history`` (the name of its log) has no snapshot.
             if not reading.views[0].history:
                 continue  # the view was dropped since, because the permissions of the token have changed
             shared.seen, started = self._state(key, topic, reading), clock()
@@ -201,6 +204,7 @@ class Assignments(Part):
                 await _refuse(shared, key, shared.seen)
                 continue
             endpoints = await self._compute_endpoints(key, service.tag, reading)
+            # so that computing takes at most a fifth of the time
             pause_s = 4 * (clock() - started)
             if shared.endpoints is None or endpoints.resource != shared.endpoints.resource:
                 shared.endpoints = endpoints
@@ -225,8 +229,8 @@ class Assignments(Part):
             await asyncio.sleep(RETRY_S)
 
     def _state(self, key: AssignmentKey, topic: Topic, reading: Reading) -> ViewState:
-        """Returns a value that identifies the contents of a view. For an empty view, it is the reason for a denial, or an empty string. It
-        then has no index, because a name that does not exist gets a new view from time to time."""
+        """Returns a value that identifies the contents of a view. For an empty view, it is the reason for a denial, or an empty string. The
+        index of an empty view is left out, because a name that does not exist gets a new view from time to time."""
         view = reading.views[0]
         return (view.snapshot_number, view.index) if len(view) else self._refusal(key.token, topic.name)
 

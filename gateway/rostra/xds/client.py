@@ -23,7 +23,8 @@ NO_SERVER: Final = "this agent reaches no server with a leader, and does not kno
 
 
 class Client:
-    """A stream: its session, and the assignments that it watches.
+    """One xDS stream. Its *session* holds the protocol state. An *assignment*, which it watches, is the list of endpoints for one name,
+    zone and token.
 
     A gRPC client fails over to its next agent only if a stream fails before any response (gRFC A57, A71). So a stream gets no response, not
     even a listener, until the endpoints of one of its names are known.
@@ -113,7 +114,8 @@ class Client:
         self._watched = frozenset()
 
     def _update(self) -> None:
-        """Watches what the client has subscribed to now, or is about to."""
+        """Watches the names whose endpoints the client has subscribed to. Until there are any, watches those whose listener or cluster it
+        has requested, because their endpoints come next."""
         names = self.session.watched
         wanted = frozenset(AssignmentKey(name, self.session.zone, self._token) for name in names or self.session.dialed)
         before, self._watched = self._watched, wanted

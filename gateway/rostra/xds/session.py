@@ -26,7 +26,8 @@ _NOTHING: Final[frozenset[str]] = frozenset()
 
 
 class _Subscription(Struct):
-    """What the client wants of one type. ``nonce`` is that of the last response, and ``is_due`` says whether all names must be sent."""
+    """What the client wants of one type. ``nonce`` is that of the last response, and ``is_due`` says whether a response with all names must
+    be sent."""
 
     names: frozenset[str] = _NOTHING
     nonce: str = ""
@@ -43,6 +44,7 @@ class Session:
         self._names = names
         self._subscriptions: dict[str, _Subscription] = {}
         self._due: dict[str, Endpoints] = {}
+        """The endpoints that have not been sent yet, by name."""
         self._last_nonce = 0
 
     @property
