@@ -31,8 +31,9 @@
     ├── Timeout               the caller's deadline passed
     └── Unsupported           valid, but not supported by this version
 
-Invalid bytes from a peer are not among these errors: they are counted and dropped where they arrive. A broken invariant is an ``assert``
-and terminates the process. ``rostra.common.rpc.status`` has the table that maps each error to a gRPC status and an HTTP code.
+The *hold time* is how long a request waits for a leader. Invalid bytes from a peer are not among these errors: they are counted and dropped
+where they arrive. A broken invariant is an ``assert`` and terminates the process. ``rostra.common.rpc.status`` has the table that maps each
+error to a gRPC status and an HTTP code.
 """
 
 from __future__ import annotations
@@ -190,7 +191,8 @@ class NoPath(Unavailable):
 
     @classmethod
     def of_link(cls, name: str, reason: str) -> NoPath:
-        """``reason`` completes the sentence "link NAME ..."."""
+        """Returns the error for a *link*, a separate cluster that this one reads like a datacenter. ``reason`` completes the sentence "link
+        NAME ..."."""
         return cls(f"No path to datacenter: link {name} {reason}")
 
 

@@ -2,8 +2,8 @@
 (docs/design/processes.md#hints).
 
 The owner (``Hint``) publishes a new number, such as a read index, before the change is visible anywhere. A reader (``HintReader``) that
-sees the same number as before may reuse its last barrier or response. A hint only saves a call: whenever it cannot be trusted, the reader
-gets None and calls the owner over gRPC.
+sees the same number as before may reuse its last barrier or response. Each number is published for a *scope*: a text, such as a cluster ID,
+that the reader must name too. A hint only saves a call: whenever it cannot be trusted, the reader gets None and calls the owner over gRPC.
 
 The shared page is an anonymous file, so a stalled disk cannot block its owner. Readers get it from a unix socket that is named after the
 owner's process, together with a pipe that closes when the owner exits.
@@ -65,8 +65,8 @@ SAVED_READS: Final = Counter("rostra_hinted_reads", "Reads that reused the last 
 
 
 class Publishers:
-    """Tracks which process may publish the hint for each role of this node: the one that the gossip role has accepted for it. No process
-    may publish while the gossip role does not respond."""
+    """Tracks which process may publish the hint for each role of this node: the one that the gossip role, which keeps the list of the
+    node's processes, has accepted for it. No process may publish while the gossip role does not respond."""
 
     def __init__(self) -> None:
         self.own_id = secrets.token_hex(8)
@@ -105,6 +105,7 @@ class Hint(Part):
         self._page[: _PAGE.size] = _PAGE.pack(value, crc32(value + scope.encode()))
 
     def count_change(self, scope: str) -> None:
+        """Counts a change, and publishes the count without a deadline."""
         self._changes += 1
         self.publish(self._changes, math.inf, scope)
 
@@ -124,6 +125,7 @@ class Hint(Part):
             file = self._resources.enter_context(open_in_memory()).fileno()
             os.write(file, self._page)
             self._page = mmap.mmap(file, 0)
+            # Readers get the read end of this pipe, and see it close when this process exits.
             lifeline, _ = map(self._close_on_stop, os.pipe())
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             for earlier in self._path.parent.glob(self._role[0] + "[0-9a-f]" * _ID_DIGITS):

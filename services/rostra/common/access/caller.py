@@ -20,8 +20,8 @@ class Caller:
     """The token behind a request. Every access decision about the request is made by one of these methods.
 
     ``accessor_id`` identifies the token. ``may_write_all`` is true if it may write everything in the catalog, so that a write needs no
-    further check. ``list_level`` is the access level that it needs on a key to see the key's name. That is ``LIST`` if the key list policy
-    is enabled, which only the catalog knows.
+    further check. ``list_level`` is the access level that it needs on a key to see the key's name. That is ``LIST`` if the setting
+    ``acl.enable_key_list_policy`` is on, which only the catalog knows.
     """
 
     __slots__ = ("accessor_id", "list_level", "may_write_all", "name", "permissions")
@@ -50,7 +50,8 @@ class Caller:
         return self.permissions[resource].highest().level >= level
 
     def hides(self, resource: Resource, name: str) -> bool:
-        """Whether lists omit the entries with this name. This rejects no request, so report mode does not log it."""
+        """Whether lists omit the entries with this name. This rejects no request, so report mode (see ``ReportingCaller``), which logs
+        refusals instead of enforcing them, does not log it."""
         return not self.permissions.allows(resource, Level.READ, name)
 
     def hides_any(self, resource: Resource, prefix: str = "") -> bool:

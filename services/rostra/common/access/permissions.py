@@ -9,6 +9,8 @@
 
 Rules for services also decide about intentions, by their destination. If no rule with the name sets ``intentions``, the level of the
 service counts, but grants at most read.
+
+A ``Decision`` is the granted level together with the rule that decided. A ``Scope`` maps every name of one resource to its ``Decision``.
 """
 
 from __future__ import annotations
@@ -54,6 +56,7 @@ class Permissions:
         valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
         if (count := sum(len(policy.rules) for policy in valid)) > MAX_RULES:
             raise BadRequest(f"the policies of a token have at most {MAX_RULES} rules together, not {count}", field="Policies")
+        # For each resource, the decisions of all rules with the same name and form (``is_prefix``).
         rules: dict[Resource, dict[tuple[str, bool], list[Decision]]] = {resource: {} for resource in Resource}
         for policy in valid:
             for rule in policy.rules:
@@ -120,6 +123,7 @@ class Permissions:
         return self._listable_set
 
     def _digest(self, resources: Iterable[Resource], highest: Level) -> str:
+        """Hashes what is granted on these resources. Levels above ``highest`` count as ``highest``."""
         summaries = [(resource.value, self._scopes[resource].summary(highest)) for resource in sorted(set(resources))]
         # ascii() can represent every string, even one that cannot be encoded, and gives the same result in all versions of Python.
         return hashlib.blake2b(ascii(summaries).encode(), digest_size=16).hexdigest()

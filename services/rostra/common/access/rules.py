@@ -100,6 +100,7 @@ class _Reader:
     def __init__(self) -> None:
         self._rules: list[Rule] = []
         self._whole: dict[Resource, Rule | None] = {}
+        """The rule for each resource that has no names, such as ``operator``; None if its level is empty."""
         self._warnings: list[str] = []
 
     def read(self, table: Table) -> Rules:

@@ -21,7 +21,8 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
     """The identity of an admitted node, stored in ``node.json``.
 
     ``fingerprint`` is the fingerprint of the CA that admitted it. ``servers`` has the gossip addresses of the other servers. ``is_first``
-    is true if this node bootstrapped the cluster alone. ``first_tokens`` is set if it started with the secrets from ``cluster.json``.
+    is true if this node bootstrapped the cluster alone. ``first_tokens`` has the secrets of the tokens that the first leader creates, if
+    the node started with the cluster's secrets file, ``cluster.json``.
     """
 
     node: str
@@ -40,11 +41,12 @@ class NodeCredentials(msgspec.Struct, frozen=True, kw_only=True):
     cluster_id: str = ""
     """The ID of the log on etcd that this server has taken its secrets from."""
     issuers: tuple[str, ...] = ()
-    """The admission ports of the other servers, which may be on different hosts than their gossip addresses."""
+    """The admission ports (where certificates are issued) of the other servers, which may be on different hosts than their gossip
+    addresses."""
     shares_key: bool = False
     """Whether the private key comes from ``-node-key-file``."""
     member_of: str = ""
-    """The short ID of the cluster that last responded to a report from this node, or empty if it is unknown."""
+    """The short ID of the cluster that last responded to this node's periodic report to the servers, or empty if it is unknown."""
     backup_index: int = 0
     """The index of the backup from which this server bootstrapped the cluster."""
     backup_time_s: int = 0
@@ -73,7 +75,8 @@ class AdmissionDirectory:
         self.authority_key = self.path / "authority-key.pem"
         """The CA's private key. Only servers have it."""
         self.secrets = self.path / "secrets.json"
-        """The ``ClusterSecrets``, only on servers. If this file exists, the CA's files are derived from it."""
+        """The ``ClusterSecrets`` (the CA with its key, and the gossip keys), only on servers. If this file exists, the CA's files are
+        derived from it."""
         self.client_authorities = self.path / "client-authorities.pem"
         """The CA certificates of all servers, only with ``auto_encrypt``."""
         self.admin_env = self.data / "admin.env"

@@ -32,7 +32,8 @@ class NodeState(Protocol):
     def check(self, check_id: str) -> Check | None: ...
 
     def spellings(self, key: str) -> Sequence[str]:
-        """Returns the IDs of the entries that a registration with this topic key would replace in the catalog."""
+        """Returns the IDs of the entries that a registration would replace in the catalog, where IDs that differ only in letter case are
+        one entry. ``key`` is the kind and the ID, from ``node_service_key`` or ``node_check_key``."""
         ...
 
     def listed_services(self, service_id: str, after: str) -> Iterable[Service]:
@@ -76,6 +77,7 @@ class Guard:
         if self._caller is None:
             return
         self._caller.require(Resource.SERVICE, Level.WRITE, service.name)
+        # A proxy also needs write permission on the service that it stands for.
         if destination := destination_of(service):
             self._caller.require(Resource.SERVICE, Level.WRITE, destination)
         for service_id in (service.id, *state.spellings(node_service_key(service.id))):
@@ -108,6 +110,7 @@ class Guard:
         return self._caller is None or self._caller.allows(resource, Level.READ, name)
 
     def sees_refusal(self, state: NodeState, entry: RefusedEntry) -> bool:
+        """Whether the caller may see that the catalog has refused this service, check or node."""
         resource, name = (Resource.SERVICE, entry.service_name) if entry.service_id else (Resource.NODE, state.node.name)
         return self._caller is None or self._caller.allows(resource, Level.READ, name)
 

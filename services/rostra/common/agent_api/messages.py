@@ -1,5 +1,9 @@
 """Parses the service and check requests of ``AgentService``, and builds its list responses. Agents and virtual nodes (nodes without an
-agent) share this code."""
+agent) share this code.
+
+``state`` has the node's services and checks, and ``guard`` checks the caller's ACL permissions. A list is built in time slices, so that it
+does not block the event loop. Its ``may_hide`` says that ACLs may have filtered it.
+"""
 
 from __future__ import annotations
 
@@ -75,8 +79,8 @@ async def list_services(state: NodeState, guard: Guard, request: agent_pb2.ListL
 
 
 async def list_checks(state: NodeState, guard: Guard, request: agent_pb2.ListLocalChecksRequest) -> agent_pb2.ListLocalChecksResponse:
-    """Lists the visible checks, or those that concern some services. As in Consul, a reader of these services also sees the node's checks,
-    because their health depends on them."""
+    """Lists the visible checks, or those of the services whose IDs are in ``request.concerning``. As in Consul, a reader of these services
+    also sees the node's checks, because their health depends on them."""
     time_slice = await start_request()
     matches_filter = compile_filter(request.filter, CHECK) if request.filter else None
     for service_id in request.concerning:

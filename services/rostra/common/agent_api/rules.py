@@ -115,8 +115,9 @@ def name_checks(service: Service, checks: Sequence[Check]) -> list[Check]:
 
 
 def refuse_reserved_ids(checks: Sequence[Check]) -> None:
-    """Raises ``BadRequest`` if a client registers a check with a reserved ID. Stored and configured checks are not subject to this, because
-    a service would appear healthy without its check."""
+    """Raises ``BadRequest`` if a client registers a check with a reserved ID. Reserved IDs are ``serfHealth`` and, for a service's check,
+    the maintenance IDs of the node and of other services. Stored and configured checks are exempt: if one were refused, its service would
+    appear healthy without it."""
     for check in checks:
         check_id = check.check_id or check.name
         if check_id.lower() == SERF_HEALTH.lower() or has_foreign_id(check):
@@ -159,7 +160,8 @@ def with_tagged_addresses(service: Service) -> Service:
 
 
 def kinds_of(definition: CheckDefinition) -> list[CheckKind]:
-    """Returns the kinds whose fields are set. A script in a container is one kind, and so is an alias of a service on a node."""
+    """Returns the kinds of check (HTTP, TCP, TTL and so on) whose fields are set. A script in a container is one kind, and so is an alias
+    of a service on a node."""
     kinds = {kind.field: kind for kind in CHECK_KINDS if getattr(definition, kind.field)}
     if "docker_container_id" in kinds:
         kinds.pop("args", None)
@@ -183,6 +185,7 @@ def validated(check: Check) -> Check:
     if len(kinds) > 1:
         found = " and ".join(kind.field.removesuffix("_s") for kind in kinds)
         raise BadRequest(f"a check has exactly one kind, but this one has {found}", field="Check")
+    # Whether the agent runs this kind at an interval, unlike a TTL check, for example.
     is_run = kinds[0].is_run
     if is_run and definition.interval_s <= 0:
         raise BadRequest("Interval must be > 0 for Script, HTTP, H2PING, TCP, UDP or OSService checks", field="Interval")

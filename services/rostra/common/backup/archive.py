@@ -162,6 +162,7 @@ class ArchiveWriter:
             size += len(piece)
             yield b""
             while len(buffered) >= MEMBER_BYTES:
+                # The pieces are numbered from 0, and meta.json is the only other member so far.
                 yield from self._small_member(f"{STATE}{len(self._sums) - 1:06}", bytes(buffered[:MEMBER_BYTES]))
                 del buffered[:MEMBER_BYTES]
         if buffered:
@@ -224,14 +225,17 @@ class ArchiveReader:
         self.meta: Meta | None = None
         self.is_consul_format = False
         self._declared_size: int | None = None
+        """The size of the state according to the file itself."""
         self._written_sums: bytes | None = None
         self._empty_bytes = 0
         self._inflater = zlib.decompressobj(_GZIP)
         self._buffer = bytearray()
         self._member: _Member | None = None
         self._sums: dict[str, str] = {}
+        """The SHA-256 of each member that has been read completely, by name."""
         self._size = 0
         self._head = b""
+        """The first bytes of the file, to explain why it cannot be decompressed."""
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Yields the parts of the state in ``data``, in small pieces, which may be empty. The caller must iterate to the end."""

@@ -3,8 +3,9 @@
 ``NAMES`` maps each field to its name in Consul's HTTP API. A field without an entry there is stored only by rostra. It is written as an
 extra field, named ``Rostra`` plus the field's name, which Consul ignores and omits from its own files.
 
-An extra field can never be out of date. None is placed in a map that Consul would preserve. The only ones that duplicate a Consul field
-hold the original text of a JSON value, and are used only while both mean the same.
+An extra field cannot become outdated while Consul has the data, because none is placed in a map that Consul would preserve. The only extra
+fields that duplicate a Consul field hold the original text of a JSON value, which is used only if it still means the same as Consul's
+field.
 
 Consul's msgpack has one type for text and bytes, and anything empty may be nil. Both text and bytes are therefore read as bytes.
 """
@@ -310,14 +311,18 @@ NAMES: Final[Mapping[type, Mapping[str, str | tuple[str, Codec] | None]]] = {
         "cleanup_dead_servers": "CleanupDeadServers", "last_contact_threshold_s": ("LastContactThreshold", SECONDS),
         "max_trailing_logs": "MaxTrailingLogs", "min_quorum": "MinQuorum",
         "server_stabilization_time_s": ("ServerStabilizationTime", SECONDS), **_INDEXES,
-        "redundancy_zone_tag": None, "upgrade_version_tag": None,  # unused, and would raise the command level of a restore
+        # unused, and a restore with them would need a newer version on all servers
+        "redundancy_zone_tag": None, "upgrade_version_tag": None,
     },
 }  # fmt: skip
 """Consul's name for each field, by record type, together with a codec if Consul stores the value in another form. None means that the field
-is not part of Consul's record: a coordinate is a separate record, and a stored link has no name."""
+is not part of Consul's record: a coordinate is a separate record, and a stored ``Link`` (a reference to a policy or role) has no name."""
 
 
 class _Field(NamedTuple):
+    """How one attribute of a record is stored. ``name`` and ``key`` are its name in the map, as text and as bytes. ``codec`` is None if it
+    is not stored. ``is_extra`` marks a field that only rostra stores."""
+
     attribute: str
     name: str
     key: bytes

@@ -3,7 +3,8 @@
 The state is the msgpack map ``{LastIndex}``, followed by one type byte and one msgpack value for each record. The format is not documented;
 this is what Consul 1.8.7 writes and reads. A Consul server crashes on a type that it does not know, so only Consul's own types are written.
 
-For a record that rostra skips or changes, the reader yields a ``Finding``, which is reported to the operator.
+For a record that rostra skips or changes, the reader yields a ``Finding``, which is reported to the operator. Its ``is_kept`` means that
+the record is restored in a changed form, and ``is_internal`` that only Consul itself needed the record.
 """
 
 from __future__ import annotations
@@ -42,8 +43,8 @@ MAP_WEIGHT: Final = 16
 BOOTSTRAP: Final = "acl-token-bootstrap"
 """The name of the index record which says that the ACL system has been bootstrapped."""
 HISTORY: Final = b"RostraHistory"
-"""The extra field that carries a record which Consul has no type for: a cluster link or key history, as a ``StateFrame``. It is added to a
-copy of the ``kvs`` index record, which Consul accepts any number of times."""
+"""The extra field that carries a record which Consul has no type for: a link to another cluster or a part of the key history, encoded as
+rostra's protobuf message ``StateFrame``. It is added to a copy of the ``kvs`` index record, which Consul accepts any number of times."""
 TABLES: Final = (
     "nodes", "services", "checks", "coordinates", "kvs", "tombstones", "sessions", "prepared-queries", "acl-tokens", "acl-policies",
     "acl-roles", "acl-auth-methods", "acl-binding-rules",
@@ -150,7 +151,9 @@ class StateReader:
         self._scanner = msgpack.Unpacker(max_buffer_size=2 * MAX_RECORD_BYTES)
         self._buffer = bytearray()
         self._start = 0
+        """The offset of the buffer's first byte in the state."""
         self._type: int | None = _HEADER
+        """The type of the record that is being read: ``_HEADER`` for the initial map, and None between two records."""
 
     @property
     def is_at_record_boundary(self) -> bool:

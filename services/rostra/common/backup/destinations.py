@@ -112,6 +112,7 @@ class Bucket:
         from botocore.exceptions import NoCredentialsError
         from botocore.session import Session
 
+        # After a long pause, a firewall may have dropped the connections.
         if self._last_use.record_use() and self._client is not None:
             self._client.close()  # closes only its idle connections; the next request opens one
         if self._session is None or self._settings != _read_aws_files(self._session):

@@ -2,7 +2,8 @@
 No I/O.
 
 The newest backup is chosen. If the choice is ambiguous, for example because backups of unrelated clusters are there, the operator must name
-a file.
+a file. A cluster's *lineage* lists the clusters from which it descends through restores, and then itself. Backups of a cluster are not
+considered if a descendant has replaced it.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ class Candidate(NamedTuple):
     """The time of the backup, from its name or else its metadata. Without either, it is the file's modification time, which is an upper
     bound."""
     is_sealed: bool
+    """Whether the file is encrypted."""
     named_cluster: str = ""
     """The start of the cluster's ID, if the name has it."""
     meta: Meta | None = None
@@ -54,8 +56,10 @@ class Choice(NamedTuple):
 
 def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_secrets: bool = False) -> Choice:
     """Returns the newest of the files, of which at least one must be a possible backup. With ``needs_secrets``, a backup that has the
-    cluster secrets (with the CA) is preferred. Raises ``ValueError`` if only the operator can decide."""
+    cluster secrets (with the CA) is preferred. ``has_key`` says whether a key for encrypted files is available. Raises ``ValueError`` if
+    only the operator can decide."""
     clusters = _by_cluster([each for each in files if not each.is_other])
+    # The files whose cluster is unknown.
     unattributed = clusters.pop("", [])
     not_superseded = [
         cluster_files
@@ -110,6 +114,7 @@ def shown_time(time_s: int) -> str:
 
 
 def _by_cluster(files: Sequence[Candidate]) -> dict[str, list[Candidate]]:
+    """Groups the files by cluster ID. An unreadable file is grouped by the start of the ID in its name."""
     whole_ids = {each.cluster[:SHORT_ID]: each.cluster for each in files if each.meta is not None}
     clusters = defaultdict(list)
     for each in files:

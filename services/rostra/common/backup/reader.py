@@ -1,4 +1,8 @@
-"""Reads the records of a backup of either format as a stream, and reports what a restore would skip or change. No I/O."""
+"""Reads the records of a backup of either format as a stream, and reports what a restore would skip or change. No I/O.
+
+In rostra's format, each record is a *frame*: a length-prefixed protobuf message. A ``Finding`` is the report about one skipped or changed
+record. Consecutive keys are handled as one batch, a ``KeyRun``, for speed.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ MAX_RECORDS: Final = 20_000_000
 """A small file can expand to far more records than a catalog could hold."""
 MAX_LISTED: Final = 10_000
 MAX_UNLISTED: Final = 500_000
-"""A file with more findings (skipped or changed records) is refused, because it is not a catalog that rostra could take over."""
+"""A file with more findings (skipped or changed records) is refused, because too much of its content would be lost."""
 FRAME_BATCH_SIZE: Final = 128
 """The number of frames that are decoded in one step, which takes under a millisecond for keys."""
 SMALL_FRAME_BYTES: Final = 64 * 1024
@@ -222,6 +226,7 @@ class SnapshotReader:
             raise BadSnapshot(f"the snapshot has more than {MAX_UNLISTED} records that rostra cannot restore. {self.findings[-1]}")
 
     def _accept(self, record: Record, size: int) -> Record:
+        # An ACL record may be restorable, but rely on a feature of Consul that rostra lacks.
         if type(record) in MAY_LOSE_EFFECTS:
             for effect in lost_effects(record):
                 self.report(finding(record, effect, is_kept=True))

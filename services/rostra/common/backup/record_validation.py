@@ -45,6 +45,7 @@ class RecordValidator:
         self._sessions: set[str] = set()
         self._methods: set[str] = set()
         self._bound_methods: set[str] = set()
+        """The auth methods that binding rules refer to."""
         self._framed: tuple[Record, command_pb2.StateFrame] | None = None
 
     def frame_of(self, record: Record) -> command_pb2.StateFrame:
@@ -74,6 +75,7 @@ class RecordValidator:
         elif isinstance(record, DeletedKey):
             _require(len(record.key) <= MAX_KEY_BYTES, "its name is too long")
         elif isinstance(record, PastChange):
+            # An earlier version of a key. Its ``key`` field joins the key's name and the sequence number of the change.
             key, number = key_at(record.key), number_at(record.key)
             _require(0 < number < 1 << 62 and record.key == sort_key_of(key, number), "its place is invalid")
             self.check(KeyValue(key, b"" if record.before is None else record.before.value))

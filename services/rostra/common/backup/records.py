@@ -63,7 +63,8 @@ class RestoreProgress(Struct, frozen=True, rename="pascal"):
 
 
 class TokenChange(Struct, frozen=True, rename="pascal"):
-    """What a restore did with a token. The fields are described at ``RestoreTokenChange`` in snapshot.proto."""
+    """What a restore did with a token. ``change`` is "comes" (added), "goes" (removed), "stays deleted" or "keeps its present rights" (its
+    current permissions)."""
 
     accessor_id: str = field(name="AccessorID")
     description: str
@@ -160,8 +161,8 @@ def shown(text: str) -> str:
 
 
 def advised_first_index(file_index: int) -> int:
-    """Returns a ``raft_first_index`` with which a new cluster can keep the indexes of this file, and of later files from the same Consul
-    cluster."""
+    """Returns a value for the setting ``raft_first_index``, at which a new cluster starts its log. It is so far above this file's index
+    that the cluster can keep the indexes of this file, and of later files from the same Consul cluster."""
     return file_index + 10**9
 
 

@@ -2,6 +2,9 @@
 
 The source is a file or an S3 object, or else a destination (a directory or an S3 prefix), in which case its newest backup is chosen. Every
 function blocks. Errors are ``BadRequest``, or ``BadSnapshot`` for a corrupt encrypted file.
+
+A *scheduled backup* is one that a server saved automatically; its file name has the cluster, the server and the time. A ``Candidate`` is
+what is known about one file: its ``meta`` is None if it cannot be read, and ``is_other`` means that it belongs to another program.
 """
 
 from __future__ import annotations
@@ -71,7 +74,7 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
 @contextmanager
 def open_stored(source: str, keys: BackupKeys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
     """Opens a backup without decrypting it. ``source`` is a path or ``s3://BUCKET/KEY``. A directory or a prefix means its newest backup
-    (``newest.choose``)."""
+    (``newest.choose``). With ``needs_secrets``, a backup that has the cluster secrets (the CA and the gossip keys) is preferred."""
     with _as_bad_request(f"Error opening snapshot file: open {source}"):
         name, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
@@ -163,6 +166,7 @@ def _open(source: str, keys: BackupKeys, *, needs_secrets: bool) -> tuple[str, S
     destination: Bucket | Directory
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
+        # The source may name an object or a prefix. ``parent`` is the prefix that contains it, if it is an object.
         parent = _bucket(prefix) if name and prefix != "s3:/" else None
         try:
             destination, files = bucket, [] if parent and source.endswith((ENDING, SEALED_ENDING)) else _visible_files(bucket)
@@ -260,6 +264,7 @@ def _inspect_all(destination: Directory | Bucket, files: Sequence[StoredFile], k
 
 
 def _inspect(destination: Directory | Bucket, keys: BackupKeys, file: StoredFile) -> Candidate | None:
+    """Reads the metadata at the start of one file. Returns None if neither its start nor its name is that of a backup."""
     found = _candidate_from_name(destination, file) or Candidate(
         destination.location_of(file.name), file.size, file.time_s, is_sealed=False
     )

@@ -110,6 +110,7 @@ class _Parser:
         self._next = 0
         self._depth = 0
         self._negations = 0
+        """The number of "not" operators around the current position."""
         self._size_of_patterns = 0
 
     def parse(self) -> Predicate:
@@ -159,6 +160,7 @@ class _Parser:
             return self._contains(self._selected(), value, negated)
         if first.kind != "word":
             raise self._error('expected "in" or "not in"')
+        # No "in" follows, so the value was a selector: go back, and read it again as one.
         saved_next, self._next = self._next, self._tokens.index(first)
         selected = self._selected()
         self._next = saved_next

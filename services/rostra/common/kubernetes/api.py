@@ -110,6 +110,7 @@ class Api:
             raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s{route.proxy_phrase}") from None
         except ExchangeError as error:
             raise Unavailable(f"Kubernetes gave no answer: {error}") from None
+        # The cached credentials may have expired, so try once more with new ones.
         if response.status == 401 and cached is not None:
             return await self._get(path, query, timeout_s, lines)
         if response.status != 200:
@@ -127,7 +128,7 @@ class Api:
 
 class _Lines(Tail):
     """Calls a callback for each line of a response body. The body parser stops at an exception but discards it, so the exception is stored
-    in ``error``."""
+    in ``error``. It replaces the response's ``Tail``, the buffer that would otherwise keep the body."""
 
     def __init__(self, on_line: Callable[[bytes], None]) -> None:
         super().__init__(0)

@@ -41,7 +41,7 @@ class Recipient(msgspec.Struct, frozen=True):
     identity: Identity
     roles: tuple[str, ...]
     is_observer: bool = False
-    """Whether the process is an observer: a catalog that only follows the log. It serves the roles of any node."""
+    """Whether the process is an observer: a catalog that only follows the log. The roles of any node may call it."""
     cluster: Callable[[], str] = str
     """Returns the prefix of the cluster ID. An empty prefix matches any cluster."""
 
@@ -80,7 +80,7 @@ class Recipient(msgspec.Struct, frozen=True):
 
 
 class AddressedChannel(TokenChannel):
-    """Adds the addressee and the cluster, once they are known, to the calls of a connector's channel."""
+    """Adds the addressee and the cluster, once they are known, to the calls of a channel to another process."""
 
     def __init__(self, channel: aio.Channel, cluster: Callable[[], str]) -> None:
         super().__init__(channel)
@@ -89,7 +89,7 @@ class AddressedChannel(TokenChannel):
 
     @property
     def refusal(self) -> str:
-        """The reason why the connector's channel has no secure connection, or an empty string if none is known."""
+        """The reason why the wrapped channel has no secure connection, or an empty string if none is known."""
         return getattr(self._channel, "refusal", "")
 
     def address_to(self, addressee: Addressee) -> None:

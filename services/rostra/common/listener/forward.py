@@ -110,6 +110,7 @@ def _forwarder(
 
 async def _unary(path: str, call: Any, request: bytes, context: Any, limit_s: float) -> bytes:
     remaining = context.time_remaining()
+    # The forwarded call carries the token and the address of the original client.
     take_token(context)
     CLIENT.set(client_addresses()[0])  # otherwise this process would count as the caller
     try:

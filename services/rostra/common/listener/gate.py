@@ -1,7 +1,8 @@
 """Authorizes the callers of a listener's gRPC methods, including forwarded ones. A refused request never reaches its method.
 
 The table in ``who_may_call`` has a row for each method. A row of the kind ``Only`` restricts the method to one kind of peer, such as a
-server, and may also admit tokens with a certain permission. This module enforces those rows.
+server, and may also admit tokens with a certain permission. Its ``peer`` is that kind, and ``or_token`` that permission. This module
+enforces those rows.
 """
 
 from __future__ import annotations
@@ -136,7 +137,8 @@ class _Gate:
                 await refuse(path, self._refusal(path, who, context), context)
             if peer_status is PeerStatus.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
-            # Attach sends the log without further requests. The streams of the server port only respond to requests.
+            # At the listener for the node's own roles, ``Attach`` sends the log without further requests, so the caller is checked before
+            # each response. The streams of the server port only respond to requests, which are checked above.
             checks_responses = peer_status is PeerStatus.FOR_NOW and self._listener is ListenerKind.ROLE_PORT
             async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:

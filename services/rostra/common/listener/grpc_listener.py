@@ -78,7 +78,7 @@ class PortLimits(Struct, frozen=True):
     """The limits of a port that unauthenticated callers can reach."""
 
     port: str
-    """A key of ``port_budgets.GRPC_SHARES``."""
+    """The name of the port's share of the process's connection budget: a key of ``port_budgets.GRPC_SHARES``."""
     handshake_timeout_s: float
     senders: ExemptionCheck | None
     """Determines which callers are exempt from the limit on concurrently read requests (see ``intake``). None if every caller that
@@ -121,11 +121,12 @@ class GrpcListener:
         - With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``.
         - With ``if_taken``, a TCP address that another process uses is opened once it is free.
         - ``is_public`` marks the gRPC port of the gateway.
-        - ``ports`` are shared with other processes by ``SO_REUSEPORT``, because gRPC cannot adopt another process's socket.
+        - ``ports`` finds out whether another process of the same role listens on an address. The port is then shared by ``SO_REUSEPORT``,
+          because gRPC cannot adopt another process's socket.
         - With ``recipient``, calls that are meant for another process are refused.
         - ``explain_missing`` returns the error message for a path without a method.
-        - ``link_handlers`` returns the only methods for calls whose metadata marks them as coming from a linked cluster. Without it, that
-          mark is ignored.
+        - ``link_handlers`` returns the only methods for calls whose metadata marks them as coming from a linked cluster (another cluster
+          that may read this one). Without it, that mark is ignored.
         """
         self._link_handlers = link_handlers
         self.name = name
@@ -134,6 +135,7 @@ class GrpcListener:
         self._is_public = is_public
         self._ports = ports
         self._calls = 0
+        """The number of unary calls in progress. ``_idle`` is set when it drops to 0."""
         self._idle = asyncio.Event()
         self._open: list[str] = []
         self._credentials = credentials
@@ -192,6 +194,7 @@ class GrpcListener:
                     remove_closed_socket(address.removeprefix("unix:"))
 
     def _is_free(self, address: str) -> bool:
+        """Whether the address can be opened now: it is unused, or another process of the same role shares it."""
         try:
             _refuse_taken_port(self.name, address)
         except RostraError:
@@ -234,6 +237,7 @@ class GrpcListener:
         return options
 
     def _counted(self, handler: Any) -> Any:
+        """Wraps a unary handler so that ``stop`` can wait for its calls."""
         if (behaviour := handler.unary_unary) is None:
             return handler
 

@@ -30,13 +30,13 @@ OPTIONS: Final = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WI
 """Fixes the window size. By default, gRPC grows the window of every call to several megabytes."""
 IDLE_S: Final = 0.25
 """The longest turn of a call that may be idle: a stream, a blocking read, or a write that waits for a leader. It does not apply after a
-request of more than ``SMALL_REQUEST_BYTES``."""
+request of more than ``SMALL_REQUEST_BYTES`` (1 MiB)."""
 ABANDONED_CODES: Final = (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNKNOWN)
 
 
 class Intake(grpc.GenericRpcHandler):
     """Wraps the methods of ``tables`` so that each call waits for a turn. While other calls wait, a request must arrive within
-    ``timeout_s``."""
+    ``timeout_s``. ``senders`` decides from a call's token whether it is exempt."""
 
     def __init__(self, tables: Sequence[grpc.GenericRpcHandler], senders: ExemptionCheck, timeout_s: float) -> None:
         self._tables = tables
@@ -92,7 +92,8 @@ class Intake(grpc.GenericRpcHandler):
                             turn.release()
                         yield message
             except aio.AbortError as error:
-                drop_tracebacks(error)  # as in ``end_call``, but a stream may take several loop iterations to close
+                # the frames would keep the request in memory while the stream closes, which may take several loop iterations
+                drop_tracebacks(error)
                 raise
             finally:
                 self._finish(turn, size or 0, context)

@@ -1,5 +1,9 @@
 """The allowlist of methods, topics and request fields that may cross a link, through which one cluster reads another's services. Both sides
-enforce it (docs/design/links.md)."""
+enforce it (docs/design/links.md).
+
+A request is copied, and every field that ``FIELDS`` does not allow is cleared. The table only lists protobuf field names. ``Hello`` is the
+first message of a stream, in which the sender identifies itself.
+"""
 
 from __future__ import annotations
 
@@ -98,8 +102,8 @@ def check_link_method(path: str) -> None:
 
 
 def filtered(request: M, member: str) -> M:
-    """Returns a copy with only the permitted fields, whose Hello names the link ``member``. Raises ``PermissionDenied`` for a topic that
-    is not permitted, and ``BadRequest`` for a list that is too long."""
+    """Returns a copy with only the permitted fields, whose ``Hello`` has ``member`` as its node name: the name under which the link was
+    admitted. Raises ``PermissionDenied`` for a topic that is not permitted, and ``BadRequest`` for a list that is too long."""
     copy = type(request)()
     copy.CopyFrom(request)
     copy.DiscardUnknownFields()

@@ -1,6 +1,10 @@
 """Wraps a listener's gRPC methods with the rate limits and the write queue of the process.
 
 Only listeners apply them. A call within the process belongs either to a request that was already counted, or to the process's own work.
+
+The write queue limits how many client writes are in progress, and refuses those that would finish too late. In a write, ``client`` is the
+address of the HTTP client for which an agent sends it. The second result of ``client_addresses`` is the agent that forwarded the current
+call, if any.
 """
 
 from __future__ import annotations
@@ -41,6 +45,7 @@ _ONLY_HEADER: Final = catalog_pb2.GetAutopilotRequest
 """A message with only a header field, which is used to decode just the header of any other request."""
 
 _LISTENER: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
+"""While a Write stream is served: the limits of its listener, and whether applications use that listener."""
 
 
 def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handlers:
@@ -115,7 +120,7 @@ def _rate_limited(path: str, handler: Any, rates: Rates, for_clients: bool) -> g
             if not rates.writes.try_start(size):
                 await rates.writes.wait(size)
         except Busy as error:
-            del request  # see ``abort``
+            del request  # gRPC keeps the error with this frame until the next garbage collection, which must not keep the request in memory
             return await refuse(path, error, context)
         try:
             return await behaviour(request, context)

@@ -4,7 +4,8 @@ HTTP requests are equivalent, and how it counts for the rate limits. ``rostra.co
 A listener does not offer a method that has no row, or has ``None`` in the listener's column: the call fails with UNIMPLEMENTED. The unix
 sockets of roles have no column. They offer every method, and are protected by their file mode.
 
-A "replica" is a stateless gateway or DNS process that connects directly to the servers, and is not a gossip member.
+A "replica" is a stateless gateway or DNS process that connects directly to the servers, and is not a gossip member. A "link" is a
+connection through which one cluster reads another's services.
 """
 
 from __future__ import annotations
@@ -61,8 +62,8 @@ class Peer(enum.Enum):
     authenticate to each other) while access control is on."""
     NODE = "a server of this datacenter, or a process with the certificate of this server"
     GOSSIP_MEMBER = "an agent of this datacenter that cannot be a replica"
-    """In a cluster that admits its nodes, this equals ``NODE``, because a replica's certificate looks like a client agent's. Otherwise it
-    equals ``AGENT``."""
+    """In a secure cluster, which issues its nodes' certificates, this equals ``NODE``, because a replica's certificate looks like a client
+    agent's. Otherwise it equals ``AGENT``."""
     AGENT = "an agent of this datacenter"
     """Proved by a server's or a client agent's certificate. The CLI's certificate is neither."""
 
@@ -115,10 +116,12 @@ class Row(NamedTuple):
 
 
 def _everywhere(rule: CallerRule, http: str = "", operation: Operation | None = None) -> Row:
+    """Returns the row of a method that all listeners offer with the same rule."""
     return Row(rule, rule, rule, http, operation)
 
 
 def _on_node(rule: CallerRule, http: str) -> Row:
+    """Returns the row of a method about this node, which the server port does not offer."""
     return Row(rule, None, rule, http)
 
 
@@ -129,6 +132,7 @@ def _or_token(peer: Peer, permission: str) -> Only:
 
 SERVER: Final = Only(Peer.SERVER)
 _REPLICAS: Final = _or_token(Peer.AGENT, "node:read")
+"""The rule for methods that replicas call: any agent, or a token that may read all nodes."""
 READ, WRITE, OPERATOR = Operation.READ, Operation.WRITE, Operation.OPERATOR
 BY_REQUEST: Final = ""
 """Marks a method whose equivalent HTTP requests depend on the message. A function in ``http_counterparts`` determines them."""

@@ -77,13 +77,15 @@ class _Waiter(Struct, eq=False):
     size: int
     deadline: float
     is_started: asyncio.Future[bool]
+    """Becomes True when the write may start, and False when it is refused."""
 
 
 class WriteQueue:
-    """Starts writes in order of arrival. Call ``finish`` once for each write that ``try_start`` or ``wait`` has started."""
+    """Starts writes in order of arrival. Call ``finish`` once for each write that ``try_start`` or ``wait`` has started. ``hold_s`` is the
+    time within which a write must be expected to finish; it is at least ``HOLD_S`` (7 s)."""
 
     def __init__(self, hold_s: float = HOLD_S, datacenter: str = "") -> None:
-        self._hold_s = max(hold_s, HOLD_S)  # a short hold time limits the wait for a leader, not the size of a burst
+        self._hold_s = max(hold_s, HOLD_S)  # the same setting limits the wait for a leader; lowering it for that must not refuse bursts
         self._datacenter = datacenter.lower()
         self._running = 0
         self._running_cost = 0
@@ -155,6 +157,7 @@ class WriteQueue:
         return 0.0 if self._throughput is None else cost / self._throughput.per_s
 
     def _is_full(self, size: int) -> bool:
+        """Whether the queue is at its memory limit, or a further write of this size would finish too late."""
         cost = self._running_cost + self._waiting_cost + cost_of(size)
         return self._waiting_bytes >= MAX_WAITING_BYTES or self._duration_s(cost) > self._hold_s
 

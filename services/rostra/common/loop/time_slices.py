@@ -198,6 +198,7 @@ class _Lane:
         self._woken = 0
         """The number of tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
         self._served = 0
+        """The number of tasks that have had a part of this turn's slice."""
         self._end = 0.0
         self._cpu_s = 0.0
         self._is_scheduled = False

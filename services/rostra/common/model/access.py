@@ -4,7 +4,9 @@ Records are immutable. In the catalog, a ``Link`` to a policy or role has only i
 to deleted records. Renaming or deleting a policy therefore changes no token.
 
 A cluster that admits its nodes also stores its invitations and members as tokens with additional fields. A member is a node with an agent,
-or an "edge", which has no gossip: a DNS or gateway replica, or a linked cluster.
+or an "edge", which has no gossip: a DNS or gateway replica, or a linked cluster. A replica is a stateless process that connects directly to
+the servers. A linked cluster is another cluster that may read this one; "link" means this everywhere except in ``Link`` and
+``Token.links``.
 """
 
 from __future__ import annotations
@@ -68,7 +70,8 @@ class TemplatedPolicy(Struct, frozen=True, gc=False):
 
 
 class Policy(Struct, frozen=True, gc=False):
-    """Rules in HCL or JSON, as they were written. Without datacenters, they are valid in all of them. For ``origin``, see ``Copied``."""
+    """Rules in HCL or JSON, as they were written. Without datacenters, they are valid in all of them. ``origin`` is the primary datacenter
+    in a replicated copy, and otherwise empty."""
 
     id: str
     name: str
@@ -110,22 +113,27 @@ class Invitation(Struct, frozen=True, gc=False):
 
 
 class Membership(Struct, frozen=True, gc=False):
-    """What the servers know about an admitted node. The fields are described at ``AclMembership`` in acl.proto."""
+    """What the servers know about an admitted node, from its admission and its periodic reports (``AclMembership`` in acl.proto)."""
 
     is_server: bool = False
     invitation_id: str = ""
     key: bytes = b""
+    """The SHA-256 of its public key, or empty if that is not known yet."""
     address: str = ""
     renewed_ns: int = 0
+    """The wall-clock time of its last report. ``seen_ns`` is the log's monotonic time of the same report."""
     seen_ns: int = 0
     epoch: int = 0
+    """The generation number of the cluster secrets that it has."""
     fetches_keys: bool = False
+    """Whether it fetches gossip keys automatically. Agents before version 0.4 do not."""
     is_edge: bool = False
     is_link: bool = False
 
 
 class AdmittedNode(Struct, frozen=True):
-    """An entry in the list of admitted nodes. The fields are described at ``AdmittedNode`` in acl.proto."""
+    """An entry in the list of admitted nodes (``AdmittedNode`` in acl.proto). ``renewed_ns`` is the time of its admission or last report.
+    ``state`` is its status in gossip or, for an edge, whether it still reports."""
 
     name: str
     is_server: bool
@@ -270,7 +278,8 @@ class Bootstrap(Struct, frozen=True):
 
 
 class Secrets(Struct, frozen=True):
-    """The current secrets of a cluster that admits its nodes. ``since_ns`` is the log time at which it got its first secrets."""
+    """The current secrets (the CA and the gossip keys) of a cluster that admits its nodes. ``since_ns`` is the log time at which it got its
+    first secrets."""
 
     cluster_secrets: ClusterSecrets
     create_index: int = 0
@@ -313,7 +322,7 @@ class AdmitNode(Struct, frozen=True):
     """Stores the token of a node, and counts a use of the invitation. A server needs no invitation for its own token.
 
     ``replaced_index`` is the modify index of the token that this node name currently has, or 0. ``date_ns`` is used instead of the log
-    entry's time; it is set only if that time is ahead.
+    entry's time; it is the wall-clock time, and is set only if the log's time is so far ahead that a valid invitation was refused.
     """
 
     token: Token

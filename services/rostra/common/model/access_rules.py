@@ -56,7 +56,7 @@ MAPPINGS: Final = ("ClaimMappings", "ListClaimMappings")
 KEY_SOURCES: Final = ("JWTValidationPubKeys", "JWKSURL", "OIDCDiscoveryURL")
 
 FIRST_TEMPLATES: Final = frozenset({"builtin/service", "builtin/node", "builtin/dns"})
-"""The templated policies that version 0.2 knows. It gives no permissions to a token with another one."""
+"""The templated policies that version 0.2 knows. That version gives no permissions to a token with another one."""
 
 _ALLOWED: Final = "Only alphanumeric characters, '-' and '_' are allowed"
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]+")

@@ -2,7 +2,8 @@
 Servers, joining nodes and backups share them.
 
 "Authority" in names means the cluster's CA. The "epoch" is the generation number of the cluster secrets, which each rotation step raises. A
-"link" is another cluster that is admitted to read this one.
+"link" is another cluster that is admitted to read this one. A "replica" is a stateless DNS or gateway process; replicas and links are
+"edges", members without gossip.
 """
 
 from __future__ import annotations
@@ -35,8 +36,8 @@ LINK_HOST: Final = "link.invalid"
 LINK_DATACENTER: Final = "@link"
 """The datacenter of a link's node identity. No cluster can have this name, so the identity grants nothing."""
 MAX_FORMER: Final = 6
-"""The maximum number of former CAs that are kept, with their bridge certificates. All secrets must fit into one line of the admission
-protocol."""
+"""The maximum number of former CAs that are kept, with their bridge certificates (in which each cross-signs its successor). All secrets
+must fit into one line of the admission protocol."""
 CLUSTER_RECREATED: Final = "the servers have begun a new cluster, and rostra snapshot restore brings the lost one back"
 """The end of the error for a node that belongs to an earlier cluster with the same CA."""
 MAX_CLAIMS: Final = 256
@@ -58,7 +59,8 @@ class Issuer(NamedTuple):
 
 
 class NodeRemoval(Struct, frozen=True):
-    """The result of removing a node. The fields are described at ``RemoveAdmittedNodeResponse`` in acl.proto."""
+    """The result of removing a node (``RemoveAdmittedNodeResponse`` in acl.proto). ``was_admitted`` is false if only gossip knew the node.
+    ``invitation_id`` is its invitation, if that could still admit a machine, and ``is_revoked`` says whether this removal revoked it."""
 
     was_admitted: bool
     is_server: bool
@@ -70,20 +72,27 @@ class NodeRemoval(Struct, frozen=True):
 
 
 class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
-    """The secrets that the servers share, which are all that a new server needs. Certificates and keys are in PEM. The fields are described
-    at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the secrets are in the log."""
+    """The secrets that the servers share, which are all that a new server needs. Certificates and keys are in PEM. ``epoch`` is 0 until the
+    secrets are in the log."""
 
     authority: str
     authority_key: str
     gossip_keys: tuple[bytes, ...]
+    """The gossip keys, the primary one first."""
     domain: str
     epoch: int = 0
     former_authorities: tuple[str, ...] = ()
+    """The certificates of the former CAs, the newest first."""
     bridges: tuple[str, ...] = ()
+    """For each former CA, the certificate of its successor, cross-signed by the former CA."""
     trusts_former: bool = False
+    """Whether the newest former CA is still trusted."""
     next_gossip_key: bytes = b""
+    """During a rotation, the gossip key that is to become the only one; otherwise empty."""
     seal_to: str = ""
+    """The public key with which backups are encrypted, or empty."""
     ancestors: tuple[str, ...] = ()
+    """The IDs of the clusters from whose backups this one was restored after it had lost its log."""
 
     @property
     def trusted(self) -> tuple[str, ...]:
@@ -100,7 +109,8 @@ class ClusterSecrets(Struct, frozen=True, rename="pascal", omit_defaults=True):
 
 
 class SecretDates(Struct, frozen=True):
-    """When the secrets came into use. The fields are described in secrets.proto. No decision may depend on them."""
+    """When the secrets came into use. ``first_ns`` is when the log got its first secrets. Each other field is the last change of that
+    secret, or 0 if there was none since. No decision may depend on these dates."""
 
     first_ns: int = 0
     gossip_key_ns: int = 0

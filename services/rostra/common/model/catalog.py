@@ -5,7 +5,8 @@ They are 0 in a record that a client registers. The records are msgspec structs 
 them takes a tenth of the time of a frozen dataclass, and each write makes a dozen.
 
 A new field needs an entry in ``FIELD_LEVELS`` (``rostra.common.model.commands``), so that it is not used until all servers understand it.
-The exception is a field as harmless as ``Check.status_since_ns`` (``rostra.catalog.core.state``).
+That table has the *level* of each field: the version of the command format that introduced it. The exception is a field as harmless as
+``Check.status_since_ns`` (``rostra.catalog.core.state``).
 """
 
 from __future__ import annotations
@@ -215,7 +216,12 @@ class Revived(Struct, frozen=True):
 
 
 class RestoreTerms(Struct, frozen=True):
-    """The inputs that decide which members and tokens a restore keeps. The fields are described at ``RestoreTerms`` in command.proto."""
+    """The inputs that decide which members and tokens a restore into a secure cluster keeps (``RestoreTerms`` in command.proto).
+
+    ``own_cluster`` is the ID of the restoring cluster. ``cluster``, ``ancestors`` and ``authority`` describe the cluster that saved the
+    file: its ID, the clusters from which it was restored, and its CA certificate. ``caller`` is the accessor ID of the requesting token.
+    With ``revives_tokens``, deleted tokens are restored, except for members, invitations and management tokens.
+    """
 
     own_cluster: str
     cluster: str = ""
@@ -227,28 +233,38 @@ class RestoreTerms(Struct, frozen=True):
 
 
 class RestorePart(Struct, frozen=True):
-    """One part of a restore (``rostra.v1.RestorePart``). ``frames`` are compressed."""
+    """One part of a restore (``rostra.v1.RestorePart``). Each part is a log entry, and only the last one changes the visible state.
+    ``frames`` are the encoded records, compressed. A ``needs_level_…`` flag says that the records have a field of that level."""
 
     restore_id: bytes
     number: int
     frames: bytes
     last: bool
     has_coordinates: bool = False
+    """Whether the parts have coordinates, sessions or keys."""
     needs_level_3: bool = False
     keeps_indexes: bool = False
+    """Whether records keep their indexes, unless this cluster has already returned higher ones for them."""
     lock_delay_ns: int = 0
+    """For how long the keys with a restored lock delay cannot be locked."""
     needs_level_4: bool = False
     terms: RestoreTerms | None = None
     ancestors: tuple[str, ...] = ()
+    """The IDs of the clusters that this one descends from after the restore."""
     has_key_batches: bool = False
     needs_level_5: bool = False
     needs_level_6: bool = False
     raises_lock_indexes: bool = False
+    """Whether later holders of a lock get at least this entry's index as their lock index."""
     lowest_index: int = 0
+    """The catalog skips indexes, so that this entry's index is at least this value."""
     keeps_virtual: bool = False
+    """Whether the current instances on virtual nodes (registered without an agent) are kept."""
     copy_after_node: str = ""
+    """With ``keeps_virtual``: if set, this part copies the batch of those instances that follows this node and ``copy_after_id``."""
     copy_after_id: str = ""
     level: int = 0
+    """The highest level of the file's records, if that is 9 or more."""
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -194,7 +194,8 @@ def encode_command(command: Command, request_id: bytes) -> EncodedCommand:
 
 
 def with_author(encoded: EncodedCommand, author: Author) -> EncodedCommand:
-    """Returns the command with its author appended, or unchanged if it would then be too large for the log."""
+    """Returns the command with its author (the token or component that made the write) appended, or unchanged if it would then be too large
+    for the log."""
     data = encoded.data + encode_author(author)
     if len(data) > MAX_COMMAND_BYTES:
         return encoded
@@ -232,7 +233,7 @@ def command_from_proto(message: command_pb2.Command) -> Command:
 
 
 def revived_in(message: command_pb2.RestoreTerms | snapshot_pb2.RestoreSnapshotRequest) -> Revived | None:
-    """Returns the message's field ``revived``, or None if it names no record."""
+    """Returns the ACL records that a restore is to bring back to their state in the backup, or None if the message names none."""
     names = [tuple(getattr(message.revived, field)) for field in Revived.__struct_fields__]
     return Revived(*names) if any(names) else None
 
@@ -335,6 +336,8 @@ def _restore_from_proto(message: command_pb2.RestorePart) -> RestorePart:
 
 
 def _level_of_part(command: Command) -> int:
+    """Returns the level that the values of a restore part require, or of a service's registration on a virtual node (one that holds
+    registrations made without an agent). Returns 1 for any other command."""
     if isinstance(command, RestorePart):
         return max(1, command.level)
     return VIRTUAL_LEVEL if isinstance(command, Registration) and command.service is not None and is_virtual(command.node) else 1

@@ -14,7 +14,7 @@ DATE_BYTES: Final = 8
 
 
 class Proposal(Struct, frozen=True):
-    """A command to append to the log.
+    """A command to append to the log. The caller chooses ``sequence``, and finds it again in the ``ProposalResult``.
 
     If ``only_in_term`` is not 0, the command is refused in any other term; this is for work that only the leader of that term may do.
     ``level`` is the command format version that all servers must understand (docs/design/versions.md). ``trace`` is the trace context of
@@ -40,7 +40,7 @@ class ProposalResult(Struct, frozen=True):
 
 
 class RoundResult(Struct, frozen=True):
-    """The result of a read index request: the index to apply before reading, or the error."""
+    """The result of a read index request: the index to apply before reading, or the error. ``round`` is the number of the request."""
 
     round: int
     index: int = 0
@@ -55,8 +55,8 @@ class Committed(Struct, frozen=True):
 
 
 class CommittedEntry(Struct, frozen=True):
-    """An entry of the log. ``data`` is empty if the entry is not for the state machine. In a no-op entry, ``date_ns`` is the leader's wall
-    clock at the log time ``time_ns`` (docs/design/consensus.md#time)."""
+    """An entry of the log. ``data`` is empty if the entry is not for the state machine. ``time_ns`` is the log time, which advances
+    monotonically. In a no-op entry, ``date_ns`` is the leader's wall clock at that log time (docs/design/consensus.md#time)."""
 
     index: int
     term: int
@@ -137,6 +137,7 @@ class SnapshotWanted(Struct, frozen=True):
 
 
 AttachEvent: TypeAlias = Entries | SnapshotStart | SnapshotData | SnapshotWanted
+"""A message of the ``Attach`` stream, on which consensus sends the log to a state machine."""
 
 
 class Leadership(Struct, frozen=True):
@@ -166,6 +167,7 @@ class RaftMember(Struct, frozen=True):
 
     node_id: str
     store_id: str
+    """The ID of the server's Raft log file, which is created with that file."""
     node_name: str
     address: str
     voter: bool

@@ -13,6 +13,7 @@ from rostra.errors import BadRequest
 from rostra.v1 import command_pb2, common_pb2, keys_pb2
 
 HISTORY_LEVEL: Final = 4
+"""The version of the command format that all servers must understand before key history is used."""
 DEFAULT_KEEP: Final = 20
 MAX_KEEP: Final = 1000
 MAX_VERSIONS: Final = 1000
@@ -22,7 +23,8 @@ NUMBER_BYTES: Final = 8
 
 
 class HistoryChange(Struct, frozen=True):
-    """Enables or disables the history for a prefix, or purges the history of a key."""
+    """Enables or disables the history for a prefix, or purges the history of a key. ``keep`` is the number of versions to keep of each
+    key."""
 
     verb: keys_pb2.HistoryVerb.ValueType
     key: bytes
@@ -35,7 +37,9 @@ class HistoryPrefix(Struct, frozen=True):
 
     prefix: bytes
     keep: int
+    """The number of versions that are kept of each key."""
     complete_from: int
+    """The log index from which the history is available. ``complete_from_ns`` is the leader's clock at that index."""
     complete_from_ns: int
     base: int = 0
     create_index: int = 0

@@ -2,7 +2,7 @@
 (docs/guides/operate/recovery.md, "Storage rollback"). No I/O.
 
 Cluster ID and index do not identify a state: after the storage was rolled back to an older copy of the log, different entries get the same
-indexes. A ``LogPosition`` is therefore an index together with the *stamp* of its entry.
+indexes. A ``LogPosition`` is therefore an index together with the *stamp* of its entry: the entry's time plus its term.
 
 A hub knows the last position that its views may reflect, and sends it when it opens a stream. The server compares it with its ``Timeline``.
 A server that has not reached that position either lags, or has a log that was rolled back. A read barrier decides which, because the
@@ -63,8 +63,10 @@ class Timeline:
         if not position.index:
             return Relation.SAME
         if position.index > last.index:
+            # Stamps never decrease along a log, so a later index with an earlier stamp belongs to another log.
             return Relation.OTHER if 0 < position.stamp < last.stamp else Relation.AHEAD
         known = self.closest(position.index, last)
+        # No exact comparison is possible. Only a stamp above that of the same or a later entry proves another log.
         if known.index != position.index or not position.stamp:
             return Relation.OTHER if known.stamp < position.stamp else Relation.UNKNOWN
         return Relation.SAME if known.stamp == position.stamp else Relation.OTHER
@@ -83,6 +85,7 @@ class FollowedLog:
         self.unconfirmed_index = 0
         self._count = 0
         self._former_index = 0
+        """The highest index that any earlier log had reached."""
 
     def switch_log(self, position: LogPosition) -> None:
         """Switches to a different log. The new name makes each view accept its next snapshot, whatever its index."""

@@ -1,5 +1,5 @@
-"""A fast MessagePack encoding of records between rostra's processes. It is used for the instances in a one-shot read of a service
-(docs/design/views.md#one-time-queries), and for the pages of lists.
+"""A fast MessagePack encoding of records between rostra's processes. It is used for the instances in a one-shot read of a service, which is
+a read without a subscription (docs/design/views.md#one-time-queries), and for the pages of lists.
 
 A record is encoded as the list of its fields, which msgspec converts several times faster than protobuf. The encoding follows this
 version's classes and is not stable, so it is used only between processes with the same ``LAYOUT``.

@@ -1,4 +1,8 @@
-"""Converts ACL records and commands to protobuf messages and back. No I/O."""
+"""Converts ACL records and commands to protobuf messages and back. No I/O.
+
+A ``Link`` is a reference to a policy or role. A secure cluster also stores its invitations and the memberships of its admitted nodes as
+fields of tokens. A token's "grants" are everything that determines its permissions.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
 """How other agents recognize a server: the tags of its member in gossip, and its service in the catalog.
 
 The tags differ from Consul's. A real Consul agent therefore never uses a rostra server, and rostra never uses a Consul server.
+
+A *linked* cluster is another cluster whose services this one reads, without gossip between them.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ class Datacenter(Struct, frozen=True):
     link_id: str = ""
     """Changes when the link is replaced."""
     link_state: str = ""
-    """The value of a ``LinkState``."""
+    """The state of the connection to a linked cluster: the value of a ``LinkState``."""
 
     @property
     def is_link(self) -> bool:

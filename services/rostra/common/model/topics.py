@@ -45,14 +45,15 @@ KEYS_AND_SESSIONS: Final = KEY_KINDS | SOME_SESSIONS | {TopicKind.SESSIONS}
 """Applications can watch any number of these topics, of any size. They therefore have their own limits, so that they cannot affect
 discovery."""
 _BEFORE_SEPARATOR: Final = "\u0100"
-"""Joins prefix and separator in the name of a topic. No ``key_text`` has this character."""
+"""Joins prefix and separator in the name of a topic. No key has this character, because ``key_text`` maps each byte to a character up to
+U+00FF."""
 
 
 class Topic(Struct, frozen=True, gc=False):
     """A watchable part of the catalog.
 
     Depending on ``kind``, ``name`` is a service, a node, a check state ("any" for all), a key or prefix as ``key_text``, a session, a
-    ``canonical_address``, or the digest of a token's secret. It is empty for lists.
+    normalized address (``canonical_address``), or the digest of a token's secret. It is empty for lists.
 
     ``visible_set`` identifies what the reader's token may see, so that tokens with the same read permissions share a view. If it is empty,
     the topic has what everybody may see.

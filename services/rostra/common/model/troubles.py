@@ -2,6 +2,9 @@
 
 A role reports a trouble with ``rostra.common.telemetry.troubles``. A node announces its troubles to the others in a gossip tag. ``rostra
 status``, the console and the alert rules describe them with the texts in ``KINDS``.
+
+In these texts, a "service" of a node is one of its role processes, unless it is a registered service. A "runner" is an agent that runs the
+checks of external nodes, and a "link" a connection through which one cluster reads another.
 """
 
 from __future__ import annotations
@@ -17,7 +20,8 @@ TROUBLE_TAG: Final = "trouble"
 MAX_TAG_CHARACTERS: Final = 160
 """The maximum length of the tag's value. All tags of a member share 512 bytes."""
 NO_SERVER: Final = "no_server"
-"""A kind that appears only in the tag: it is how a node announces ``stale_views`` to the others (``rostra.agent.node.isolation``)."""
+"""A kind that appears only in the tag: a node announces it in place of ``stale_views``, which is not gossiped
+(``rostra.agent.node.isolation``)."""
 LOST_CLUSTER: Final = "lost_cluster"
 """A kind that only one server reports, but that is critical at every node of the datacenter."""
 DIVERGED: Final = "log_diverged"

@@ -1,7 +1,8 @@
 """Virtual nodes hold the services, checks and sessions that clients create through a gateway replica, which has no agent and no node of its
 own (docs/design/agentless.md). No I/O.
 
-Each client IP address gets one virtual node, and there is one shared node without an address.
+Each client IP address gets one virtual node, and there is one shared node without an address. A replica is a stateless process that
+connects directly to the servers. A *runner* is an agent that runs the active checks (such as HTTP and TCP) of nodes without an agent.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ VIRTUAL_END: Final = VIRTUAL_PREFIX + "."
 VIRTUAL_KEY: Final = "rostra-agentless"
 VIRTUAL_META: Final[Mapping[str, str]] = MappingProxyType({**EXTERNAL_NODE, VIRTUAL_KEY: "true"})
 VIRTUAL_LEVEL: Final = 7
-"""The command level that all servers must understand before a service may be registered on a virtual node. An older leader has no TTL
-timers."""
+"""The version of the command format (the "level") that all servers must understand before a service may be registered on a virtual node. An
+older leader has no TTL timers."""
 NO_RUNNER: Final = (
     f"{NOT_RUN}there is no passing runner; set external_checks.enabled and external_checks.allow on the servers, "
     "and with ACLs also external_checks.token. A server runs no external checks unless it has the local role, in a process with "
@@ -57,6 +58,7 @@ def is_virtual(node: Node | None) -> bool:
 
 
 def is_unconfirmed(check: Check) -> bool:
+    """Whether this is the maintenance check that a restore has put on an instance, until the instance confirms that it still exists."""
     return check.notes == UNCONFIRMED and check.check_id.startswith(SERVICE_MAINTENANCE)
 
 

@@ -87,6 +87,7 @@ class Response(Struct):
     headers: dict[str, str] = field(default_factory=dict)
     """The headers, with names in lower case. If a name is repeated, the last value wins."""
     head_done: bool = False
+    """Whether the head of the final response was read. The head of an interim response (1xx) does not count."""
     is_complete: bool = False
     """Whether the whole body was read."""
 
@@ -113,7 +114,8 @@ async def exchange(
     decompresses: bool = False,
 ) -> None:
     """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is called after the head is read; an unwanted
-    body is read and discarded for up to ``discard_s``. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
+    body is read and discarded for up to ``discard_s``. ``limit`` is the approximate maximum of body bytes to read, or None for no limit.
+    With ``decompresses``, a gzip body is decompressed. Raises ``ExchangeError`` and ``OSError`` only until the head is read."""
     reader, writer = streams
     try:
         write_if_open(writer, request)
@@ -250,7 +252,7 @@ class _Gunzip:
 
 
 class _Collector:
-    """Receives the callbacks of httptools."""
+    """Receives the callbacks of httptools, and writes the body to ``sink``. ``pieces`` counts the chunks of the body."""
 
     def __init__(self, response: Response, sink: Tail | _Gunzip) -> None:
         self._response = response

@@ -79,7 +79,7 @@ class Ports:
     can_share = False
 
     def port(self, listener: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
-        """Returns a socket that is bound to the port; see ``bind_port``."""
+        """Returns a TCP or UDP socket that is bound to the port. Port 0 lets the kernel choose one, and such a socket is never shared."""
         bind = partial(bind_port, listener, address, port, kind, reuse_port=reuse_port)
         return self.open(_socket_name(listener, address, port, kind), bind) if port else bind()
 
@@ -90,7 +90,7 @@ class Ports:
     def implied_port(
         self, listener: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
     ) -> socket.socket | None:
-        """Returns an additional socket on all IPv6 addresses if ``addresses`` imply one (``implies_ipv6``), or else None.
+        """Returns an additional socket on all IPv6 addresses if ``addresses`` contain ``0.0.0.0`` and no IPv6 address, or else None.
 
         It is a separate socket, so that no IPv4 client appears with a mapped address. A failure to open it is only logged as a warning.
         """
@@ -103,7 +103,7 @@ class Ports:
             return None
 
     def path(self, listener: str, path: str, ownership: Ownership) -> socket.socket:
-        """Returns a unix socket that is bound to the path; see ``bind_path``."""
+        """Returns a unix socket that is bound to the path, with the given owner and permissions."""
         return self.open(f"{listener} {path}", partial(bind_path, listener, path, ownership))
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:

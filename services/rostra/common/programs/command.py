@@ -32,7 +32,8 @@ REAP_INTERVAL_S: Final = 0.1
 class Command:
     """Runs ``args`` repeatedly, one run at a time, each in its own session and process group. With ``grace_s``, the group gets SIGTERM
     that long before SIGKILL. With ``keep_children``, the program's child processes keep running if the program exits on its own.
-    Text in ``args`` is encoded with the locale, as it was typed; see ``rostra.common.text.typed_text``."""
+    A ``str`` in ``args`` is encoded with the locale, which restores the bytes that were typed on the command line
+    (``rostra.common.text.typed_text``)."""
 
     def __init__(self, args: Sequence[str | bytes], *, grace_s: float = 0.0, keep_children: bool = False) -> None:
         self._args = args
@@ -45,9 +46,10 @@ class Command:
     ) -> int:
         """Runs the program once, and returns its exit code, which is negative for a signal.
 
-        Standard output goes to ``tail``, and so does standard error unless ``errors`` is given. The program need not read ``stdin``. After
-        it has exited, waits up to ``LAST_OUTPUT_S`` for processes that still have its output open, then kills the rest of its process
-        group. Kills the whole group after ``timeout_s`` (``TimeoutError``), or if the caller is cancelled.
+        Standard output goes to ``tail``, a buffer that keeps the last bytes, and so does standard error unless ``errors`` is given. The
+        program need not read ``stdin``. After it has exited, waits up to ``LAST_OUTPUT_S`` for processes that still have its output open,
+        then kills the rest of its process group. Kills the whole group after ``timeout_s`` (``TimeoutError``), or if the caller is
+        cancelled.
 
         Raises ``OSError`` if the program cannot be started. Raises ``TimeoutError`` immediately while a killed program of an earlier run
         still exists: it may hang in the kernel for as long as a file system hangs.
@@ -112,7 +114,8 @@ def describe_exit(code: int) -> str:
 
 
 class _Output:
-    """A pipe that copies a program's output to ``tail``. The two exit stacks close the parent's end and the child's end.
+    """A pipe that copies a program's output to ``tail``. The two exit stacks close the parent's end and the child's end. The attribute
+    ``theirs`` is the descriptor of the child's end.
 
     With ``keep_open``, the pipe is read until its last writer has closed it, because a child process that outlives the program would die at
     its next write to a closed pipe.

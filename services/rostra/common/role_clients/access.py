@@ -1,4 +1,9 @@
-"""Client of ``AclService``, which manages tokens, policies, roles, logins and node admission. Takes and returns domain values."""
+"""Client of ``AclService``, which manages tokens, policies, roles, logins and node admission. Takes and returns domain values.
+
+In a secure cluster, a node is *admitted* when it presents an *invitation* (a join token) and gets its certificate. A *replica* ("edge" in
+field names) is a DNS or gateway process that belongs to no node. A ``Link`` is a reference to a policy or role, whereas ``is_link`` marks
+another cluster that may read this one.
+"""
 
 from __future__ import annotations
 
@@ -233,6 +238,8 @@ class AccessClient(ServerClient):
         return result_from([record async for record in in_slices(merge(*pages, key=_CREATION))], meta)
 
     async def _catch_up(self, index: int) -> int:
+        """Waits briefly until this process's views include the write at ``index``, unless it was made in another datacenter. Returns
+        ``index``."""
         if not self._datacenter:
             await self._servers.catch_up(index)
         return index

@@ -52,8 +52,8 @@ class AgentClient:
     def __init__(self, channel: aio.Channel, limit_s: float = HOLD_S, *, is_replica: bool = False) -> None:
         self._limit_s = limit_s
         self._heartbeat_limit_s = None if is_replica else limit_s
-        """None on a replica, which applies its own timeout to each step. An earlier timeout here would fail a request whose status change
-        is still in flight."""
+        """The time limit of a TTL update. None on a replica (a gateway that belongs to no node), which applies its own timeout to each
+        step. An earlier timeout here would fail a request whose status change is still in flight."""
         self._stub = AgentServiceStub(channel)
 
     async def get_self(self, timeout_s: float = 0.0) -> AgentDescription:
@@ -148,7 +148,8 @@ class AgentClient:
         await response_of(self._stub.SetMaintenance(request, timeout=self._limit_s))
 
     async def set_token(self, slot: str, secret: str) -> None:
-        """Replaces one of the agent's own tokens; an empty secret removes it. Raises ``NotFound`` for an unknown slot."""
+        """Replaces one of the agent's own tokens; ``slot`` says which, such as ``default`` or ``agent``. An empty secret removes it. Raises
+        ``NotFound`` for an unknown slot."""
         await response_of(self._stub.SetToken(agent_pb2.SetTokenRequest(type=slot, secret=secret), timeout=ALL_PROCESSES_TIMEOUT_S))
 
     async def leave(self) -> None:

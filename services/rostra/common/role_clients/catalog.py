@@ -68,7 +68,11 @@ DEFAULT: Final = ReadOptions()
 
 
 class CatalogClient(ServerClient):
-    """Reads and writes nodes, services and checks, and serves operators' requests about the servers."""
+    """Reads and writes nodes, services and checks, and serves operators' requests about the servers.
+
+    ``RetryPolicy.WITH_ID`` retries a write under one request ID, so that it is applied only once. ``NEVER`` does not retry an attempt that
+    may have been applied. ``AT_EACH_SERVER`` tries each server once, and does not wait for a leader.
+    """
 
     stub = CatalogServiceStub
 
@@ -83,7 +87,8 @@ class CatalogClient(ServerClient):
         return int((await self._call("Deregister", request, RetryPolicy.WITH_ID, request_id=request_id)).index)
 
     async def list_datacenters(self) -> Sequence[Datacenter]:
-        """Returns the known datacenters, nearest first."""
+        """Returns the known datacenters, nearest first. ``link_id`` and ``link_state`` are set only for a linked cluster: a separate
+        cluster that this one may read."""
         response = await self._call(
             "ListDatacenters", catalog_pb2.ListDatacentersRequest(), RetryPolicy.AT_EACH_SERVER, timeout_s=QUICK_TIMEOUT_S
         )
@@ -173,7 +178,8 @@ class CatalogClient(ServerClient):
         return tuple(response.datacenters), {each.name: coordinate_from_proto(each.coordinate) for each in response.coordinates}
 
     async def fire_event(self, event: Event) -> int:
-        """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent keeps a repeated event once."""
+        """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent stores an event only once, even if it is
+        sent again."""
         request = catalog_pb2.FireEventRequest(event=event_to_proto(event))
         return int((await self._call("FireEvent", request, RetryPolicy.AT_EACH_SERVER)).ltime)
 
@@ -199,7 +205,11 @@ def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
 
 
 def configuration_from_proto(message: consensus_pb2.GetConfigurationResponse) -> Configuration:
-    """Converts a configuration, with the progress of the members for which the message has it."""
+    """Converts a configuration, with the progress of the members for which the message has it.
+
+    ``store_id`` identifies a server's Raft log file. ``level`` is the highest version of the command set that the log may hold. ``unfit``
+    is the reason why a server is unfit to lead, if there is one.
+    """
     progress = {(one.id.node_id, one.id.store_id): one for one in message.progress}
     members = [
         _member(member, progress.get((member.id.node_id, member.id.store_id)), message.unfit.get(member.id.node_id, ""))

@@ -3,6 +3,14 @@ Takes and returns domain values.
 
 Each stream is an async context manager. It exchanges ``Hello`` messages (the handshake) at the start, and cancels the call at the end. One
 task may send while another receives. Methods raise ``rostra.errors``. After an error the stream cannot be used any more.
+
+Terms in the messages:
+
+- A *log position* ("place" in protobuf) is an index and a *stamp*: the entry's time plus its term, which tells two logs apart.
+- A *one-shot read* (``once``) gets the current content of a topic, and no later changes.
+- ``Contact`` is the server's heartbeat, which says how fresh its state is. ``Pace`` sets the longest interval between heartbeats.
+- ``Keep`` makes the server track a response that the hub has cached; ``mark`` is the hub's number for that response.
+- ``visible_set`` identifies what a token may read. *Packed* entries use rostra's own encoding, in the version ``LAYOUT``.
 """
 
 from __future__ import annotations
@@ -85,7 +93,8 @@ def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
     """Encodes a command, once for all attempts. Raises ``BadRequest`` if it is too large for a message."""
     encoded = encode_command(command, request_id)
     check_size(encoded)
-    # The command's level (the version that it requires) is unchanged: the server encodes the command again, and an older server ignores the
+    # ``IS_SYNC`` is set while the agent syncs its own node to the catalog; the agent is then recorded as the write's author. That need not
+    # raise the command's level (the server version that it requires): the server encodes the command again, and an older server ignores the
     # author.
     return replace(encoded, data=encoded.data + encode_author(AGENT)) if IS_SYNC.get() else encoded
 
@@ -158,9 +167,9 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
     """Sends subscriptions and read barriers, and receives their events.
 
     For a catalog in this process, ``local_barrier_index`` resolves a barrier by a direct call; for other catalogs, ``get_barrier`` is None.
-
-    ``relation`` says how the server's log relates to the log position in the opening request. No event received so far reflects a log entry
-    after ``position``. ``batches`` is whether the server accepts several requests in one message, and one-shot reads (``Subscribe.once``).
+    ``relation`` says whether the server's log has the log position of the opening request: it has that entry, has not reached it, no longer
+    knows it, or is a different log. No event received so far reflects a log entry after ``position``. ``batches`` is whether the server
+    accepts several requests in one message, and one-shot reads (``Subscribe.once``).
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -174,11 +183,13 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             for each in Consistency
         }
         self.received = 0
+        """The number of messages received, counting each member of a batch. It is compared with the number that the server has sent."""
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
         self.batches = False
         self.fresh_responses = False
         """Whether a one-shot read can specify its consistency mode."""
         self.marks_merged_deltas = False
+        """Whether the server flags a delta that replaces several deltas, as it sends to a client that is far behind."""
         self.finds_addresses = False
         """Whether the server has a topic for each address."""
         self.notifies_changes = False

@@ -1,4 +1,9 @@
-"""Client of ``ConsensusService``, for state machines and proposers. Takes and returns domain values."""
+"""Client of ``ConsensusService``, for state machines (catalogs) and proposers. Takes and returns domain values.
+
+A state machine *attaches* to the log to receive the committed entries. Each stream starts with a ``Hello`` (the handshake), which names the
+caller's role, node and cluster. A *command level* (``level``) is a version of the command set. A Raft member is identified by its node ID
+and its ``store_id``, which is created with its log file. ``unfit`` is the reason why a server is unfit to lead.
+"""
 
 from __future__ import annotations
 
@@ -103,7 +108,8 @@ class ConsensusClient:
         """Returns the stream that feeds a state machine. Use it as an async context manager.
 
         ``cluster_id`` is the state machine's cluster, if it has one. ``applied_index`` and ``applied_term`` identify the last entry that it
-        has applied.
+        has applied. With ``primary``, it is the server's one state machine that takes snapshots and does the leader's work.
+        ``command_level`` is the highest level that it understands.
         """
         opening = consensus_pb2.AttachOpen(
             cluster_id=cluster_id,
@@ -154,7 +160,8 @@ class ConsensusClient:
             return set()
 
     async def add_learner(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
-        """Adds a member without a vote, or changes its address. Returns the index of the configuration that has it."""
+        """Adds a member without a vote, or changes its address. Returns the index of the configuration that has it. ``only_at_index``,
+        unless it is 0, is the index that the current configuration must have."""
         return await self._change(consensus_pb2.MEMBER_CHANGE_ACTION_ADD_LEARNER, member, only_at_index, timeout_s)
 
     async def promote(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
@@ -213,7 +220,8 @@ class ReadIndexStream(BidiStream[consensus_pb2.ReadIndexRequest, consensus_pb2.R
     """Sends ReadIndex rounds, and receives the index that each read must wait for."""
 
     process_id = ""
-    """The ID of the consensus process that responds. Empty unless that process publishes a hint in shared memory."""
+    """The ID of the consensus process that responds. Empty unless that process publishes a hint: a read index in shared memory, which other
+    processes can use without a round."""
 
     def _accept(self, message: consensus_pb2.ReadIndexResponse) -> None:
         super()._accept(message)
@@ -226,7 +234,7 @@ class ReadIndexStream(BidiStream[consensus_pb2.ReadIndexRequest, consensus_pb2.R
         await self.write(consensus_pb2.ReadIndexRequest(round=read_round))
 
     async def receive(self) -> RoundResult:
-        """The next result."""
+        """Returns the result of the next round."""
         result = (await self.read()).result
         return RoundResult(result.round, result.index, _error(result))
 
@@ -242,7 +250,11 @@ class AttachStream(BidiStream[consensus_pb2.AttachRequest, consensus_pb2.AttachR
         self, index: int, *, lacks_gossip: bool, advised_snapshot_index: int, unreached_servers: Iterable[str] = ()
     ) -> None:
         """Reports the applied index like ``report_applied``, and signals that this process is alive. After the first call, the server
-        expects one every second."""
+        expects one every second.
+
+        ``lacks_gossip`` is whether the caller's gossip role does not respond. ``advised_snapshot_index`` recommends a snapshot up to that
+        index, unless it is 0. ``unreached_servers`` has the node IDs of the servers that the caller cannot reach.
+        """
         pulse = consensus_pb2.Pulse(
             lacks_gossip=lacks_gossip, advised_snapshot_index=advised_snapshot_index, unreached_servers=unreached_servers
         )

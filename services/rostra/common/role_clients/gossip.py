@@ -42,7 +42,8 @@ class KeyAction(enum.Enum):
 class PoolStatus(Struct, frozen=True):
     """The status of one gossip pool on the queried node.
 
-    ``settled`` is whether its member list is complete. ``has_private_keys`` is whether the replicated log stores the keys of both pools.
+    ``settled`` is whether its member list is complete. ``has_private_keys`` is whether the gossip encryption keys of both pools are stored
+    in the replicated log. They are then changed through the log, and not by Serf's key queries.
     """
 
     port: int
@@ -59,11 +60,12 @@ class GossipStatus(Struct, frozen=True):
     build: str
     pools: Mapping[str, PoolStatus]
     pinned_cluster: str = ""
-    """The start of the ID of the only cluster that this server accepts, or empty if it accepts any."""
+    """A prefix of the ID of the only cluster that this server accepts (the server is "pinned" to that cluster), or empty if it accepts
+    any."""
     stays_out: bool = False
     """Whether the node has not joined the LAN pool since ``rostra leave``."""
     joined_cluster: str = ""
-    """The start of the ID of the cluster that the node has joined, or empty if that is unknown."""
+    """A prefix of the ID of the cluster that the node has joined, or empty if that is unknown."""
 
 
 class Members(Struct, frozen=True):
@@ -185,7 +187,8 @@ class GossipClient:
         return members, settled
 
     async def watch_members(self, pool: str = LAN, on_heartbeat: Callable[[], None] | None = None) -> AsyncIterator[MemberEvent]:
-        """Yields the complete list, then the changes in order. Another complete list replaces everything before it."""
+        """Yields the complete list, then the changes in order. Another complete list replaces everything before it. ``on_heartbeat`` is
+        called for each empty message with which the gossip role shows that it is alive."""
         request = gossip_pb2.WatchMembersRequest(hello=self._hello, pool=_pool(pool), heartbeats=on_heartbeat is not None)
         parts: list[Member] = []
         async with aclosing(messages_of(self._stub.WatchMembers, request)) as messages:
@@ -218,7 +221,7 @@ class GossipClient:
         """Leaves the pool, or both pools if it is None. Gossip then stops.
 
         With ``stays_out``, the node does not rejoin automatically at a later start. Without ``keeps_cluster``, a server forgets the cluster
-        that it is pinned to.
+        that it is pinned to, that is, the only cluster that it accepts.
         """
         request = gossip_pb2.LeaveRequest(pool=_pool(pool), stays_out=stays_out, keeps_cluster=keeps_cluster)
         await response_of(self._stub.Leave(request, timeout=timeout_s))
@@ -229,8 +232,8 @@ class GossipClient:
         await response_of(self._stub.ForceLeave(request, timeout=timeout_s))
 
     async def report_missing(self, sought: Sequence[Member], failed: Sequence[Member], timeout_s: float = HOLD_S) -> None:
-        """Makes gossip ping and join the members in ``sought``, and list those in ``failed`` as failed. Each list has at most
-        ``MAX_MISSING`` members."""
+        """Makes gossip ping and join the members in ``sought``, which may be alive, and list those in ``failed`` as failed. Each list has
+        at most ``MAX_MISSING`` members."""
         request = gossip_pb2.ReportMissingRequest(sought=map(_missing_to_proto, sought), failed=map(_missing_to_proto, failed))
         await response_of(self._stub.ReportMissing(request, timeout=timeout_s))
 
@@ -275,7 +278,8 @@ class GossipClient:
         only: Sequence[str] = (),
         timeout_s: float = KEYS_TIMEOUT_S,
     ) -> KeyList:
-        """Returns the gossip keys, and how many members have each of them. ``only`` works as in ``change_key``."""
+        """Returns the gossip keys, and how many members have each of them. If ``only`` is not empty, only the members with these names are
+        queried."""
         request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only, only=only)
         response = await response_of(self._stub.ListKeys(request, timeout=timeout_s))
         return KeyList(dict(response.keys), dict(response.primary_keys), response.members, dict(response.errors))

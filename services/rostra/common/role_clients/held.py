@@ -105,7 +105,7 @@ class HeldChannel:
     def _may_wait(self, now: float) -> bool:
         """Records that the role is unavailable, and returns whether the call may keep waiting.
 
-        If no call has failed for a whole hold time, the role may have been back in between, so a new wait starts.
+        If no call has failed for ``hold_s``, the role may have been back in between, so a new wait starts.
         """
         if now - self._last_failure_at > self._hold_s:
             self._unavailable_since = now

@@ -61,8 +61,8 @@ class KeyValueClient(ServerClient):
         return response
 
     async def find(self, wanted: Sequence[bytes | KeyPrefix], consistency: Consistency, tokens: Sequence[str] = ()) -> FoundKeys:
-        """Reads keys like ``get``, and returns domain values. Raises ``PermissionDenied`` if the token has lost a permission that it had
-        when the request was checked.
+        """Reads keys like ``get``, and returns domain values, with a ``Contact`` that says how fresh the server's state is. Raises
+        ``PermissionDenied`` if the token has lost a permission that it had when the request was checked.
 
         With ``tokens``, each key is read with its own token, and a denied key yields None instead of an error. Prefixes require ``tokens``,
         and must come after the keys in ``wanted``.
@@ -90,6 +90,7 @@ class KeyValueClient(ServerClient):
         found = [_found(each) for each in response.results]
         if not tokens and None in found:
             raise PermissionDenied(response.results[found.index(None)].refusal)
+        # A server of version 0.2 authorizes all keys with the call's token, so only the results that were wanted for that token are valid.
         if tokens and not response.by_own_tokens:
             found = [each if secret == TOKEN.get() else None for each, secret in zip(found, tokens, strict=False)]
         return FoundKeys(found, _contact(response.meta))
@@ -201,6 +202,7 @@ def _consistency_to_proto(consistency: Consistency) -> common_pb2.Consistency.Va
 
 
 def _found(result: keys_pb2.KeyResult) -> FoundKey | None:
+    """Converts the result for one key or prefix. Returns None if the read was refused, or must be repeated in a call of its own."""
     if result.HasField("record"):
         return FoundKey(key_value_from_proto(result.record), result.index)
     return None if result.refusal or result.ask_alone else FoundKey(None, result.index, [*map(key_value_from_proto, result.listed)])

@@ -20,7 +20,8 @@ UNSOLICITED: Final = 0
 ALL_MARKS: Final = 0
 """The mark of a notice that applies to all cached responses. A mark is the number by which the watcher identifies a cached response."""
 REPORT_S: Final = 1.0
-"""The interval of the server's heartbeats, which report how fresh its state is, unless a ``Pace`` permits a longer one."""
+"""The interval of the server's heartbeats, which report how fresh its state is, unless the watcher has permitted a longer one with a
+``Pace`` message."""
 IDLE_REPORT_S: Final = 4.0
 """The shortest heartbeat interval after a ``Pace``. A server announces a longer one if it has many idle agents."""
 BARRIER_CONTACT_S: Final = 0.2
@@ -31,8 +32,8 @@ BARRIER_CONTACT_S: Final = 0.2
 class Subscribe:
     """Starts watching ``topic`` with the permissions of ``token``, or of the anonymous token if that is empty.
 
-    The server resumes after ``resume_index`` of the cluster ``resume_cluster_id`` if it can, and if ``visible_set`` still names what the
-    token may read. Otherwise, and for index 0, it sends a snapshot.
+    The server resumes after ``resume_index`` of the cluster ``resume_cluster_id`` if it can, and if ``visible_set``, the identifier that
+    the last snapshot gave to what the token may read, is still correct. Otherwise, and for index 0, it sends a snapshot.
     """
 
     subscription: int
@@ -50,7 +51,8 @@ class Subscribe:
     consistency: Consistency = Consistency.STALE
     """How fresh the response to a one-shot read should be."""
     mark: int = 0
-    """If set, the watcher caches the response under this number, and the server tracks it as after ``Keep``."""
+    """If not 0, the watcher caches the response under this number, and the server sends a notice when it becomes outdated, as after a
+    ``Keep`` request."""
 
 
 class Keep(Struct, frozen=True):
@@ -108,7 +110,7 @@ class SnapshotPart(Struct, frozen=True):
     receipt: int = 0
     """If not 0, the number of the ``Receipt`` that the server waits for."""
     packed_bytes: int = 0
-    """Size of the entries in the message, if they came packed."""
+    """Size of the entries in the message, if they came packed, that is, in rostra's own encoding instead of protobuf."""
     fresh: bool = False
     """Whether the response is as fresh as the one-shot read requested."""
     stamp: int = 0
@@ -152,8 +154,10 @@ class Ended(Struct, frozen=True):
 
 
 class BarrierResponse(Struct, frozen=True):
-    """The response to a barrier: it is reached at ``index`` or later, unless there is an error. Number 0 is no response to a barrier, but a
-    progress message for a write of this process."""
+    """The response to the barrier ``number``. Unless there is an error, the server has sent all changes up to ``index`` at least.
+
+    With number 0, this is instead a progress message for a write of this process.
+    """
 
     number: int
     index: int

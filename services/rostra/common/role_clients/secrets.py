@@ -1,8 +1,8 @@
 """Client of ``SecretsService``, which rotates a secure cluster's secrets: the gossip key, the CA ("authority") and the backup key. Takes
 and returns domain values.
 
-The secrets are stored in the replicated log. A rotation has several steps, and each step increments the *epoch*. secrets.proto describes
-every field of the classes here.
+The secrets are stored in the replicated log. A rotation has several steps, and each step increments the *epoch*, the generation number of
+the secrets. Times with ``_ns`` are nanoseconds since 1970. The classes mirror the messages of secrets.proto.
 """
 
 from __future__ import annotations
@@ -37,10 +37,15 @@ class Follower(Struct, frozen=True):
     is_server: bool = False
     is_alive: bool = True
     is_older: bool = False
+    """Whether it is a client of version 0.3, which gets its keys by gossip, and the CA when it renews its certificate."""
     epoch: int = 0
+    """The epoch that it has reported, or 0 if it has reported none."""
     has_keys: bool = False
+    """Whether it has the current gossip keys."""
     has_authority: bool = False
+    """Whether it has completed its part of the CA rotation."""
     renews_ns: int = 0
+    """For a client of version 0.3, the latest time of its next certificate renewal."""
 
     @property
     def has_all(self) -> bool:
@@ -53,17 +58,24 @@ class SavingServer(Struct, frozen=True, kw_only=True):
 
     name: str
     saves: bool
+    """Whether it makes scheduled backups."""
     is_current: bool
+    """Whether its newest backup has the current members and secrets."""
     is_failing: bool
+    """Whether its last attempt to save a backup failed."""
     is_older: bool
+    """Whether it runs version 0.4. If so, ``is_current`` and ``own_key`` are unknown."""
     own_key: str
+    """The last 8 characters of its own backup key (``backup.seal_to``), or "off". Empty if it uses the cluster's key."""
     saved_ns: int
+    """The time of its newest backup, or 0 if none is known."""
     sealed_to: str
+    """The public key that encrypted that backup. Empty if the backup is not encrypted, or if the key is unknown."""
 
 
 class RecoveryMark(Struct, frozen=True):
-    """A digest of the secrets, members, invitations and management tokens that an up-to-date backup must match, and the public key that
-    encrypts backups."""
+    """A digest (``mark``) of the secrets, members, invitations and management tokens that an up-to-date backup must match, and the public
+    key that encrypts backups."""
 
     mark: str = ""
     backup_key: str = ""
@@ -74,15 +86,22 @@ class SecretsStatus(Struct, frozen=True):
 
     epoch: int = 0
     refusal: str = ""
+    """The reason why the log has no secrets."""
     gossip_keys: tuple[bytes, ...] = ()
     gossip_step: int = 0
+    """1 while all members are made to accept the new gossip key, 2 while they are made to encrypt with it, and 0 when the result is
+    committed."""
     authority: str = ""
+    """The certificate of the signing CA, in PEM."""
     authority_step: int = 0
+    """1 while all members are made to trust both CAs, and 0 when the result is committed."""
     followers: tuple[Follower, ...] = ()
     backup_key: str | None = None
+    """The public key that encrypts backups, or empty if there is none. None if the leader runs version 0.4."""
     saving_servers: tuple[SavingServer, ...] = ()
     dates: SecretDates = SecretDates()
     skipped_clients: tuple[Follower, ...] = ()
+    """The clients that did not complete a step in time. Rotations treat them as offline until they report."""
 
     def __repr__(self) -> str:
         return f"SecretsStatus(epoch={self.epoch})"
@@ -94,11 +113,16 @@ class Holder(Struct, frozen=True):
     kind: str
     name: str
     details: str
+    """The address of a node, the type of an auth method, or the description of a token."""
     index: int = 0
+    """The log index at which the node was admitted or the auth method was changed, or else 0."""
     is_alive: bool = False
     changes_left: int = 0
+    """For how many more CA rotations an invitation stays valid; -1 if it is outdated."""
     is_edge: bool = False
+    """Whether it is a replica (a DNS or gateway process that belongs to no node), or an invitation that admits only replicas."""
     is_link: bool = False
+    """Whether it is an inbound link, through which another cluster reads this one."""
 
 
 class Holders(Struct, frozen=True):
@@ -106,11 +130,16 @@ class Holders(Struct, frozen=True):
 
     holders: tuple[Holder, ...]
     write_indexes: tuple[int, ...]
+    """The log indexes of the last two ACL writes."""
     token_index: int
+    """The modify index of the caller's token."""
     fingerprints: tuple[str, ...]
+    """The SHA-256 of the current CA and of the former ones, in hex."""
     backup_key: str
     engine: str
+    """The storage backend, or empty for Raft."""
     is_open: bool
+    """Whether even a token without permissions may read the gossip key."""
 
 
 class SecretsClient(ServerClient):

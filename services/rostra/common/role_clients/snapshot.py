@@ -134,6 +134,7 @@ async def _next(call: Any) -> Any:
 
 
 async def _send_all(call: Any, chunks: AsyncIterator[bytes]) -> bool:
+    """Uploads the chunks. Returns False if the server stops accepting them."""
     async for chunk in chunks:
         for start in range(0, len(chunk), CHUNK_BYTES):
             if not await _write(call, snapshot_pb2.RestoreSnapshotRequest(data=chunk[start : start + CHUNK_BYTES])):

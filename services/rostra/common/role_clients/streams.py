@@ -37,7 +37,8 @@ GROUP_BYTES: Final = 64 * 1024
 class BidiStream(Generic[Request, Response]):
     """An async context manager that opens the stream at the start and cancels it at the end. One task may send and another may receive.
 
-    ``cluster_id`` and ``peer`` come from the server's Hello. After an error the stream cannot be used any more.
+    ``cluster_id`` and ``peer`` (the server's description for error messages) come from the server's Hello. After an error the stream cannot
+    be used any more.
     """
 
     limits_hello = True

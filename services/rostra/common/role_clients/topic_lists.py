@@ -66,13 +66,13 @@ class TopicListClient(ServerClient):
         return topic.kind is not TopicKind.SERVICE
 
     def is_very_large(self, selection: Selection) -> bool:
-        """Whether a selection that was listed with ``only_if_large`` has more than ``SMALL_TOPIC_ENTRIES`` records. Always True for a
-        catalog in another process, which returns only such selections."""
+        """Whether a selection (a topic with filter conditions) that was listed with ``only_if_large`` has more than ``SMALL_TOPIC_ENTRIES``
+        records. Always True for a catalog in another process, which returns only such selections."""
         return self._in_process is None or self._in_process.count_records(selection) > SMALL_TOPIC_ENTRIES
 
     async def list(self, selection: Selection, options: ReadOptions, *, only_if_large: bool = False) -> ListedTopic | None:
-        """Applies the filter of ``options``. With ``only_if_large``, a catalog in another process returns None for a small topic. Raises
-        ``Unsupported`` for a server of version 0.4."""
+        """Returns the pages of the selected records that pass the filter of ``options``. With ``only_if_large``, a catalog in another
+        process returns None for a small topic. Raises ``Unsupported`` for a server of version 0.4."""
         if (in_process := self._in_process) is not None:
             list_topic = partial(in_process.list, replace(selection, filter=options.filter), options.consistency)
             return await self._servers.call_with_retries(

@@ -19,8 +19,8 @@ from rostra.connecting.keepalive import QUIET_S
 from rostra.errors import BadRequest
 
 WINDOW_BYTES: Final = 4 << 20
-"""The HTTP/2 flow control window: how much a server may send unacknowledged. It is fixed, because gRPC's automatic sizing would reply with
-a ping to every heartbeat that an idle agent receives."""
+"""The HTTP/2 flow control window: how much a server may send unacknowledged. It is fixed, because with gRPC's automatic sizing, an idle
+agent would send a ping for every server heartbeat that it receives."""
 HAS_FIXED_WINDOW: Final = tuple(map(int, grpc.__version__.split(".")[:2])) >= (1, 86)
 """Whether ``WINDOW_BYTES`` is used. An older grpcio may apply the size only to streams, and leave the connection at 64 KiB (1.64 does)."""
 DEAD_PEER_TIMEOUT_S: Final = 4.0
@@ -81,7 +81,8 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
 
 
 def connect_to_provider(address: str, credentials: grpc.ChannelCredentials, name: str) -> aio.Channel:
-    """Returns a channel to a server of a linked cluster. Its calls carry no token, client address or trace.
+    """Returns a channel to a server of a linked cluster: a separate cluster (the provider) that this one may read. Its calls carry no
+    token, client address or trace.
 
     That cluster chooses the address, so the scheme is fixed to ``dns``: gRPC would otherwise take a host named ``unix`` for a scheme.
     """

@@ -1,5 +1,10 @@
 """The table of a role's gRPC methods, each wrapped with request limits, error conversion, tracing and metrics. Listeners and the in-process
-channel serve the same table."""
+channel serve the same table.
+
+A *time slice* is a millisecond of the event loop that is granted to long work, so that it cannot delay other tasks. ``LONG_CALLS`` limits
+the total size of the large requests (over ``USUAL_BYTES``) that blocking reads and streams hold in memory. A *step* is one role's work on a
+traced request, and ``STEP`` holds that of the current task.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +63,7 @@ _OPEN_STREAMS = Gauge("rostra_rpc_open_streams", "Streams being served", ["servi
 
 class Encoded(Struct, frozen=True):
     """An encoded response whose pieces are joined only while it is sent. gRPC keeps the last response of each idle stream, so joined bytes
-    would cost a copy for each stream."""
+    would cost a copy for each stream. ``shared`` has the pieces that many streams send, and ``own`` the piece of this stream."""
 
     shared: Sequence[bytes]
     own: bytes
@@ -148,7 +153,7 @@ class _DeferredRequest(Struct):
     async def read(self) -> Any:
         if len(self.data) > SHORT_BYTES:
             await start_request()
-        data, self.data = self.data, b""  # the callers' frames keep this object alive; see ``abort``
+        data, self.data = self.data, b""  # the callers' frames keep this object alive, after an error until the next garbage collection
         return self.deserialize(data)
 
 
@@ -211,7 +216,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
             failure = kind_of(error)
             await abort(service, method, error, context, request)
         finally:
-            del request  # see ``abort``
+            del request  # gRPC keeps an error, and with it this frame, until the next garbage collection
             if step:
                 step.end(failure)
                 STEP.set(outer)

@@ -1,7 +1,7 @@
 """A gRPC channel without a socket, between roles in one process and one event loop.
 
 Generated stubs accept it like any ``grpc.aio.Channel``. Messages, methods, deadlines, cancellation, errors, flow control and message limits
-are the same (docs/design/channels.md), even the exception that a broken stream raises. A contract test runs every client over both
+are the same (docs/design/channels.md), and so is the exception that a broken stream raises. A contract test runs every client over both
 kinds of channel. Messages are passed on without a copy, so a message must not change once it is sent. With ``verify`` (for tests), the
 channel serialises each message at both ends and fails if they differ. A response that the method has already encoded is decoded.
 
@@ -53,6 +53,7 @@ class _Context:
 
     is_in_process = True
     takes_long_errors = True
+    """Error texts need not be shortened to fit into gRPC's trailers."""
 
     def __init__(self, deadline: float | None, metadata: Metadata) -> None:
         self._deadline = deadline

@@ -23,8 +23,8 @@ PAGE_BYTES: Final = 128 * 1024
 CLIENT_BYTES: Final = 4 << 20
 """The largest message that gRPC clients take by default."""
 RAISED_BYTES: Final = MAX_RESPONSE_BYTES
-"""The largest message that a listener sends. Lists that version 0.4 sent up to this size still have this limit, for clients that have
-raised their own."""
+"""The largest message that a listener sends. The lists that version 0.4 sent up to this size still have this limit instead of
+``CLIENT_BYTES``, for clients that have raised their own receive limit."""
 OTHER_FIELDS_BYTES: Final = 1024
 """The room for the other fields of a response."""
 CHUNK: Final = 16
@@ -77,6 +77,8 @@ class Page:
         return fragments
 
     def _admits(self, key: PageKey, entry_bytes: int) -> bool:
+        """Counts an entry, and returns whether it still fits into this page. If not, sets ``next``. Raises ``Unsupported`` if the response
+        would exceed the message limit."""
         self._size += entry_bytes
         if self._paged and self._last is not None and self._size > self.page_bytes:
             self.next = self._cursor(self._last)
@@ -134,6 +136,7 @@ class NamedPage(Page):
             raise BadRequest('after needs "paged"', field="after")
         self._name = name
         self.is_whole = not request.paged
+        """Whether the response must hold the whole list, because the request is not paged."""
         self.after = self._key_in(request.after, parts) if request.after else ("",) * parts
         """The key after which the page starts. For the first page, it sorts before all keys."""
 
@@ -172,8 +175,9 @@ def entries_after(next_chunk: Callable[[K], Sequence[tuple[K, R]]], after: K) ->
 
 
 async def all_pages(fetch_page: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
-    """Yields the responses of ``fetch_page``, which takes the cursor, until the last page. ``last`` is for lists in which version 0.4 sets
-    only ``more``: it returns the name of the last entry of a response."""
+    """Yields the responses of ``fetch_page``, which takes the cursor, until the last page. For some lists, a server of version 0.4 sends
+    the flag ``more`` instead of a cursor. The function ``last`` then makes the cursor: it returns the name of the last entry of a
+    response."""
     after = ""
     while True:
         response = await fetch_page(after)

@@ -2,7 +2,7 @@
 
 A failed call carries a status code, the error's text as details, and an ``ErrorDetail`` in the trailing metadata, so that a client can
 raise the same error as the server. Within a stream, the ``ErrorDetail`` is part of the message. Libraries of other languages read the same
-facts from the standard trailer.
+facts from gRPC's standard trailer, ``grpc-status-details-bin``.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ DETAIL_KEY: Final = "rostra-error-bin"
 STANDARD_KEY: Final = "grpc-status-details-bin"
 REASON_KEY: Final = "google.rpc.errorinfo-bin"
 MAX_TEXT_BYTES: Final = 800
-"""The longest error text for other clients. A client drops the whole status if the trailers exceed 8 KiB, and they contain the text four
-times: once percent-encoded, and three times in base64."""
+"""The longest error text for clients that are not rostra's own processes. A client drops the whole status if the trailers exceed 8 KiB, and
+they contain the text four times: once percent-encoded, and three times in base64."""
 MAX_NAME_BYTES: Final = 128
 MAX_TRIED: Final = 16
 OWN_USER_AGENT: Final = "rostra-role"

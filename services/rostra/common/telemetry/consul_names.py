@@ -43,7 +43,8 @@ _TYPES: Final = {MetricKind.COUNTER: "unknown", MetricKind.GAUGE: "gauge", Metri
 class Reading(Struct, frozen=True):
     """The current value of one series. ``name`` is dotted and has no prefix, and ``what`` is its description.
 
-    For a sample, ``value`` is the sum of all ``count`` values, and ``latest`` holds the most recent ones, oldest first.
+    For a sample (a summary of observed values, usually durations), ``value`` is the sum of all ``count`` values, and ``latest`` holds the
+    most recent ones, oldest first.
     """
 
     name: str
@@ -146,7 +147,7 @@ def prometheus_name(dotted: str) -> str:
 
 
 def own_families() -> list[Metric]:
-    """Returns the metrics of the process that have no name of Consul."""
+    """Returns the metrics of the process other than those with Consul's names."""
     before = _ONLY_OWN.set(True)
     try:
         return list(REGISTRY.collect())

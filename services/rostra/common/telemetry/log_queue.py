@@ -37,6 +37,7 @@ class LogQueue:
     def __init__(self, max_bytes: int = MAX_BYTES) -> None:
         self.lock = threading.RLock()
         self.progress = threading.Condition(self.lock)
+        """Notified when a writer thread has nothing left to write."""
         self.backlogs: list[Backlog] = []
         self.has_threads = False
         """Whether writer threads may be used. If False, the caller writes each line itself."""
@@ -62,6 +63,7 @@ class Backlog:
     def __init__(self, name: str, queue: LogQueue = QUEUE) -> None:
         self.size = 0
         self.is_writing = False
+        """Whether a thread is writing this output's lines, or has lines waiting."""
         self._name = name
         self._dropped = DROPPED.labels(name)
         self._queue = queue

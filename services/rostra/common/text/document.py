@@ -176,7 +176,7 @@ class _Reader:
         return Table(tuple(entries))
 
     def take(self, text: str) -> None:
-        """Consumes the mark ``text``, which must be the next token."""
+        """Consumes the punctuation mark ``text``, which must be the next token."""
         if self._next.text != text:
             self._fail(f"expected {text}")
         self._advance()

@@ -24,7 +24,8 @@ exceeds it."""
 MAX_PATTERNS: Final = 256
 """The number of cached patterns. The longest possible filter has fewer, so no filter recompiles its patterns for each record."""
 MAX_SIZE: Final = 20_000
-"""Limit on the sum of the sizes of all patterns in one filter or query. They take about 30 ms to compile."""
+"""Limit on the total size, in RE2 instructions, of all patterns in one filter or query. Patterns of that size take about 30 ms to
+compile."""
 MAX_WORK: Final = 5_000_000
 """Limit on the size of a pattern times the bytes of a text. The worst patterns then take about 75 ms, usual ones less than 1 ms."""
 

@@ -40,7 +40,8 @@ class Tracer:
         self._tracer = self._provider.get_tracer("rostra", VERSION)
 
     def start(self, service: str, name: str, trace: str) -> _Span:
-        """Implements ``StartSpan``."""
+        """Starts the span of a step (implements ``StartSpan``). ``trace`` holds the request ID and the W3C ``traceparent`` and
+        ``tracestate``."""
         request_id, parent, state = parts(trace)
         context = _PROPAGATOR.extract({PARENT_KEY: parent, STATE_KEY: state}) if parent else Context()
         kind = SpanKind.SERVER if service == "gateway" else SpanKind.INTERNAL  # tracing tools count SERVER spans as requests

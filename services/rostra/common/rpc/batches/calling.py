@@ -1,6 +1,9 @@
 """The client side of call batching: sends the short calls of one event loop iteration in one message of a ``BatchService`` stream.
 
-While no such stream is open, the caller makes direct calls. So a failing connection, or a server of an older version, sees only direct
+A stream is *retired* when it accepts no more calls. Calls of the ``URGENT`` methods (session renewals and heartbeats) overtake the others.
+If a call's responses are too large for its result, the result has a *ticket*: a handle with which the client fetches the rest.
+
+While no batch stream is open, the caller makes direct calls. So a failing connection, or a server of an older version, sees only direct
 calls, whose errors say whether they reached the server.
 """
 
@@ -49,6 +52,7 @@ class Batches:
         self._channel: aio.Channel | None = None
         self._stream: BatchStream | None = None
         self._next: BatchStream | None = None
+        """The successor of ``_stream``, which is opened before that one retires."""
         self._called_at = -math.inf
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -95,6 +99,7 @@ class BatchStream:
         self.is_retired = False
         """Whether the stream accepts no more calls. It closes after the last one finishes."""
         self.needs_renewal = False
+        """Whether the stream is old enough that its successor should be opened."""
         self._stub: Any = batch_pb2_grpc.BatchServiceStub(channel)
         self._is_open = False
         self._numbers = count(1)
@@ -109,6 +114,7 @@ class BatchStream:
 
     @property
     def has_room(self) -> bool:
+        """Whether the stream is open, and is more than one full message of calls below the server's limit of calls in progress."""
         return self._is_open and len(self._results) < MAX_OPEN - MAX_CALLS
 
     async def call(self, path: str, request: bytes, timeout_s: float) -> bytes:

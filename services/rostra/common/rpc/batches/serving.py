@@ -2,6 +2,8 @@
 same handlers and checks as a direct call.
 
 If a call's responses are too large for its result, the result carries a *ticket*: a random handle with which the client fetches the rest.
+The results of ``URGENT`` methods (session renewals and heartbeats) overtake the others. One message starts at most ``MAX_CALLS`` calls, and
+one stream has at most ``MAX_OPEN`` in progress.
 """
 
 from __future__ import annotations
@@ -70,6 +72,7 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
     def __init__(self, handlers: Handlers) -> None:
         self.methods = handlers.methods
         self.running = 0
+        """The number of calls in progress on all streams."""
         self.unfetched: dict[bytes, _Call] = {}
         """The calls whose remaining responses have not been fetched yet, by ticket."""
         self.deadlines: Deadlines[_Call] = Deadlines(_Call.expire)
@@ -111,8 +114,8 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
 
 
 class _Stream:
-    """The calls of one stream. A call holds its slot until its result is sent, so the server stops reading from a client that does not read
-    its results."""
+    """The calls of one stream. A call counts against ``MAX_OPEN`` until its result is sent, so the server stops reading from a client that
+    does not read its results."""
 
     def __init__(self, listener: BatchServicer, context: Any) -> None:
         self.listener = listener
@@ -180,6 +183,7 @@ class _Call:
 
     __slots__ = ("_deadline", "_is_urgent", "_metadata", "_result", "_stream", "rest", "status", "task")
     takes_long_errors = True
+    """Error texts need not be shortened to fit into gRPC's trailers."""
 
     def __init__(self, stream: _Stream, carried: batch_pb2.CarriedCall) -> None:
         loop, listener, path = asyncio.get_running_loop(), stream.listener, carried.method
@@ -192,7 +196,7 @@ class _Call:
         """The responses that did not fit into the result."""
         self.status: _Status | None = _CANCELLED
         """The call's final status. It is None only after the method has succeeded, so that a partial list is never taken for a complete
-        one."""
+        one. Until the call has finished, it is ``_CANCELLED``."""
         self.task = loop.create_task(self._run(listener.methods.get(path), carried.request, carried.trace))
         self.task.add_done_callback(self._on_task_done)
         listener.running += 1
@@ -234,7 +238,7 @@ class _Call:
         finally:
             step.trace = ""
         if self.rest is not None:
-            await asyncio.get_running_loop().create_future()  # hold the call's slot until the rest is fetched
+            await asyncio.get_running_loop().create_future()  # the call keeps counting against the limits until the rest is fetched
 
     async def _invoke(self, handler: Any, data: bytes) -> None:
         if handler is None:
