@@ -45,6 +45,7 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
     reloader: Reloader
     identity: Identity
     wiring: Wiring
+    """The gRPC channels to the roles, in this process or another one."""
     stop: Callable[..., None]
     """Stops the process. If flags are passed, it restarts with them."""
     directory: DataDirectory | None = None
@@ -54,7 +55,9 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
     """Whether the node's gossip service enforces ACLs, although this process has no ``acl`` block."""
     rng: random.Random = field(default_factory=random.Random)
     rates: Rates = field(default_factory=Rates)
+    """The request rate limits of this process."""
     publishers: Publishers = field(default_factory=Publishers)
+    """Tracks which process of the node may publish each role's hint."""
 
     def __post_init__(self) -> None:
         self.rates.writes = WriteQueue(self.settings.server.rpc_hold_timeout_s, self.identity.datacenter)
@@ -70,7 +73,8 @@ class ProcessContext(Struct, frozen=True, kw_only=True):
 
     @property
     def is_nodeless(self) -> bool:
-        """Whether this is a replica, or a gateway that has only ``-catalog``."""
+        """Whether this process belongs to no node: it is a replica (DNS or gateway started with ``-servers``), or a gateway that has only
+        ``-catalog``."""
         roles = self.settings.roles
         return roles.is_replica or ("gateway" in roles.run and not self.wiring.reaches("gossip") and not roles.catalog_by_gossip)
 
@@ -124,7 +128,7 @@ class Component(Struct, frozen=True, kw_only=True):
     handlers: Handlers = field(default_factory=Handlers)
     """The gRPC methods that the component serves."""
     measures: Mapping[str, Measure] = {}
-    """The delays that ``rostra.agent.vitals`` monitors, by kind of problem."""
+    """Functions that measure how long something is overdue, by kind of problem. ``rostra.agent.vitals`` reports the delays that persist."""
 
 
 class Service(Component, Generic[R_co], frozen=True, kw_only=True):

@@ -1,7 +1,8 @@
 """The process operations behind AgentService: identity, statistics, join, leave and reload.
 
 ``Control`` implements the ``Agent`` protocol of the local role. A node may consist of several processes, so some operations are passed on
-to the other ones as a ``ProcessOrder``.
+to the other ones as an *order* (``ProcessOrder``). After a leave, a server *drains*: it keeps serving current requests for a short time
+before it stops.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ class Control:
             for group, numbers in (await self._gossip.stats()).items():
                 groups.setdefault(group, {}).update(numbers)
         except Unsupported:
-            pass  # a replica has no pools
+            pass  # a replica (DNS or gateway without a node) has no gossip pools
         except RostraError as error:
             groups["serf_lan"] = {"error": str(error)}
         return groups
@@ -137,6 +138,7 @@ class Control:
     async def stop(self) -> None:
         """Stops the process without leaving the cluster. A leader first transfers its leadership; the process stops even if that fails."""
         roles = self._process.settings.roles
+        # A server cannot lead without this process, unless it runs only DNS, the gateway or a read-only catalog (an observer).
         is_needed_to_lead = not roles.observer if roles.run[0] == "catalog" else roles.run[0] not in WITHOUT_LISTENER
         try:
             if self._consensus is not None and is_needed_to_lead:
@@ -146,6 +148,7 @@ class Control:
             self._process.stop()
 
     async def _promote_successor(self, consensus: Consensus) -> None:
+        """On a dev agent that has joined other dev agents, makes one of them a voter, so that the data survives this one's stop."""
         if self._process.settings.is_joining_dev and not await self._is_alone():
             await promote_successor(consensus, self.identity.id)
 
@@ -162,7 +165,8 @@ class Control:
         drain_s = STOP_DELAY_S
         try:
             alone = await self._is_alone()
-            # Without a log there is nothing to drain, and a remaining catalog would remind a restarted gossip of its cluster.
+            # A server that has lost its Raft log has nothing to drain. It skips the wait, because its catalog, if still running, would
+            # remind a restarted gossip process of the former cluster.
             has_log = all(each.kind != "log_lost" for process in self.node.listed() for each in process.troubles)
             is_member = self.identity.server and has_log
             if is_member and not alone:
@@ -170,7 +174,7 @@ class Control:
             if is_member and (whole_node or not alone):
                 is_member = await self._leave_raft(whole_node)
             self._is_committed_to_leave = True
-            if whole_node:  # notify them first, because a process with only gossip exits as soon as it has left
+            if whole_node:  # notify the other processes first, because a process with only gossip exits as soon as it has left
                 outcomes = await self.node.order(ProcessOrder(leaving_ms=round(drain_s * 1000)))
                 if outcomes.missed:
                     log.warning("some processes of this node cannot be stopped from here", extra={"processes": outcomes.missed_text})
@@ -265,6 +269,8 @@ class Control:
             self._process.stop()
 
     async def _leave_gossip(self, *, stays_out: bool, keeps_cluster: bool) -> None:
+        """Leaves the gossip pools, and logs a failure. With ``stays_out``, the node does not rejoin at its next start. With
+        ``keeps_cluster``, gossip keeps the stored cluster ID, because the server is still a member of Raft."""
         try:
             async with asyncio.timeout(LEAVE_LIMIT_S):
                 await self._gossip.leave(stays_out=stays_out, keeps_cluster=keeps_cluster)

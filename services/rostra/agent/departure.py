@@ -38,7 +38,8 @@ class Consensus(Protocol):
 
 
 class RemovalRefused(Conflict):
-    """Raft still has the server as a voter, so stopping it could break the quorum. The message is the reason of the last failed attempt."""
+    """Raft still has the server as a voter, so stopping it could break the quorum. The message is the reason for the last failed
+    attempt."""
 
 
 async def leave_raft(consensus: Consensus, node_id: str) -> bool:

@@ -92,7 +92,7 @@ class DataDirectory:
         return self._names.get(role, role)
 
     def socket(self, role: str) -> str:
-        """Returns the address of the role listener in this directory."""
+        """Returns the address of the unix socket in this directory on which the role serves the node's other processes."""
         return f"unix:{self.path / self.name(role)}.sock"
 
     def ports(self, role: str) -> Ports:

@@ -1,7 +1,8 @@
 """Suppresses warnings while a new server waits for its cluster to form, for at most ``FIRST_START_S``.
 
 A new server first waits for the other servers, and then for the cluster to store its record. Until then it has no leader and cannot sync.
-That is normal, and should not be reported as a *trouble* (a persistent problem that ``rostra status`` shows).
+That is normal, and should not be reported as a *trouble* (a persistent problem that ``rostra status`` shows). A trouble arises from a
+*lag*, something that has been overdue for ``LAG_PATIENCE_S``, and a *measure* is a function that returns the current lag.
 """
 
 from __future__ import annotations
@@ -54,7 +55,8 @@ class BootstrapWait(Part):
         await asyncio.Event().wait()  # a part that returns stops the process
 
     async def follow(self) -> None:
-        """Returns when the server has a cluster, when consensus has not confirmed the wait for a while, or after ``FIRST_START_S``."""
+        """Waits while the bootstrap lacks servers. Returns when the server has a cluster, when consensus has not reported missing servers
+        for ``LAG_PATIENCE_S``, or after ``FIRST_START_S``."""
         if await on_disk(_was_in_cluster, self._process):
             return
         clock = asyncio.get_running_loop().time
@@ -100,6 +102,7 @@ async def wait_until_writable(process: ProcessContext, hub: Hub) -> None:
     """Returns when a server's first sync can succeed, or when its failure deserves a warning."""
     settings = process.settings
     credentials = await on_disk(AdmissionDirectory(settings.server.data_dir).read_credentials) if settings.admission.is_on else None
+    # Epoch 0: this server of a secure cluster has not yet received the cluster secrets from the log, so it is new.
     if credentials is not None and not credentials.epoch:
         await _wait_for_leader(hub, asyncio.sleep(FIRST_START_S))
         with suppress(TimeoutError):  # the sync then logs the refusal

@@ -1,6 +1,8 @@
 """Runs ``rostra agent`` and ``rostra ROLE``: loads the configuration, identifies the node, builds the services, runs and stops them.
 
-Exit codes: 0 after a normal stop or leave; 1 after any error, with one line on standard error that names the cause.
+Exit codes: 0 after a normal stop or leave; 1 after any error, with one line on standard error that names the cause. A *part* is anything
+that the process starts, runs and stops. The *service manager* is systemd, if it started the process. A *replica* is a DNS or gateway
+process that belongs to no node.
 """
 # ruff: noqa: E402 - some settings must come before the imports
 
@@ -107,7 +109,7 @@ def _run(argv: Sequence[str], role: str | None) -> int:
             code = runner.run(agent.run(files))
         return code if agent.restart_flags is None else _restart([*agent.restart_flags, *argv], role, manager)
     except ConfigError as error:
-        # rostra-roles.target starts all six roles
+        # rostra-roles.target starts all six roles, so an unneeded local process must not count as a failure
         if manager.is_present and any(each.endswith(LOCAL_IN_GATEWAY) for each in error.problems):
             print(f"rostra: {LOCAL_IN_GATEWAY}", file=sys.stderr)
             manager.unneeded(LOCAL_IN_GATEWAY)
@@ -150,6 +152,7 @@ class _Agent:
         self._loaded = self._load()
         self._logged: set[str] = set()
         self._waiting = WaitingPort(self._loaded.settings.telemetry.metrics_addr)
+        """Serves the health probes on the metrics port while the startup waits."""
         self._remote_identity: NodeIdentity | None = None
         """Gets the node's identity from gossip, if that runs in another process."""
         _configure_logs(self._loaded.settings.logs)
@@ -175,6 +178,7 @@ class _Agent:
         return load(self._argv, dict(os.environ), role=self._role)
 
     def _stamps(self) -> Stamps:
+        """Returns the ``stat`` values of the configuration and certificate files, by which ``FileWatch`` detects changes."""
         from rostra.agent.file_watch import certificate_files, stamps_of
 
         return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])
@@ -211,7 +215,8 @@ class _Agent:
             settings = self._loaded.settings
         self._first_stamps = self._stamps() if settings.auto_reload else None  # the files may change during the wait for gossip
         restrict_grpc(settings.tls)
-        self._certificates = ProcessCertificates(settings.tls)  # invalid files must stop the start before Consul's data is taken over
+        # invalid files must stop the start before the data of a former Consul agent is imported
+        self._certificates = ProcessCertificates(settings.tls)
         if is_inside_consul_directory(Path(settings.server.data_dir)):
             from rostra.agent.consul.take_over import take_over
 
@@ -255,6 +260,7 @@ class _Agent:
     def _with_monitors(self, context: ProcessContext, built: Composition) -> list[Role]:
         """Returns the services, plus the parts that monitor them and their files, in start order."""
         settings, consensus, views, remote = context.settings, built.consensus, built.views, self._remote_identity
+        # A provisional identity comes from this process's settings alone, because gossip did not respond.
         knows_node = context.wiring.is_here("gossip") or (remote is not None and not remote.search.is_provisional)
         checked = combine(build_checks(context, built.control, consensus, views, knows_node=knows_node), built.services)
         parts = [*checked.parts, *build_vitals(context, checked.measures)]

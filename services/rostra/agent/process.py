@@ -1,7 +1,7 @@
 """Runs a set of roles as one process: starts them in order, runs them together, stops them in reverse.
 
 An unhandled error in one role stops the process, with one line that names the role. An agent that works only in part is worse than one that
-has stopped.
+has stopped. Here ``Role`` is the interface of every *part*: a service or a helper that the process starts, runs and stops.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Process:
             await self._start()
             on_started()
             sys.dont_write_bytecode = True  # a late import must not write to a frozen disk
-            disable_full_collections()  # housekeeping runs them while the process is idle
+            disable_full_collections()  # the housekeeping task runs full garbage collections while the process is idle
             await self._run_roles()
         finally:
             await self._stop()

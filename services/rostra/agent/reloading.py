@@ -27,7 +27,8 @@ T = TypeVar("T")
 
 
 class Changes(NamedTuple):
-    """The configuration keys whose effective value has changed. Those in ``refused`` take effect only after a restart."""
+    """The configuration keys whose effective value has changed. Those in ``refused`` are not reloadable, and take effect only after a
+    restart."""
 
     reloadable: tuple[str, ...]
     refused: tuple[str, ...]

@@ -54,9 +54,11 @@ class SharedPorts(Ports):
         self._listener.close()
 
     def is_shared(self) -> bool:
+        """Whether another process of the role has a listening socket open."""
         return any(self._request_socket(other, _ANY)[0] for other in self._others())
 
     def is_served(self, name: str) -> bool:
+        """Whether another process of the role serves the socket ``name``."""
         for other in self._others():
             serves, received = self._request_socket(other, name)
             if received is not None:
@@ -66,6 +68,7 @@ class SharedPorts(Ports):
         return False
 
     def open(self, name: str, bind: Callable[[], socket.socket]) -> socket.socket:
+        """Returns the socket ``name``: the one that another process shares, or else a new one from ``bind``."""
         with self._bind_lock():
             found = next((received for other in self._others() if (received := self._request_socket(other, name)[1]) is not None), None)
             opened = self._open[name] = found or bind()
@@ -73,6 +76,7 @@ class SharedPorts(Ports):
 
     @contextlib.contextmanager
     def beside_others(self, name: str) -> Iterator[bool]:
+        """Holds the bind lock while gRPC binds the socket ``name`` itself. Yields whether another process of the role already serves it."""
         with self._bind_lock():
             yield any(self._request_socket(other, name)[0] for other in self._others())
             self._open[name] = None

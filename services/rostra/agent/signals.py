@@ -47,6 +47,7 @@ class SignalHandlers:
         self._built = built
         self._manager = manager
         self._is_agent = is_agent and WORKER_VARIABLE not in os.environ
+        """Whether a signal may take the node out of the cluster."""
         self._tasks: set[asyncio.Task[None]] = set()
 
     def install(self) -> None:
@@ -83,12 +84,14 @@ class SignalHandlers:
         self._tasks.add(self._loop.create_task(self._stop(number)))
 
     async def _stop(self, number: int) -> None:
+        # Only a replica (DNS or gateway without a node) has ``drain``, which waits until load balancers have stopped using it.
         control, drain = self._built.control, self._built.drain
         if drain is not None and number != signal.SIGINT:
             await drain()
         await (control.leave(whole_node=False) if drain is None and await self._should_leave(number) else control.stop())
 
     async def _should_leave(self, number: int) -> bool:
+        """Whether the node leaves the cluster on this signal: as configured, or because its Kubernetes StatefulSet was scaled down."""
         join, kubernetes = self._process.settings.join, self._process.settings.kubernetes
         if number != signal.SIGTERM:
             return number == signal.SIGINT and self._is_agent and not join.skip_leave_on_interrupt

@@ -52,11 +52,14 @@ class ServiceManager:
         self._lock = threading.Lock()
         self._start_is_over = threading.Event()
         self._ready_at = self._ready_deadline = time.monotonic() + START_LIMIT_S
+        """``READY=1`` is due at ``_ready_at``, which is never later than ``_ready_deadline``."""
         self._status = "Starting"
         self._sent_status = ""
         self._is_ready = False
+        """Whether ``READY=1`` has been sent."""
         self._is_stopping = False
         self._failed = False
+        """Whether a failure to send has been logged."""
         if self._socket is not None:
             self._socket.setblocking(False)
 
@@ -74,6 +77,7 @@ class ServiceManager:
 
     @property
     def has_served(self) -> bool:
+        """Whether startup is over: all roles have been ready once, or the process is stopping."""
         return self._start_is_over.is_set()
 
     def start_startup_thread(self) -> None:

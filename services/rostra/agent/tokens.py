@@ -43,11 +43,13 @@ class AgentTokens:
         """Raises ``RostraError`` if the file is corrupt. If ``directory`` is None, nothing is stored."""
         self._file = directory / FILE if directory is not None and acl.token_persistence else None
         self._is_stored_elsewhere = directory is None and acl.token_persistence
+        """Whether tokens are persistent, but another process of the node has the file."""
         self.set_by_api: Mapping[str, str] = {}
         """The secrets that replace the configured ones, by slot."""
         self.after_set: Callable[[], Awaitable[None]] | None = None
         """A callback that is awaited before a change through the API is acknowledged."""
         self._stored: Mapping[str, str] = {}
+        """The secrets in the token file, by slot. They survive a reload."""
         self._tokens: Mapping[str, str] = {}
         self._listeners: list[Callable[[], None]] = []
         self._writing = asyncio.Lock()
@@ -122,6 +124,7 @@ class AgentTokens:
         await self._set(slot, secret, is_origin=False)
 
     async def _set(self, slot: str, secret: str, *, is_origin: bool) -> None:
+        """Applies a token. ``is_origin`` is true if the API request came to this process, and false if another process passed it on."""
         slot = OLD_SLOTS.get(slot, slot)
         if slot not in SLOTS:
             raise NotFound(f'Token "{slot}" is unknown')

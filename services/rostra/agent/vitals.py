@@ -49,7 +49,7 @@ class Vitals(Part):
     def __init__(self, measures: Mapping[str, Measure]) -> None:
         self._measures = measures
         self._on_time: set[str] = set()
-        """The kinds that had no lag in the last round."""
+        """The kinds that had no lag at the last poll."""
         self._reported: dict[str, set[str]] = {}
         """For each kind, the names that the current troubles concern."""
 
@@ -98,6 +98,7 @@ class ClosedPorts:
         self._faults = faults
         self._clock = clock
         self._open_at = -math.inf
+        """When all ports were last found open."""
         self._lag: Lag | None = None
 
     def is_due(self) -> bool:

@@ -1,7 +1,7 @@
 """Selects the gRPC channel to each role: in-process, or to the role's configured address (docs/design/channels.md).
 
 No other module decides this. Calls to another process can carry the expected cluster and recipient, so that a wrong process at that address
-refuses them.
+refuses them. The *addressee* is that recipient: a role and its node. An *upstream* is a catalog that the views can connect to.
 """
 
 from __future__ import annotations
@@ -41,16 +41,19 @@ class Wiring:
         self._cluster: Callable[[], str] = str
 
     def follow_cluster(self, source: Callable[[], str]) -> None:
+        """Sets the function that returns this node's cluster ID."""
         self._cluster = source
 
     def cluster(self) -> str:
-        """Returns the ID of the cluster that gossip has pinned, or an empty string. Every call to another role carries it."""
+        """Returns the cluster ID that the node's gossip process has pinned (stored as the only one to accept), or an empty string. Every
+        call to another role carries it."""
         return self._cluster()
 
     def use_servers(self) -> Settings:
         """Switches to finding the catalogs by gossip, and returns the settings that apply from now on.
 
-        Called for a single role whose node turns out to be a client. Nothing changes if the data directory has a catalog (an observer).
+        Called in a single-role process whose node turns out to be a client agent. Nothing changes if the data directory has the socket of a
+        catalog, which on a client is a read-only one (an observer).
         """
         roles = self._settings.roles
         if len(roles.catalog) == 1 and SERVER_ROLES.isdisjoint(roles.run) and not Path(roles.catalog[0].removeprefix("unix:")).exists():

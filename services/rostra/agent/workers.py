@@ -35,7 +35,8 @@ PARENT_VARIABLE: Final = "_ROSTRA_PARENT"
 WORKER_VARIABLE: Final = "_ROSTRA_WORKER"
 """Marks a process as a worker. A worker does not count as a process of the node: its parent reloads it and provides its token."""
 PRELOADING: Final = "preloading"
-"""The value of ``WORKER_VARIABLE`` if the parent preloads all names."""
+"""The value of ``WORKER_VARIABLE`` if the parent preloads the views of all names, so that DNS works without the catalog. The worker then
+does the same."""
 _INHERITED_KEYS: Final = (
     "domain",
     "alt_domain",

@@ -1,7 +1,8 @@
 """Implements Consul's ``auto_encrypt`` on a running node (docs/design/admission.md#auto_encrypt).
 
 Each server has its own CA ("authority") for client certificates. A client requests and renews its certificate at a server's admission port.
-Every node also fetches the CA certificates of all servers.
+Every node also fetches the CA certificates of all servers. An *issuer* is a live server that issues certificates; gossip announces its
+*admission port*, which serves these requests, and the short fingerprint of its CA.
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ from rostra.errors import PermissionDenied, RostraError, Unavailable
 class AutoEncrypt:
     """Renews a client's certificate, and fetches the servers' CA certificates. It has no timer; the owner calls ``step`` repeatedly.
 
-    ``own`` holds the node's certificates. ``token`` returns the secret of the agent's token. ``load`` loads the node's files into this
-    process.
+    ``own`` holds the node's certificates. ``view`` has the servers that gossip shows. ``token`` returns the secret of the agent's token.
+    ``load`` loads the node's files into this process.
     """
 
     def __init__(
@@ -60,6 +61,7 @@ class AutoEncrypt:
         self._keys = NodeKeys(settings, environment.date)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._schedule = ReportSchedule(random.Random())
+        """Spaces out the requests. It was written for admitted nodes, so it calls them reports; its epochs are not used here."""
         self._failures = FailureLog(NOT_RENEWED)
         self._issued_by = self._keys.authority_name()
         """The short fingerprint of the CA that issued this node's certificate."""

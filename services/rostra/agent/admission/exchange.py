@@ -51,7 +51,8 @@ class ShowAuthority(_RedactedMessage, frozen=True, tag="authority"):
     """A request for the certificates of the current and former CAs, which are public."""
 
     needs_port: bool = False
-    """Whether the caller is a catalog on the same host that needs a ``Referral`` listener to release the port."""
+    """Whether the caller is a catalog on the same host that wants to bind the port. A listener that only redirects callers (``Referral``)
+    then releases it."""
 
 
 class Admit(_RedactedMessage, frozen=True, tag="admit"):
@@ -63,6 +64,7 @@ class Admit(_RedactedMessage, frozen=True, tag="admit"):
     key: str
     token: str
     is_edge: bool = False
+    """Whether the caller is a replica: a DNS or gateway process that belongs to no node."""
     signature: bytes = b""
     """Proves that the caller holds the private key. Empty before version 0.12."""
 
@@ -74,8 +76,8 @@ class AdmitLink(_RedactedMessage, frozen=True, tag="link"):
     expires_s: Annotated[int, msgspec.Meta(ge=0, le=2**34)]
     key: str
     is_dry_run: bool = False
-    """Whether to only validate the request. The linking cluster raises its command level only after that, so a bad invitation has no
-    effect."""
+    """Whether to only validate the request. Only after this check does the linking cluster raise its command level (the version of its log
+    commands), which prevents a downgrade. A bad invitation thus has no effect."""
 
 
 class Renew(_RedactedMessage, frozen=True, tag="renew"):
@@ -91,13 +93,15 @@ class Renew(_RedactedMessage, frozen=True, tag="renew"):
     addresses: tuple[str, ...] = ()
     epoch: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
     advertised: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    """The address that the node advertises, for its certificate."""
     signature: bytes = b""
     quiet: bool = False
     """Whether to only fetch the credentials. The server then records nothing, so the report does not confirm the epoch."""
     member_of: Annotated[str, msgspec.Meta(max_length=64)] = ""
     """The last ``AdmissionResponse.cluster`` received. It lets a refusing server distinguish a new cluster from a removed node."""
     replica_state: Annotated[str, msgspec.Meta(max_length=64)] = ""
-    """``CONNECTED``, ``DISCONNECTED`` or ``STOPPED``. With ``quiet``, the request is a heartbeat, and fetches nothing."""
+    """The state of a replica: ``CONNECTED``, ``DISCONNECTED`` or ``STOPPED``. With ``quiet``, the request is a heartbeat, and fetches
+    nothing."""
 
 
 Request: TypeAlias = ShowAuthority | Admit | AdmitLink | Renew

@@ -3,7 +3,8 @@
 The first start copies the decrypted backup into the data directory before it writes ``node.json``. The catalog then restores that copy
 (``rostra.catalog.backup.first_restore``). A later start thus needs neither the source nor its key, and restores the same file.
 
-A backup's metadata holds the cluster secrets, and their ``authority`` is the CA certificate.
+A backup's metadata holds the cluster secrets, and their ``authority`` is the CA certificate. ``node.json`` holds the node's credentials,
+and its presence marks the first start as complete.
 """
 
 from __future__ import annotations
@@ -71,6 +72,7 @@ def pending_backup(settings: Settings) -> tuple[Path, str] | None:
         return None
     meta = _read_meta(copy)
     saved = meta.cluster_secrets
+    # The copy is valid only if this server bootstrapped its cluster (``is_first``) with the CA in that copy.
     if credentials.is_first and isinstance(saved, ClusterSecrets) and fingerprint(saved.authority.encode()) == credentials.fingerprint:
         return copy, meta.cluster
     copy.unlink()

@@ -1,7 +1,8 @@
 """Reads the cluster secrets from the replicated log in etcd, before a server's roles start (docs/design/admission.md#on-etcd).
 
 A server on etcd may have an empty data directory at every start, so it takes the CA, the gossip keys and its former node ID from the log.
-The *epoch* is the generation number of the secrets.
+The *epoch* is the generation number of the secrets. Every running server holds a lease in etcd under its name. A server recognises its own
+cluster's log by a CA fingerprint or a token secret (``ClusterEvidence``).
 """
 
 from __future__ import annotations
@@ -37,7 +38,12 @@ RETRY_DELAY_S: Final = 0.5
 
 
 class ExternalLog(Protocol):
-    """A log that can be read while no server runs. ``rostra.consensus.etcd.startup_client`` describes the methods."""
+    """A log that can be read while no server runs. ``rostra.consensus.etcd.startup_client`` implements it.
+
+    ``server_names`` lists the servers that hold a lease, and ``cluster_id`` is empty if there is no log. ``read`` yields the newest
+    snapshot and all later entries. ``append`` takes effect only if the log still ends at ``after_index``. These two work only while ``run``
+    follows the log.
+    """
 
     prefix: str
 

@@ -4,7 +4,9 @@ The catalog decides whether to grant a request, and this module signs the certif
 Servers receive the cluster secrets instead, and sign their own.
 
 A *report* (``Renew``) is an admitted node's request for its current credentials, and the *epoch* is the generation number of the secrets.
-An *authority* is a CA, an *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
+An *authority* is a CA, an *edge* or *replica* is a DNS or gateway process that belongs to no node, and a *link* is another cluster that
+reads this one. A *quiet* report only fetches: the server does not record its epoch. With Consul's ``auto_encrypt``, there are no
+invitations, and ``Renew`` only requests a client certificate.
 """
 
 from __future__ import annotations
@@ -49,9 +51,13 @@ class Catalog(Protocol):
     """The interface to the catalog in the same process. With ``auto_encrypt``, the four attributes are None."""
 
     admissions: Admissions | None
+    """Redeems the invitations of nodes."""
     link_provider: LinkProvider | None
+    """Redeems the invitations of links."""
     reports: Reports | None
+    """Verifies and records reports."""
     secrets: SecretsKeeper | None
+    """Maintains the cluster secrets in the replicated log."""
 
     @property
     def is_new(self) -> bool:
@@ -143,7 +149,8 @@ class AdmissionHandler:
         own_key = await on_disk(self._keys.public_key)
         has_key = is_signed(request, own_key)
         if request.quiet and has_key and request.key.encode() == own_key:
-            # The caller is a process of this server. The log may be unreachable until it has the secrets from this process's files.
+            # The caller has this server's key, so it is one of this server's processes. The response comes from the files, because the log
+            # may be unreachable until the caller has these secrets.
             stored = await on_disk(self._keys.cluster_secrets)
             if stored.epoch > report.epoch:
                 return replace(
@@ -167,6 +174,7 @@ class AdmissionHandler:
         else:
             address = reports.certificate_address(request.node, request.advertised, host)
             response = self._for_client(secrets or reports.secrets(), request, address, is_edge=membership.is_edge)
+        # The log has no secrets yet, so the response has no epoch.
         if secrets is None:
             return response
         return replace(response, epoch=secrets.epoch, authorities=secrets.fingerprints, cluster=reports.cluster)
@@ -197,8 +205,8 @@ class AdmissionHandler:
         return replace(response, servers=tuple(host_port(server.address, server.port) for server in servers), issuers=issuers)
 
     def _authorities(self) -> str:
-        """Returns the CA certificates in PEM. They are read from the files, not the log, because this port's certificate follows the
-        files."""
+        """Returns the CA certificates in PEM. They are read from the files, not the log, because this port's own certificate is issued from
+        the CA in the files."""
         if self._catalog.reports is None:
             return self._keys.directory.authority.read_text()
         secrets = self._keys.cluster_secrets()

@@ -2,7 +2,9 @@
 
 An invitation contains server addresses, the fingerprint of the cluster's CA ("authority") and a secret. The node first fetches a server's
 CA certificate and compares the fingerprint. Only then does it send the secret, over a connection verified with that CA. The response has
-the node's certificate and gossip keys or, for a server, the cluster secrets.
+the node's certificate and gossip keys or, for a server, the cluster secrets (the CA with its key, and the gossip keys). A server may have
+``cluster.json`` instead, a file with these secrets and an invitation. The *node key* (``-node-key-file``) is a private key that all
+processes of one server share; once one of them is admitted, the others need only that key.
 """
 
 from __future__ import annotations
@@ -62,6 +64,7 @@ class JoiningNode:
         self._advice = "rostra invite makes a new one" if settings.admission.invite else "rostra secrets export writes a present one"
         self._last_logged_error = ""
         self._saw_bootstrapping_server = False
+        """Whether a server has responded that its cluster has not bootstrapped yet."""
 
     async def request_admission(self, request: AdmitRequestFactory) -> AdmissionResponse:
         """Retries until a server admits this node, and returns its response. Raises ``RostraError`` if the node is refused."""

@@ -2,7 +2,8 @@
 
 Each file is replaced atomically, and the node's own key never changes. A server also has all cluster secrets in one file, from which it
 repairs the other files at startup. An *authority* is a CA. A *bridge* is a cross-certificate in which the previous CA signs the next one,
-so that peers that trust only an old CA can verify new certificates.
+so that peers that trust only an old CA can verify new certificates. The *cluster secrets* are the CA with its key, and the gossip keys. A
+process is *apart* (``is_apart``) if it has its own data directory, and so has no gossip keyring files.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Redeems an invitation to link this cluster to another one, the *provider*, at its admission port (docs/design/links.md).
 
 A link lets this cluster read the provider's catalog. The result is a ``ClusterLink`` record with the link's private key, the provider's CA
-certificates ("authorities") and its admission ports ("issuers").
+certificates ("authorities") and its admission ports ("issuers"). Its ``member`` is the name under which the provider knows this cluster.
+Its ``hosts``, if any, replace those that the provider announces.
 """
 
 from __future__ import annotations
@@ -30,15 +31,18 @@ from rostra.errors import BadRequest, Conflict, PermissionDenied, Unavailable
 
 
 class LinkDialler:
-    """Implements ``rostra.catalog.links.dialling.Dialler``."""
+    """Contacts the admission ports of providers, for the catalog. Implements ``rostra.catalog.links.dialling.Dialler``."""
 
     def __init__(self, environment: Environment = REAL_ENVIRONMENT) -> None:
         self._environment = environment
 
     def is_keyword(self, name: str) -> bool:
+        """Whether DNS would read this label as something other than a datacenter."""
         return name in KEYWORDS
 
     def session(self, on_failure: Callable[[], None]) -> ProviderSession:
+        """Creates the object that renews a link's certificate and opens its channels. It calls ``on_failure`` when a channel cannot
+        connect."""
         return ProviderSession(self._environment, on_failure)
 
     async def redeem(

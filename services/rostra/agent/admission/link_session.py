@@ -1,7 +1,8 @@
 """Renews the certificate of a link, and opens gRPC channels with it (docs/design/links.md).
 
 A link lets this cluster read another one, the *provider*. A *report* is a signed request to the provider's admission port, which returns a
-new certificate, the provider's CAs ("authorities") and its addresses. These responses are untrusted input.
+new certificate, the provider's CAs ("authorities") and the addresses of its admission ports ("issuers") and server ports. These responses
+are untrusted input.
 """
 
 from __future__ import annotations
@@ -48,10 +49,12 @@ class _Credentials(NamedTuple):
 
 
 class ProviderSession:
-    """Implements ``rostra.catalog.links.dialling.LinkSession``. Its channels trust only the link's CAs."""
+    """One catalog's certificate for one link, kept only in memory, and the channels that use it. They trust only the link's CAs. Implements
+    ``rostra.catalog.links.dialling.LinkSession``."""
 
     def __init__(self, environment: Environment, on_failure: Callable[[], None]) -> None:
         self.generation = 0
+        """Counts the changes of the certificate and of the trusted CAs. It is 0 until the first certificate arrives."""
         self._environment = environment
         self._on_failure = on_failure
         self._credentials: _Credentials | None = None
@@ -62,6 +65,11 @@ class ProviderSession:
         """The provider's last cluster ID. It lets a provider that has lost its data distinguish this link from a revoked one."""
 
     async def report(self, link: ClusterLink, *, is_quiet: bool) -> ClusterLink:
+        """Sends a report, and returns the link with the provider's current CAs and addresses.
+
+        With ``is_quiet``, the provider does not record the report. Raises ``PermissionDenied`` if the provider refuses the link, and
+        ``Unavailable`` for any other failure.
+        """
         key = link.private_key.encode()
         try:
             context = client_context(authorities="".join(link.authorities))
@@ -83,6 +91,7 @@ class ProviderSession:
         return credentials.link
 
     def connect(self, address: str) -> aio.Channel:
+        """Opens a channel to a server of the provider. Raises ``NoPath`` until a report has returned a certificate."""
         if self._credentials is None:
             raise NoPath
         channel = RenewableChannel(partial(self._open, address), self._on_failure)
@@ -100,7 +109,7 @@ class ProviderSession:
             self._credentials = new
             self.generation += 1
         for channel in tuple(self._channels):
-            # gRPC waits up to two minutes between lookups of a name that does not resolve.
+            # gRPC waits up to two minutes between lookups of a name that does not resolve, so a failed channel is replaced too.
             if is_replaced or channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
                 channel.renew()
 
@@ -177,7 +186,8 @@ def _credentials_in(response: AdmissionResponse, link: ClusterLink) -> _Credenti
 def _is_outdated(old: _Credentials, new: _Credentials) -> bool:
     """Whether ``old`` must be replaced: the CAs have changed, half its lifetime has passed, or the provider's clock was set back.
 
-    Only the dates of the two certificates are compared, so the local clock does not matter.
+    Only the dates of the two certificates are compared, so the local clock does not matter. Each is valid from ``BACKDATED`` before it was
+    issued.
     """
     shift = abs(new.certificate.not_valid_before_utc - old.certificate.not_valid_before_utc)
     lifetime = old.certificate.not_valid_after_utc - old.certificate.not_valid_before_utc - BACKDATED

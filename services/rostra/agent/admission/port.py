@@ -46,6 +46,7 @@ class AdmissionPort(Part):
         self._tls = tls
         self._handle = handle
         self._budget = budget_of("admission")
+        """Limits the number of open connections at this port."""
         self._listener: socket.socket | None = None
         self._connections_by_host: collections.Counter[str] = collections.Counter()
 

@@ -71,6 +71,7 @@ class Referral(Part):
         self._own_host = own_host
         self._processes = processes
         self._is_port_needed = False
+        """Whether a catalog on this host has requested the release of the port."""
         self._wake = asyncio.Event()
 
     async def run(self) -> None:

@@ -1,7 +1,8 @@
 """The loop that keeps the certificate of a running node valid.
 
 In each data directory, one process renews the files: with ``Reporter`` on an admitted node, or with ``AutoEncrypt``. Every process that
-uses the directory polls the files, and loads them when they change.
+uses the directory polls the files, and loads them when they change. ``Reporter`` fetches the certificate and the cluster secrets from a
+server's admission port; ``AutoEncrypt`` implements Consul's ``auto_encrypt``.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class Renewal(Part):
     """Reloads changed certificate files and, in the writing process, calls ``step`` of ``Reporter`` or ``AutoEncrypt``.
 
     ``gossip`` is None unless this process writes the files. ``token`` returns the secret of the agent's token. ``open_log`` and
-    ``siblings`` are passed to the ``Reporter``.
+    ``siblings`` are passed to the ``Reporter``: the first connects to a log on etcd, and the second describes the node's other processes.
     """
 
     name = "renewal"
@@ -67,9 +68,11 @@ class Renewal(Part):
         self._date = environment.date
         self._directory = AdmissionDirectory(settings.server.data_dir)
         self._stamps: Stamps = {}
+        """The ``stat`` values of the files when they were last loaded."""
         self._failed_stamps: Stamps | None = None
         """The state of the files when a load failure was last logged, so that each failure is logged once."""
         self._view = GossipView(identity.datacenter)
+        """The servers that gossip shows."""
         self._writer: Reporter | AutoEncrypt | None = None
         """The object that renews the files, or None if another process does that."""
         if gossip is not None and settings.admission.is_on:

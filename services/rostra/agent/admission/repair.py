@@ -3,7 +3,10 @@
 A server rebuilds a corrupt file from its other files. Any node can also fetch replacements from a server's admission port. Only the private
 key and ``node.json`` cannot be recovered. If a repair is interrupted, the next start repeats it.
 
-An *authority* is a CA. The *epoch* is the generation number of the cluster secrets.
+An *authority* is a CA. The *epoch* is the generation number of the cluster secrets (the CA with its key, and the gossip keys).
+``node.json`` holds the node's name, token and known servers. ``admission.is_on`` is true in a secure cluster. Otherwise the files are those
+of Consul's ``auto_encrypt``, and ``admission.issues`` marks a server, which has a CA for clients. A ``node_key`` is a private key that the
+operator supplies with ``-node-key-file``.
 """
 
 from __future__ import annotations
@@ -149,6 +152,7 @@ class FileRepair:
             return None
         else:
             authority, *former = _parse_certificates(directory.authority.read_bytes())
+            # The rest of the chain is cross-certificates ("bridges"), in which a former CA signs the next one.
             bridges = () if directory.certificate in corrupt else tuple(_parse_certificates(directory.certificate.read_bytes())[1:])
             key = directory.authority_key.read_text()
             secrets = ClusterSecrets(authority, key, (), credentials.domain, 0, tuple(former), bridges, trusts_former=bool(former))

@@ -36,7 +36,9 @@ class ReportSchedule:
         self._live_servers: Set[str] = frozenset()
         """The names of the live servers at the last update."""
         self._not_before = 0.0
+        """The earliest time for the next report."""
         self._pause_s = MIN_PAUSE_S
+        """The next back-off pause."""
         self._tag_report_at: float | None = None
         """When the report that a gossip tag has triggered is due, or None."""
         self._tag_delay_s = 0.0

@@ -5,7 +5,8 @@ for a server, all cluster secrets. The *epoch* is the generation number of the s
 epoch that the node holds, which lets a rotation proceed; a *quiet* report only fetches.
 
 An *authority* is a CA, and *issuers* are admission ports. A process is *apart* if it has its own data directory, separate from that of its
-node's gossip process. A *trouble* is a persistent problem that ``rostra status`` shows.
+node's gossip process. A *trouble* is a persistent problem that ``rostra status`` shows. ``node.json`` stores the node's credentials, its
+epoch and the servers' addresses.
 """
 
 from __future__ import annotations
@@ -64,8 +65,8 @@ UNKNOWN_CA_WARNING: Final = (
 class Reporter:
     """Sends a node's reports, and writes the results to its files. It has no timer; the owner calls ``step`` repeatedly.
 
-    ``own`` holds the node's certificates, and ``load`` loads its files into this process. ``open_log`` connects to the log of a server on
-    etcd. ``siblings`` describes the node's other processes.
+    ``own`` holds the node's certificates, and ``load`` loads its files into this process. ``view`` has the members that gossip shows.
+    ``open_log`` connects to the log of a server on etcd. ``siblings`` describes the node's other processes.
     """
 
     def __init__(
@@ -101,6 +102,7 @@ class Reporter:
         self._epoch = credentials.epoch
         """The epoch of the secrets that have been written to all files."""
         self._member_of = credentials.member_of
+        """The short ID of the cluster that last responded to a report."""
         self._must_join = False
         """Whether to join the servers explicitly. After their addresses or the gossip keys change, gossip may not find them soon."""
         self._is_searching = False
@@ -158,6 +160,8 @@ class Reporter:
         return not self._identity.server
 
     def _needs_report(self) -> bool:
+        """Whether a report is needed regardless of the epoch: the node has lost its gossip process or the servers, or a client's
+        certificate is due."""
         if self._is_apart and self._siblings.is_gossip_unreachable:
             return True
         if self._identity.server:  # it may be the only server, so seeing no others is not enough
@@ -324,10 +328,12 @@ class Reporter:
         return credentials
 
     def _replica_state(self) -> str:
+        """Returns the state to include in a report. Only the subclass for replicas (DNS or gateway without a node) has one."""
         return ""
 
     async def _send_report(self, *, is_heartbeat: bool = False) -> AdmissionResponse:
-        """Sends the report to the known admission ports until one responds. A heartbeat also skips servers that do not record it."""
+        """Sends the report to the known admission ports until one responds. A heartbeat is a replica's quiet report of its state. It also
+        skips servers that do not record that state."""
         identity, credentials = self._identity, await on_disk(self._credentials)
         key = await on_disk(self._keys.public_key)
         quiet = is_heartbeat or self._is_apart or self._is_unconfirmed
@@ -355,8 +361,8 @@ class Reporter:
         raise NoAnswer(reasons)
 
     async def _addresses(self, credentials: NodeCredentials) -> AsyncIterator[Sequence[str]]:
-        """Yields groups of admission ports, the best first. On a partitioned node, the servers that gossip shows cannot help, so come
-        last."""
+        """Yields groups of admission ports, the best first. On a partitioned node, the servers that gossip shows may have been removed, so
+        they come last."""
         if self._sees_other_servers() and not self._schedule.may_be_partitioned:
             yield [each.address for each in self._view.issuers]
         yield credentials.issuers or [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in credentials.servers]

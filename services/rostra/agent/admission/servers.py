@@ -80,8 +80,8 @@ async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> 
     Each call resolves the names and runs the discovery lookups again, and skips those that fail. Join addresses name gossip ports, so this
     node's own ``ports.admission`` is used with their hosts.
 
-    For a replica, the hosts of ``-servers`` come first. A replica is admitted at every start, even if the servers in its invitation are
-    long gone.
+    For a replica (DNS or gateway without a node), the hosts of ``-servers`` come first. A replica is admitted at every start, even if the
+    servers in its invitation are long gone.
     """
     port = settings.ports.admission
     groups = (settings.roles.servers, known, (*settings.join.start_join, *settings.join.retry_join))

@@ -1,7 +1,7 @@
 """Coordinates the processes that share a data directory: one writes the node's keys and certificates, and the others wait for them.
 
 The writer is normally the process with gossip. With ``-node-key-file``, the processes of a server may have separate directories, and each
-then writes its own files.
+then writes its own files. That flag gives them one shared private key (``node_key``). An *observer* is an additional, read-only catalog.
 """
 
 from __future__ import annotations
@@ -59,7 +59,8 @@ async def wait_for_files(settings: Settings, final_file: Path) -> None:
     ``final_file`` is the file that the gossip process writes last. Raises ``RostraError`` if that process turns out to use another data
     directory.
     """
-    needs_files = settings.tls.internal_rpc.renews_itself  # otherwise the process has its own certificate, and reads the files later
+    # false if the operator supplies the certificate; the process then reads the files later
+    needs_files = settings.tls.internal_rpc.renews_itself
     serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
     if _exists(final_file) or not (needs_files or serves_clients):
         return

@@ -1,10 +1,15 @@
 """Obtains a node's certificate, gossip key and token before its roles start (docs/design/admission.md).
 
 At its first start, a node either bootstraps a cluster (``-init``, ``-init-from``) or joins one with an invitation (``-invite``). At later
-starts, its files are only checked and repaired. The *cluster secrets* are the CA
-("authority") with its key, and the gossip keys. Their generation number is the *epoch*.
+starts, its files are only checked and repaired. ``node.json`` is written last, and nothing uses the other files before it exists. After a
+crash, the next start thus repeats everything.
 
-``node.json`` is written last, and nothing uses the other files before it exists. After a crash, the next start thus repeats everything.
+The *cluster secrets* are the CA ("authority") with its key, and the gossip keys. Their generation number is the *epoch*. ``-init-from``
+takes them from a backup, or from ``cluster.json``, a file that all servers of a new cluster can start with.
+
+``admission.is_on`` is true in a secure cluster. Otherwise the node uses Consul's ``auto_encrypt``, and ``admission.issues`` marks a server.
+The ``node_key`` (``-node-key-file``) is a private key that all processes of one server share. Such a process is *apart* if its data
+directory is not that of gossip. A *replica* or *edge* is a DNS or gateway process without a node; it is admitted anew at every start.
 """
 
 from __future__ import annotations
@@ -111,7 +116,8 @@ def new_cluster_secrets(domain: str) -> ClusterSecrets:
 
 
 def _refuse_used_directory(settings: Settings) -> None:
-    """Raises ``RostraError`` if the directory already belongs to a cluster. With ``auto_encrypt``, takes over Consul's data instead."""
+    """Raises ``RostraError`` if the directory already belongs to a cluster. With ``auto_encrypt``, imports the data of a former Consul
+    agent instead."""
     data = Path(settings.server.data_dir)
     if not settings.admission.is_on:
         if is_inside_consul_directory(data):
@@ -214,8 +220,8 @@ async def _start_on_etcd(settings: Settings, keys: NodeKeys, data: DataDirectory
 def _initial_secrets(file: ClusterFile) -> ClusterSecrets:
     """Returns the secrets in ``cluster.json`` for a new log, without the list of ancestor clusters.
 
-    An empty log does not continue an earlier one. If it kept the ancestors of an exported file, restoring one of their backups would not
-    restore the members.
+    The ancestors are the lost clusters whose members were restored into this one. An empty log does not continue an earlier one. If it kept
+    the ancestors of an exported file, restoring one of their backups would not restore the members.
     """
     return replace(file.cluster_secrets, ancestors=())
 

@@ -1,4 +1,5 @@
-"""Builds the catalog service.
+"""Builds the catalog service. An *observer* is an additional, read-only catalog. A *link* lets one secure cluster read another. "Agentless"
+settings apply to services that are registered without an agent.
 
 Needs:  consensus, for the log; gossip, for the health of members.
 Ports:  ``ports.admission`` (8303) in a secure cluster. Other nodes call the catalog through the port of consensus.

@@ -1,7 +1,8 @@
 """Builds the services of a process, in dependency order.
 
 Services call each other through gRPC clients, wherever they run, so the builder of a service that runs in another process is simply
-skipped. Each builder returns *parts*: objects that the process starts, runs and stops.
+skipped. Each builder returns *parts*: objects that the process starts, runs and stops. A *replica* is a DNS or gateway process that belongs
+to no node. ``node.node.own`` describes this process to the node's other processes.
 """
 
 from __future__ import annotations

@@ -58,6 +58,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
     from rostra.consensus.core.timing import scaled_timing
     from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 
+    # Only a server that started from ``cluster.json`` has the servers' invitation among its first tokens.
     settings, identity, first_tokens = process.settings, process.identity, process.settings.admission.first_tokens
     has_cluster_file = first_tokens is not None and bool(first_tokens.server_invitation)
     raft = ConsensusSettings(
@@ -76,6 +77,7 @@ def _build_on_raft(process: ProcessContext, members: GossipClient) -> tuple[Cons
         check_command=check_proposal,
         remembered_cluster=process.wiring.cluster,
     )
+    # The hint is a change counter that a gateway in another process reads from shared memory.
     hint = None if process.wiring.is_here("gateway") else process.own_hint("consensus")
     role = ConsensusRole(identity, raft, members, process.wiring.connector, process.rng, hint)
 

@@ -62,6 +62,7 @@ def build(process: ProcessContext, members: GossipClient, views: Views) -> Dns:
 
 class Dns(Service[DnsRole], frozen=True, kw_only=True):
     preloader: Preloader | None
+    """Loads the views of all names in advance. None unless ``_preloads`` is true."""
 
 
 def _preloads(process: ProcessContext) -> bool:

@@ -1,4 +1,5 @@
-"""Builds the consensus role for a log stored in etcd. Also reads the etcd credentials, and sets aside a former Raft log."""
+"""Builds the consensus role for a log stored in etcd. Also reads the etcd credentials, and renames a former Raft log, so that it is not
+used again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Builds the gateway, which translates the HTTP API to gRPC, and serves the public gRPC methods and xDS.
+"""Builds the gateway, which translates the HTTP API to gRPC, and serves the public gRPC methods and xDS. A *replica* is a gateway that
+belongs to no node. ``colocated`` has the other components of this process. A *hint* is a change counter that a service publishes, and its
+*mark* is its current value; the gateway uses it to detect changes without a call. Calls on a *held* channel wait while the role's process
+is being replaced.
 
 Needs:  the views of a catalog; gossip and local, unless it is a replica. It calls consensus and a catalog in its process directly.
 Ports:  ``ports.http`` (8500), ``ports.https`` and ``ports.grpc`` (8502).
@@ -68,6 +71,7 @@ def build(process: ProcessContext, colocated: Colocated) -> Gateway:
         return Gateway(role=role, parts=(xds, role), handlers=handlers)
     from rostra.gateway.grpc_port.port import GrpcBackends, build_port
 
+    # A replica reports its readiness to load balancers.
     balancer = colocated.replica.readiness if colocated.replica else None
     backends = GrpcBackends(
         identity=process.identity,
@@ -164,6 +168,7 @@ def _reach_local(process: ProcessContext, colocated: Colocated, handlers: Handle
     A replica (a gateway without a node) has no local role, so its implementation is also added to ``handlers``.
     """
     views, control = colocated.views, colocated.control
+    # The stand-in serves AgentService while the node has no local role.
     agent = stand_in = None
     if colocated.replica:
         from rostra.gateway.grpc_port.replica_servicer import NO_AGENT, ReplicaAgent

@@ -1,4 +1,6 @@
-"""Builds the settings objects of the gateway's HTTP and gRPC ports from the settings of the process."""
+"""Builds the settings objects of the gateway's HTTP and gRPC ports from the settings of the process. ``ports.unasked`` names the ports that
+have their default number; if such a port is taken, it opens once it is free. ``follows_http`` means that the HTTP access restrictions also
+apply to gRPC."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Builds the gossip service: the LAN pool of the datacenter and, on servers, the WAN pool.
+"""Builds the gossip service: the LAN pool of the datacenter and, on servers, the WAN pool. A server *pins* its cluster ID by storing it as
+the only one that its processes accept. The *hint* is a counter of member changes, which lets a gateway detect them without a call.
 
 Needs:  no other service. In a secure cluster, it checks key changes with a catalog.
 Ports:  ``ports.serf_lan`` (8301) and, on servers, ``ports.serf_wan`` (8302), both UDP and TCP.
@@ -134,6 +135,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         tags=gossip_tags(settings, identity) | _first_backup_tag(settings, identity),
         timing=_timing(DEV if settings.dev else LAN, gossip.lan, join.reconnect_timeout_s),
         keys=(decode_key(gossip.encrypt),) if gossip.encrypt else (),
+        # Keys are "private" if they come only from the servers. Gossip then ignores Serf's key queries.
         has_private_keys=_has_secrets_from_log(settings),
         verify_incoming=gossip.encrypt_verify_incoming,
         verify_outgoing=gossip.encrypt_verify_outgoing,

@@ -1,4 +1,5 @@
-"""Builds the local service, which manages this node's services, runs their health checks, and runs the configured watches.
+"""Builds the local service, which manages this node's services, runs their health checks, and runs the configured watches. The *hint* is a
+counter of changes to the service list, which lets a gateway detect them without a call.
 
 Needs:  the views of a catalog; gossip, for user events.
 Ports:  none.
@@ -108,6 +109,7 @@ def _settings(process: ProcessContext, sources: list[Source]) -> LocalSettings:
     return LocalSettings(
         **asdict(discovery),
         directory=process.path / "local" if process.path is not None else None,
+        # True on a node that is migrating from Consul.
         is_moving=process.path is not None and is_inside_consul_directory(process.path),
         tls_for_checks=AgentTls(certificate, tls.server_name) if tls.for_checks and certificate is not None else None,
         sources=sources,

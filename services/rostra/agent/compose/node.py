@@ -1,7 +1,9 @@
 """Builds the parts that every process has: telemetry, its connection to the node's other processes, and checks of these connections.
 
 A node's roles may run in several processes. The gossip process runs the ``Relay``, and every other process connects to it with a ``Link``.
-A *part* is anything that the process starts, runs and stops.
+A *part* is anything that the process starts, runs and stops. A *measure* is a function that returns how long something is overdue; a delay
+that persists becomes a *trouble*, a problem that ``rostra status`` shows. A ``node_key`` is the private key that the processes of a split
+server share. Such a process is *apart* if it has its own data directory.
 """
 
 from __future__ import annotations
@@ -214,6 +216,7 @@ def build_vitals(process: ProcessContext, measures: Mapping[str, Measure]) -> li
 
 
 def _build_referral(process: ProcessContext, node: Node) -> Role:
+    """Builds the listener that redirects admission requests to the host of this server's catalog."""
     from rostra.agent.admission.referral import Referral
     from rostra.agent.tls.contexts import server_context
 

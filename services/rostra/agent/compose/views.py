@@ -1,6 +1,8 @@
 """Builds the views: the in-memory copies of the catalog that dns, the gateway and local share within a process.
 
-Their source is the catalog in this process, the catalogs at ``-catalog``, or the servers that gossip lists.
+Their source is the catalog in this process, the catalogs at ``-catalog``, or the servers that gossip lists. An *upstream* is one such
+catalog. A process of a split server (whose roles run in separate processes) prefers that server's own catalog, its *home*. A *hint* is a
+change counter that another process publishes in shared memory.
 """
 
 from __future__ import annotations

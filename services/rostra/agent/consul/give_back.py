@@ -1,7 +1,8 @@
 """Rolls a migration from Consul back: writes rostra's current registrations to Consul's files, and renames rostra's directory.
 
 Without this, Consul would start with the services and the maintenance state from the day of the migration. Every step is idempotent and the
-rename comes last, so an interrupted run can simply be repeated.
+rename comes last, so an interrupted run can simply be repeated. The *takeover* is the original import of Consul's files; its *receipt*
+lists their digests and the files that it skipped.
 """
 
 from __future__ import annotations

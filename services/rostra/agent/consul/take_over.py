@@ -2,7 +2,7 @@
 
 Consul's files are only read. rostra's own subdirectory is built under a temporary name and then renamed, so it exists only when complete.
 After a crash, the next start repeats the import. After the rename nothing is imported again, so a service that is deregistered later does
-not return.
+not return. This import is called the *takeover*. Throughout, ``own`` is rostra's subdirectory, and its parent is Consul's data directory.
 """
 
 from __future__ import annotations
@@ -106,7 +106,8 @@ def _exclusive_lock(directory: Path) -> Iterator[None]:
 
 
 def _require_first_index(settings: Settings, own: Path) -> None:
-    """Raises ``RostraError`` if a former Consul server would start a new cluster without a configured first index.
+    """Raises ``RostraError`` if a former Consul server would start a new cluster without a configured first index, which keeps the new
+    log's indexes above Consul's.
 
     If only the binary was replaced, the server would respond from an empty catalog, in which every lock is free.
     """

@@ -46,7 +46,8 @@ FORWARDING_GRACE_S: Final = 5.0
 class AnnouncedPort(Part):
     """Runs the reads, in the process that has consensus.
 
-    It must start before the ``Link`` to the gossip process, because gossip announces this host as soon as the link reports it.
+    It must start before the stream on which this process reports to the gossip process (``Link``), because gossip announces this host as
+    soon as it is reported.
     """
 
     name = "announced port"
@@ -61,9 +62,11 @@ class AnnouncedPort(Part):
         self._host = announced_host(self._settings, self._identity)
         self._own_address = host_port(self._host, self._settings.ports.server)
         self._announced = self._own_address
+        """The address that gossip announces for the server port."""
         self._channels: dict[str, aio.Channel] = {}
         self._lag: Lag | None = None
         self._has_read = False
+        """Whether a read has ever succeeded."""
         self._is_on_other_host = not _listens_at(self._settings.addresses.bind, self._identity.address)
         """Whether this process does not listen at gossip's address, and so is reachable there only through a port forward."""
         has_remote_gossip = any(not each.startswith(UNIX) for each in self._settings.roles.gossip)
@@ -90,6 +93,7 @@ class AnnouncedPort(Part):
                 self._lag = Lag(clock() if self._lag is None else self._lag.since, f"{fault}.")
             else:
                 self._lag = None
+            # Consensus uses these faults to decide whether this server is fit to lead.
             self._engine.state_machines.link_faults[self.name] = {} if self._lag is None else {ANNOUNCED_PORT: None}
             is_waiting = self._lag is not None and not self._has_read
             self._node.own.waits_for = f"no read through its announced port has succeeded. {fault}" if is_waiting else ""

@@ -1,7 +1,9 @@
 """Keeps a process that does not run gossip tied to its node (docs/design/processes.md#identity-checks).
 
 The node's gossip process is the source of its *facts*: the node's name, ID and cluster. This module stores them in ``ROLE.identity``, so
-that the process can later start without gossip, and restarts the process if they change. ``identity_rules`` makes the decisions.
+that the process can later start without gossip, and restarts the process if they change. ``identity_rules`` makes the decisions. A server's
+cluster is *pinned*: gossip has stored its ID as the only one to accept. The facts are *confirmed* once gossip has reported them in this
+run.
 """
 
 from __future__ import annotations
@@ -62,7 +64,8 @@ class NodeIdentity(Part):
         fails."""
 
     async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
-        """Finds and returns the node's facts with ``IdentitySearch.find``."""
+        """Returns the node's facts: from gossip or, if it is down, from the last run or from ``configured``. Waits until one of these is
+        usable."""
         self._facts = await self.search.find(configured)
         return self._facts
 
@@ -75,6 +78,7 @@ class NodeIdentity(Part):
         if tokens is not None:
             tokens.after_set = self._store
         if servers is not None and self._facts.servers:
+            # The servers of the last run are used until gossip shows any.
             servers.recall(self._facts.servers)
         self._check_log()
 
@@ -106,6 +110,7 @@ class NodeIdentity(Part):
 
     @property
     def _is_in_contact(self) -> bool:
+        """Whether the stream to gossip has not failed since the facts were last confirmed."""
         return self._checked_failures == self._own.link_failures
 
     async def _compare_with_gossip(self) -> None:
@@ -133,7 +138,7 @@ class NodeIdentity(Part):
                 self._checked_failures = failures
         else:
             self.has_changed = True
-            if search.is_confirmed:  # the next start then need not wait for a stale name again
+            if search.is_confirmed:  # with the new facts stored, the next start need not wait again to rule out a stale DNS name
                 self._facts = replace(known, identity=reported.identity, cluster=reported.cluster or known.cluster)
             if rules.was_rebuilt(search.setup, evidence):
                 log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": reported.cluster})
@@ -141,6 +146,7 @@ class NodeIdentity(Part):
                 log.warning("gossip is back, and describes the node differently: this process starts again")
 
     def _check_log(self) -> None:
+        """Compares the Raft log's cluster with the pinned one. Raises ``RostraError`` if they differ, and reports a lost log."""
         if (engine := self._sources[2]) is None or self._is_on_etcd:
             return
         log_cluster, pinned = cluster_tag(engine.view.cluster_id), self._facts.cluster

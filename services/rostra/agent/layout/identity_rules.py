@@ -4,7 +4,8 @@ The functions perform no I/O. They compare the facts that the process has stored
 decision that ``identity`` carries out.
 
 A server's gossip process *pins* its cluster: it remembers the cluster ID. A *sole role* (consensus or local) may run only once per node, so
-a second process with it is *refused* until its predecessor stops.
+a second process with it is *refused* until its predecessor stops. A server is *rebuilt* if it was set up again with a new cluster. A *node
+key* is a private key that all processes of one server share.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ STALE_NAME_S: Final = 15.0
 A running process waits equally long before it adopts a new node ID, because consensus may restore gossip's former ID.
 """
 FORGOTTEN_AFTER_S: Final = 30.0
-"""After waiting this long for its role, a consensus process with an older log is probably a forgotten one rather than a rollback."""
+"""A consensus process with an older log that has waited this long for its role was probably left running by mistake ("forgotten"), rather
+than started for a rollback."""
 RESTART_GRACE_S: Final = 60.0
 """How long such a process waits before taking a free role, so that the process with the current log can restart."""
 _TOKEN_SLOTS: Final = {
@@ -79,6 +81,7 @@ class ProcessSetup(Struct, frozen=True, kw_only=True):
     """The values of ``node_name``, ``node_id`` and ``datacenter``, where the user has set them."""
     has_node_key: bool = False
     has_log_in_memory: bool = False
+    """Whether this is the consensus of a dev agent. A restart would lose its log."""
 
 
 class RebuildEvidence(Struct, frozen=True):
@@ -108,8 +111,10 @@ class Decision(enum.Enum):
 
     ACCEPT = enum.auto()
     ASK_AGAIN = enum.auto()
+    """Keep the current facts, and query gossip again later."""
     RESTART = enum.auto()
     REFUSE = enum.auto()
+    """Exit with an error."""
 
 
 def compare_nodes(setup: ProcessSetup, known: NodeFacts, reported: NodeFacts) -> Relation:
@@ -236,7 +241,7 @@ def was_rebuilt(setup: ProcessSetup, evidence: RebuildEvidence | None) -> bool:
     """
     if evidence is None or not setup.roles.isdisjoint({"consensus", "catalog"}):
         return False
-    roles = setup.roles - {"local"} or setup.roles  # gossip never drops the local role from its list
+    roles = setup.roles - {"local"} or setup.roles  # gossip never drops local from its list, so that entry proves nothing
     return evidence.is_newer and evidence.is_source_in_cluster and evidence.taken_roles.isdisjoint(roles)
 
 

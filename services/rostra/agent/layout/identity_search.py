@@ -2,7 +2,8 @@
 
 The process queries the gossip process for the node's *facts* (name, ID and cluster), and compares them with those stored by its last run.
 If gossip is down, it may start with the stored facts. If it runs a *sole role* (consensus or local, which a node may have only once), it
-also waits for its predecessor to stop. ``identity_rules`` makes the decisions.
+also waits for its predecessor to stop. ``identity_rules`` makes the decisions. Until then, the process is *refused*. A server is *rebuilt*
+if it was set up again with a new cluster. Gossip *pins* a server's cluster ID by storing it as the only one to accept.
 """
 
 from __future__ import annotations
@@ -100,6 +101,7 @@ class IdentitySearch:
         self._has_older_log = False
         """The result of ``has_older_log`` at the first refusal."""
         self._has_missed_gossip = False
+        """Whether a query to gossip has failed since this process started."""
 
     async def find(self, configured: Callable[[], Identity]) -> NodeFacts:
         """Waits for the node's facts, and returns them. ``configured`` returns the identity according to the settings alone.
@@ -110,6 +112,7 @@ class IdentitySearch:
         started_at, warned_at = clock(), -math.inf
         self._last = None if self._file is None else await on_disk(stored_facts, self._file, self._settings)
         catch_up = None
+        # A process with its own directory may have missed a rotation of the cluster secrets, and must fetch them before gossip trusts it.
         if self._settings.admission.is_apart:
             from rostra.agent.admission.catch_up import CatchUp
 
@@ -195,6 +198,8 @@ class IdentitySearch:
         return listed
 
     async def _is_source_in(self, cluster: str) -> bool:
+        """Whether the role that this process reads from belongs to ``cluster``. That is the catalog or, for a read-only catalog (observer),
+        consensus."""
         source = "consensus" if self._settings.roles.observer else "catalog"
         for address in self._wiring.addresses(source):
             channel = AddressedChannel(self._wiring.channel_at(source, address), lambda: cluster)
@@ -208,6 +213,7 @@ class IdentitySearch:
         return self._refused_timer.elapsed_s is not None
 
     async def _does_only_gossip_enforce(self, identity: Identity) -> bool:
+        """Whether the gossip process enforces ACLs although this process lacks the ``acl`` block."""
         if self._settings.acl.enabled:
             return False
         try:
@@ -217,11 +223,13 @@ class IdentitySearch:
         return any(each.name == identity.name and enforces(each.tags) for each in members)
 
     async def _is_role_free(self, reported: NodeFacts) -> bool:
+        """Whether this process may take its sole roles now. True if it has none."""
         if not (roles := SOLE_ROLES.intersection(self._settings.roles.run)):
             return True
         defers_to_predecessor = rules.may_have_predecessor(
             self._last, reported, was_refused=self._was_refused, has_missed_gossip=self._has_missed_gossip
         )
+        # Gossip refuses the ID ``SUCCESSOR`` just after its own start, so that a predecessor has time to reconnect.
         process = NodeProcess(id=SUCCESSOR if defers_to_predecessor else "first", roles=roles, version=VERSION, host=gethostname())
         try:
             await require_role(self._wiring.unaddressed("gossip"), process)
@@ -256,6 +264,7 @@ class IdentitySearch:
         return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
 
     async def _facts_without_gossip(self, configured: Callable[[], Identity]) -> NodeFacts | None:
+        """Returns the facts with which the process can start while gossip is down, or None if it must keep waiting."""
         last, acl, roles = self._last, self._settings.acl, self._settings.roles.run
         if last is not None and self._file is not None:
             if acl.enabled and rules.lacks_token(self.setup, last, (await on_disk(AgentTokens, acl, self._file.parent)).set_by_api):

@@ -111,6 +111,7 @@ class MissingFlags(Part):
         return role == "catalog" and bool(host) and not same_host(host, self._process.identity.address)
 
     def _lacks_cluster(self) -> bool:
+        """Whether this process runs Raft separately from gossip, and has not joined a cluster yet."""
         is_raft_apart = not self._process.settings.etcd.is_on and not self._process.wiring.is_here("gossip")
         return is_raft_apart and self._engine is not None and not self._engine.view.cluster_id
 

@@ -1,7 +1,7 @@
 """Registers a secure cluster's node in the catalog while it has no local role.
 
-In an open cluster, the leader registers each gossip member. In a secure one, it trusts a member only after the node has registered itself
-with its own token (docs/design/admission.md#members).
+In an open cluster (one without admission), the leader registers each gossip member. In a secure one, it trusts a member only after the node
+has registered itself with its own token (docs/design/admission.md#members).
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ class NodeRecord(Part):
         self._process = process
         self._lag: Lag | None = None
         self._registered = process.node_record(process.settings)
+        """The record as it was last registered, or as it was at startup."""
         self._reloaded = asyncio.Event()
         process.reloader.register(process.node_record, apply=lambda _: self._reloaded.set())
 

@@ -35,6 +35,7 @@ def addressees(settings: Settings, identity: Identity, given: Collection[str]) -
     for role in ("gossip", "consensus", "catalog", "local"):
         if f"upstreams.{role}" not in given or not getattr(roles, role):
             continue
+        # True if the role may belong to any node. An observer is a read-only catalog, which can follow any server's consensus.
         may_be_foreign = role == "consensus" and (roles.observer or not identity.server)
         if role == "catalog" and "consensus" not in roles.run:
             if len(roles.catalog) > 1:  # the views fail over between them
@@ -50,7 +51,8 @@ def addressees(settings: Settings, identity: Identity, given: Collection[str]) -
 
 
 class WrongFlag(Part):
-    """Checks the address of one role. It must start before the ``Link`` to gossip, so that a misconfigured process is not announced."""
+    """Checks the address of one role. It must start before the stream on which this process reports to gossip (``Link``), so that a
+    misconfigured process is not announced."""
 
     def __init__(self, wiring: Wiring, identity: Identity, addressee: Addressee) -> None:
         self.name = f"check of -{addressee.role}"
@@ -62,6 +64,7 @@ class WrongFlag(Part):
         self._is_confirmed = self._role == "gossip"  # NodeIdentity checks that flag
         """Whether the flag has led to the right process. A later mismatch is then the fault of the other process or of DNS."""
         self._checked_cluster = wiring.cluster()
+        """The cluster ID that the last successful probe carried."""
         self._wrong_since: float | None = None
         self._has_other_id = False
         """Whether the flag has led to a process with this node's name but another ID. One of the two is about to adopt gossip's ID."""
@@ -96,6 +99,7 @@ class WrongFlag(Part):
         troubles.clear("wrong_service", source=self)
 
     async def _has_own_name(self) -> bool:
+        """Whether the process at the address has this node's name, whatever its node ID."""
         channel = AddressedChannel(self._wiring.unaddressed(self._role), self._wiring.cluster)
         channel.address_to(_by_name(self._role, self._identity))
         try:
@@ -105,10 +109,12 @@ class WrongFlag(Part):
         return True
 
     def _handle_mismatch(self, reached: str) -> None:
+        """Stops this process or reports a trouble, after the address has led to the process that ``reached`` describes."""
         now = asyncio.get_running_loop().time()
         own = describe_node(self._identity, self._wiring.cluster())
         problem = f"-{self._role} {self._address} leads to {reached}, but this process belongs to {own}"
         may_be_stale = self._has_other_id or (self._is_name and (self._wrong_since is None or now - self._wrong_since < STALE_NAME_S))
+        # Streams that were opened before the cluster ID changed were not checked against it, so the process must stop.
         has_unchecked_streams = self._is_confirmed and self._checked_cluster != self._wiring.cluster()
         if has_unchecked_streams or not (self._is_confirmed or may_be_stale):
             raise RostraError(

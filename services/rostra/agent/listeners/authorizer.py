@@ -60,10 +60,11 @@ async def call_catalog(process: ProcessContext, call: Callable[[aio.Channel], Aw
 
 
 class ListenerAuthorizer:
-    """Implements ``TokenAuthorizer`` with calls to a catalog.
+    """Checks the caller's token with calls to a catalog. Implements ``TokenAuthorizer``.
 
     ACLs are enforced if this process or its catalog has them, so that a consensus process without the ``acl`` block does not leave the
-    cluster unprotected. Such a process watches its catalog's ACL mode between ``start`` and ``stop``.
+    cluster unprotected. Such a process watches its catalog's ACL mode between ``start`` and ``stop``. ``is_catalog_closed`` returns whether
+    the catalog in this process refuses all requests; ACLs then count as on.
     """
 
     def __init__(self, process: ProcessContext, is_catalog_closed: Callable[[], bool] = bool, *, is_known_on: bool = False) -> None:
@@ -136,6 +137,7 @@ class ListenerAuthorizer:
         """Holds the stream open. Returns if polling is needed: the catalog is too old to report its mode, or the marker was not written."""
         if stream.access is AccessMode.UNKNOWN:
             return
+        # Sets the longest heartbeat interval that this stream accepts.
         await stream.send(Pace(HEARTBEAT_INTERVAL_MS))
         await self._switch(is_on=stream.access.has_tokens)
         while self._marker is None or self._has_marker == self._is_on:

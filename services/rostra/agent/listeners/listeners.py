@@ -4,7 +4,10 @@ The *server port* (8300) serves other nodes. *Role listeners* (unix sockets and 
 ``rostra.common.listener.who_may_call`` lists the methods that each offers.
 
 A ``PeerStatus`` says whether a caller has proven to be a server or an agent: by its certificate or, without suitable certificates, by a
-secret *ticket*. A *link* is another cluster that may read this one, and its forwarded calls carry a *mark* that identifies it.
+secret *ticket*. A *link* is another cluster that may read this one, and its forwarded calls carry a *mark* that identifies it. A caller's
+*standing* is its ``PeerStatus``; ``FOR_NOW`` accepts it provisionally. A *replica* is a DNS or gateway process without a node. A
+``node_key`` is the private key that all processes of one server share. A listener's ``Recipient`` describes this process, so that calls
+meant for another one are refused.
 """
 
 from __future__ import annotations
@@ -262,7 +265,7 @@ def _for_marks(
 
 
 def _may_mark(process: ProcessContext, names: PeerNames, context: Any) -> bool:
-    """Whether the caller of a role listener on TCP is a server."""
+    """Whether the caller of a role listener on TCP is a server, and so may forward calls with a link's mark."""
     properties = context.auth_context()
     return names.has_own_key(properties) if process.settings.admission.node_key else names.proves(Peer.SERVER, properties)
 

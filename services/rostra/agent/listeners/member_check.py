@@ -52,7 +52,9 @@ class _CertificateHolder:
     def __init__(self, pem: bytes, *, as_server: bool, as_link: bool) -> None:
         self.pem = pem
         self.as_link = as_link
+        """Whether the certificate has the name of a link."""
         self.as_server = as_server
+        """Whether the certificate has the name of a server."""
         self.authorities = b""
         """The CA certificates that were trusted when ``claim`` was derived."""
         self.claim: MemberClaim | None = None
@@ -60,7 +62,9 @@ class _CertificateHolder:
         self.index: int | None = None
         """The catalog's index when it last confirmed the claim."""
         self.is_removed = False
+        """Whether an up-to-date catalog has refused the claim. After any other refusal, membership is only unknown."""
         self.calls: set[asyncio.Timeout] = set()
+        """One timeout for each open call. Making it expire cancels the call."""
 
     @property
     def link(self) -> str:
@@ -165,6 +169,7 @@ class MemberCheck:
                     self._make_claim(holder)
                     await asyncio.sleep(0)
             if claiming := [holder for holder in holders if holder.claim is not None]:
+                # An empty request returns the catalog's index. Claims are sent again only if that has changed.
                 response = await self._check_claims(())
                 due = [holder for holder in claiming if holder.index is None or (response is not None and holder.index != response.index)]
                 for first in range(0, len(due), MAX_CLAIMS):
@@ -177,8 +182,8 @@ class MemberCheck:
     def _make_claim(self, holder: _CertificateHolder) -> None:
         """Derives the holder's claim from its certificate.
 
-        A server with a trusted CA needs none: it could sign any certificate, so only retiring that CA excludes it. Certificates from
-        version 0.3 name no node.
+        A server whose certificate comes directly from a trusted CA needs no claim. It has that CA's key and could sign any certificate, so
+        only retiring the CA excludes it. Certificates from version 0.3 name no node.
         """
         holder.authorities = self._own.material.authorities
         try:

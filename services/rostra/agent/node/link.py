@@ -48,7 +48,9 @@ class Link(Part):
         self._stub = ProcessServiceStub(gossip)
         self._listed: Sequence[NodeProcess] = ()
         self._failure: RostraError | None = Timeout()
+        """Why the stream last failed, or None while it works."""
         self._silent_s = 0.0
+        """The time since the last message from gossip."""
         self._unsent: asyncio.Queue[ReportRequest] = asyncio.Queue(MAX_UNSENT)
         self._first_attempt_done = asyncio.Event()
         self._is_stopping = False
@@ -108,6 +110,7 @@ class Link(Part):
             if self._failure is None:
                 self._own.on_gossip_lost()
             self._failure = failure
+            # Without gossip's list, no process may publish its change counters.
             self._own.publishers.update(())
             self._own.link_failures += 1
             self._first_attempt_done.set()
@@ -116,6 +119,7 @@ class Link(Part):
             await asyncio.sleep(MAX_SILENT_TICKS * REPORT_INTERVAL_S if isinstance(failure, PermissionDenied) else RETRY_DELAY_S)
 
     async def _report_until_silence(self) -> None:
+        """Sends reports periodically. Returns when gossip has been silent for too long."""
         while self._silent_s < MAX_SILENT_TICKS * REPORT_INTERVAL_S:
             period_s = ROUND_INTERVAL_S if self._report().state == ProcessState.RUNNING.value else REPORT_INTERVAL_S
             self._silent_s += period_s

@@ -164,9 +164,11 @@ class MetricsPort(_HttpPort):
 
     @property
     def _is_shared(self) -> bool:
+        """Whether another process of the node has the same metrics address."""
         return self._take_over_task is not None or any(each.shared_metrics_address == self._address for each in self._node.listed())
 
     async def _take_over(self) -> None:
+        """Retries binding the port until the process that has it releases it."""
         while True:
             await asyncio.sleep(RETRY_DELAY_S)
             with contextlib.suppress(RostraError):

@@ -1,7 +1,8 @@
 """Runs commands on all processes of a node: reload, set a token, and collect statistics, metrics or logs.
 
 A command is sent as an *order* to the gossip process, which relays it to the others. Each command either reaches every process, or names
-those that it missed.
+those that it missed. An *outcome* is one process's result. ``own`` is this process, and a *trouble* is a persistent problem that a process
+reports.
 """
 
 from __future__ import annotations

@@ -61,22 +61,27 @@ class OwnProcess:
         publishers: Publishers | None = None,
     ) -> None:
         self.publishers = publishers or Publishers()
+        """Tracks which process may publish each role's change counter. It also provides this process's random ID."""
         self.id = self.publishers.own_id
         self.roles = listed_roles(settings.roles.run, is_observer=settings.roles.observer)
         self.tokens = tokens
         self.started = asyncio.Event()
+        """Set when all listeners are open."""
         self.shared_metrics_address = ""
+        """The metrics address, if this process found it in use, usually by another process of the node."""
         self.secrets_epoch: Callable[[], int] | None = None
         """Returns the generation number of the cluster secrets. Set only in a process that fetches them for its own directory."""
         self.waits_for = ""
         """Why the process is not usable yet although its roles are ready, or an empty string."""
         self.pinned_cluster: Callable[[], str] = str
+        """Returns the only cluster ID that this process accepts, or an empty string for any."""
         self.log_node_id = ""
         """The node ID, if this process has a Raft log."""
         self.engine: Engine | None = None
         self.leave_raft: Callable[[], Awaitable[bool]] | None = None
         """Removes the server from Raft, and returns whether it is still a member. Set only in the process with consensus."""
         self.link_failures = 0
+        """How often the stream to the gossip process has failed."""
         self.gossip_heard_at_s = 0.0
         """The Unix time of the last message from the gossip process."""
         self.disk: ProcessDisk | None = None
@@ -90,6 +95,7 @@ class OwnProcess:
         self._reload = reload
         self._stop = stop
         self._drain_s: float | None = None
+        """How long to keep serving after the gossip process exits. None unless the node is leaving."""
 
     def attach(self, services: Sequence[Role], parts: Sequence[Role]) -> None:
         """Sets what this process runs, once it is built. ``parts`` includes the services."""

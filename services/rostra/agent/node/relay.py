@@ -87,7 +87,8 @@ ORDER_TIMEOUTS_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 
 DEFAULT_ORDER_TIMEOUT_S: Final = 2.0
 ORDER_TIMED_OUT: Final = "it did not answer in time"
 DUPLICATE_EXPIRY_S: Final = 3.0
-"""If a process that was refused as a duplicate has not retried for this long, it has exited or was admitted."""
+"""If a process that was refused as a duplicate (a second consensus or local process) has not retried for this long, it has exited or was
+admitted."""
 MAX_UNSENT: Final = 256
 _REPORTABLE_STATES: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 _OWN_TAGS: Final = (AWAITS_TAG, DOWN_TAG, ROLES_TAG, TROUBLE_TAG, *HOST_TAGS.values())
@@ -104,6 +105,7 @@ class _Stream:
         self.reports_since_list = 0
         """The number of reports received since the list was last sent."""
         self.refusal = ""
+        """Why the process was not admitted, or an empty string."""
 
     def send(self, message: ReportResponse | None) -> None:
         if message is not None and message.processes:
@@ -122,6 +124,7 @@ class _Order:
         self.pending: dict[str, str] = {}
         self.responses: asyncio.Queue[RelayResponse] = asyncio.Queue()
         self._lost = 0
+        """The number of log lines dropped since the last response, because the caller was too slow."""
 
     def add_outcome(self, process_id: str, outcome: OrderOutcome) -> None:
         name = self.pending.get(process_id) if self.is_streaming and not outcome.error else self.pending.pop(process_id, None)
@@ -163,8 +166,9 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         """``has_services`` returns whether the catalog has entries of this node that need a local role, and may raise ``RostraError``. Its
         argument says whether there is other evidence of that role.
 
-        ``awaits_cluster`` is true if the server will pin its cluster ID, but has none yet. ``take_node_id`` makes gossip adopt the node ID
-        of the Raft log (see ``sole_roles``).
+        ``awaits_cluster`` is true if the server will pin its cluster ID (store it as the only one to accept), but has none yet.
+        ``has_full_gateway`` is true if the gateway process also runs local. ``take_node_id`` makes gossip adopt the node ID of the Raft log
+        (see ``sole_roles``).
         """
         self._take_node_id = take_node_id
         self._awaits_cluster = awaits_cluster
@@ -172,6 +176,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._own = own
         self._gossip = gossip
         self._isolation = Isolation(gossip, identity.name, identity.datacenter)
+        """Decides when to announce that this node cannot reach any server."""
         self._directory = directory
         self._channel_to = channel_to
         self._external_roles = [role for role in (ALL_ROLES if identity.server else CLIENT_ROLES) if role not in own.roles]
@@ -180,7 +185,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._must_store = asyncio.Event()
         may_have_forgotten_local = "local" in self._external_roles and (not self._stored or FORGOTTEN_KEY in self._stored)
         self._awaits_full_gateway = may_have_forgotten_local and has_full_gateway
-        # An operator who removes a role deletes only the file.
+        # A missing file alone is no sign of loss, because an operator who removes a role deletes it. The gossip peers must be missing too.
         has_lost_directory = directory is not None and (FORGOTTEN_KEY in self._stored or not (directory / "gossip" / "lan.peers").exists())
         self._must_recall_local = may_have_forgotten_local and has_lost_directory and has_services is not None
         """Whether it is unknown if the node has had a local role. That lasts until local reports or the catalog responds."""
@@ -197,8 +202,10 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         with_port = [role for role in self._external_roles if role == "consensus" or (role == "catalog" and admits)]
         hosts = self._stored.get(HOSTS_KEY)
         self._hosts = Hosts(identity, with_port, hosts if isinstance(hosts, dict) else {})
+        """The hosts on which other processes have the server port or the admission port."""
         self._pools = (LAN, WAN) if has_wan else (LAN,)
         self._announced = self.first_tags
+        """The tags that gossip currently has, by pool."""
         self._streams: dict[str, _Stream] = {}
         self._published = 0
         """The version of the roster that was last sent to the processes."""
@@ -209,7 +216,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     def _expected_roles(self) -> dict[str, bool]:
         """Returns the roles that the node must have, and for each whether it was down when gossip last ran.
 
-        A new cluster expects no DNS and no gateway, so that those of the former cluster may follow it (``identity_rules.was_rebuilt``).
+        A new cluster expects no DNS and no gateway, because those of the former cluster switch to it only if their roles are not listed
+        (``identity_rules.was_rebuilt``).
         """
         roles = [role for role in self._external_roles if not (self._awaits_cluster and role in WITHOUT_LISTENER)]
         return {role: self._stored.get(role) is True for role in roles if role in self._stored or role in SERVER_ROLES}
@@ -224,14 +232,16 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     @property
     def _awaits_local(self) -> bool:
+        """Whether a local role is expected, is not ready yet, and still has time."""
         return self._roster.awaits_local and (self._awaits_full_gateway or self._must_recall_local or "local" in self._roster.to_expect)
 
     @property
     def first_tags(self) -> dict[str, dict[str, str]]:
-        """The tags for down roles and hosts, by pool. Gossip must start with them, or the node would briefly seem healthy or on another
-        host."""
+        """The current tags for down roles and hosts, by pool. Gossip must also start with them, or the node would briefly seem healthy or
+        on another host."""
         tags = {pool: self._hosts.tags(pool) for pool in self._pools}
         lacking = self._roster.lacking
+        # Consensus is announced as down only if it runs on its own host.
         if "consensus" in self._hosts.by_role and self._roster.has_lost("consensus"):
             lacking.append("consensus")  # it may still vote, but cannot report that its port reaches no catalog
         if lacking:
@@ -352,6 +362,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 troubles.report("doubled", f"{text}.")
                 self._refused_at = time.monotonic()
                 return f"{text}. {KINDS['doubled'].advice}"
+        # A process that may have a running predecessor requests its role with this ID.
         if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_GRACE_S:
             return "gossip has just started, and a predecessor may still reconnect"
         return ""
@@ -397,6 +408,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         self._roster.report(self._own.describe())
         settled = None  # the state that was last announced
         while True:
+            # "Unchecked" means that no local role has reported in time, so the node's check results cannot be trusted.
             state = (self._roster.version, self._roster.is_unchecked, self._roster.has_outdated_results, self._awaits_local)
             if state != settled:
                 for process in self._roster.processes:
@@ -458,6 +470,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             log.warning("a role of this node is down", extra={"roles": tags[DOWN_TAG], **advice})
 
     def _role_states(self) -> dict[str, str]:
+        """Returns a tag with the state of each role if consensus or the catalog is down, and otherwise no tag."""
         if not any(role in self._external_roles and self._roster.has_lost(role) for role in ("consensus", "catalog")):
             return {}
         roles = [RoleProcess(role, ProcessState(each.state)) for each in self._roster.processes for role in each.roles]

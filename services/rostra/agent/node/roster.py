@@ -3,7 +3,8 @@
 It also tracks the local role, which runs the node's health checks. If local is down for too long, the node is *unchecked*, and its check
 results can no longer be trusted.
 
-Time is counted in ticks of one second rather than read from a clock, so that a pause of this process does not make the others seem dead.
+Time is counted in ticks of one second rather than read from a clock, so that a pause of this process does not make the others seem dead. An
+*observer* is an additional, read-only catalog.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ UNCHECKED_AFTER_TICKS: Final = 20
 FIRST_REPORT_TICKS: Final = 60
 """The same limit after gossip starts, if local has another data directory. Local may have cached gossip's former address for 30 s."""
 REDUNDANT_ENTRY_TICKS: Final = 600
-"""How long a process that is down stays in the list if other processes run its roles."""
+"""How long a process that is down stays in the list if other processes run its roles, which makes it *redundant*."""
 
 
 def listed_roles(run: Iterable[str], *, is_observer: bool) -> list[str]:
@@ -83,7 +84,8 @@ class Roster:
         self._ticks_until_unchecked = 0 if expected.get("local") else first_report_ticks
         """The ticks that remain until the node is unchecked."""
         self._ticks_until_outdated = valid_ticks
-        """The ticks that remain until the check results from before gossip's start are outdated. Infinite once local has taken over."""
+        """The ticks that remain until the check results from before gossip's start are outdated. Infinite once local has started in time,
+        or has become ready."""
         self._ticks_for_sync = math.inf
         """The ticks that remain for local to replace the results from before its outage. Infinite until it has started."""
         self.report(own)
@@ -120,7 +122,7 @@ class Roster:
 
     @property
     def to_expect(self) -> dict[str, bool]:
-        """The value of ``expected`` to store for the next start."""
+        """The roles of the other processes, and for each whether it is down. This is stored, and becomes ``expected`` at the next start."""
         lacking = self.lacking
         return {role: role in lacking for role in sorted(self._roles(self._entries.values()) - self._own_roles - {OBSERVER})}
 
@@ -159,6 +161,7 @@ class Roster:
             if len(self._entries) >= MAX_PROCESSES:
                 raise Busy(f"a node has at most {MAX_PROCESSES} processes")
         process.name = known.process.name if known is not None else self._free_name(process.roles[0])
+        # Copies the disk figures first, so that they do not count as a change.
         if known is not None and known.process.HasField("disk") and process.HasField("disk"):
             known.process.disk.CopyFrom(process.disk)
         self.version += known is None or known.process != process

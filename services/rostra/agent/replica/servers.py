@@ -26,10 +26,11 @@ RESOLVE_INTERVAL_S: Final = 1.0
 
 
 class ServersOfReplica(ServersByGossip):
-    """The catalogs that a replica's views can use.
+    """The catalogs that a replica's views can use, each as an ``Upstream``: an address with its channel.
 
     ``entries`` are the values of ``-servers``, and ``port`` is their default port. ``is_served`` returns whether the views are connected to
-    a server that knows a leader.
+    a server that knows a leader. The base class keeps the entries in ``_joins``, the servers from the member list in ``_upstreams`` and
+    ``_tags`` (by address), and the short ID of the current cluster in ``_cluster``.
     """
 
     def __init__(
@@ -53,6 +54,7 @@ class ServersOfReplica(ServersByGossip):
         self._unlisted: dict[str, Upstream] = {}
         """The resolved addresses that have not appeared in the member list since their lookup, such as that of a load balancer."""
         self._refusal = ""
+        """The last logged refusal of the member list."""
 
     @property
     def ready(self) -> bool:
@@ -60,7 +62,7 @@ class ServersOfReplica(ServersByGossip):
 
     @property
     def awaits_restore(self) -> bool:
-        """Whether the servers have started an empty cluster beside the backups of a lost one."""
+        """Whether the servers have started an empty cluster, although their backup destination has backups of a lost one."""
         return any(awaits_restore(server.tags) for server in self.live_servers())
 
     def candidates(self) -> Sequence[Upstream]:

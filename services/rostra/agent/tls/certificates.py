@@ -19,7 +19,8 @@ log = logging.getLogger("rostra.agent")
 
 
 class Certificates:
-    """The certificates of one listener. ``material`` is replaced, never modified, because threads of gRPC may read it."""
+    """The certificates of one listener. ``material`` holds their PEM data. It is replaced, never modified, because threads of gRPC may read
+    it."""
 
     def __init__(self, section: str, settings: TlsSettings, clock: Callable[[], datetime] = utc_now) -> None:
         self.section = section
@@ -87,7 +88,8 @@ class ProcessCertificates:
 
     @property
     def notes(self) -> Sequence[tuple[str, dict[str, str]]]:
-        """The notes of all listeners (see ``Certificates.notes``), and one for each certificate that expires soon."""
+        """The problems of all listeners that need action by an operator, as log events with their fields, and one for each certificate that
+        expires soon."""
         now = self._clock()
         soon = [
             (f"certificate {'expires soon' if each.expires_at > now else 'has expired'}", fields)

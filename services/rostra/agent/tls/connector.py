@@ -2,7 +2,8 @@
 
 gRPC always checks for one name in the certificate of the peer. If any name is allowed (without ``verify_server_hostname``), the connector
 first expects the usual name, ``server.DATACENTER.DOMAIN``. If this fails, it reads the certificate of the peer and expects the name found
-there. The CA is always checked.
+there. The CA is always checked. After a failed connection, a *check* connects to the peer separately, to read its certificate or find the
+reason. A *role listener* is the port on which a role serves the other processes of its node.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class _Peer:
 
 
 class SecureConnector:
-    """Implements ``rostra.common.rpc.channels.Connector`` for connections to servers.
+    """Opens channels to servers. Implements ``rostra.common.rpc.channels.Connector``.
 
     The ports of separate roles have their own method, because client nodes, with a client's certificate, have such ports too.
     """

@@ -1,6 +1,8 @@
 """Reports certificates of this process that expire soon: in the log, as metrics, and to other nodes in a gossip tag.
 
-Open connections outlive their certificates, so without this the first symptom would be a failed election.
+Open connections outlive their certificates, so without this the first symptom would be a failed election. A ``Lifetime`` describes one
+certificate: its expiry, the setting that names its file (``key``) and, if it is renewed automatically, when that is due
+(``renewed_after``).
 """
 
 from __future__ import annotations
@@ -74,6 +76,7 @@ class ExpiryWatch(Part):
         self._tag = PREFIX + role
         self._clock = clock
         self._repeat_at: dict[Lifetime, datetime] = {}
+        """When each expiring certificate is next logged."""
         self._announced: tuple[str, datetime] | None = None
         """The tag value that gossip last accepted, and when."""
 

@@ -66,8 +66,10 @@ class DatacenterViews(Part):
         self._make_hub = make_hub
         self._make_link_hub = make_link_hub
         self._known: Mapping[str, Datacenter] = {}
+        """The other datacenters, by lower-case name."""
         self._last_list: Sequence[Datacenter] | None = ()
         self._streamed: Mapping[str, Datacenter] = {}
+        """Those of them that were in the last list from the hub's stream."""
         self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._link_hubs: dict[str, LinkHub] = {}

@@ -1,7 +1,8 @@
 """Finds the servers of this datacenter, from the gossip member list or from consensus.
 
 ``ServersByGossip`` lists the catalogs that a client agent's views can connect to. The ``RaftSource`` classes provide the leader and the
-Raft peers for the gateway's status endpoints.
+Raft peers for the gateway's status endpoints. A *cluster tag* is the gossip tag with a prefix of the cluster ID. *Hello* is the first
+message of a stream to a catalog, and names the server's cluster. An *upstream* is a catalog's address with its channel.
 """
 
 from __future__ import annotations
@@ -70,11 +71,13 @@ class ServersByGossip(Part):
         self._agents: set[str] = set()
         self._upstreams: dict[str, Upstream] = {}
         self._cluster = ""
+        """This node's own cluster tag."""
         self._tags: dict[str, str | None] = {}
         """The cluster tag of each live server, by address. It is None for versions before 0.4."""
         self._hello_clusters: dict[str, str] = {}
         """The cluster that each live server named in its last Hello, by address."""
         self._used_cluster = ""
+        """The cluster of the last accepted Hello. It applies while this node has no cluster tag."""
         self._switches_at = 0.0
         """After a change of cluster, there are no candidates until this event loop time."""
 
@@ -160,8 +163,8 @@ class ServersByGossip(Part):
     def _check_cluster(self, address: str, cluster_id: str) -> None:
         """Raises ``NotServed`` if the cluster ID in a server's Hello message is not this node's.
 
-        The Hello decides, because tags can lag and older servers have none. Gossip cannot choose a cluster of older servers, so this
-        process switches to one if no server of its own cluster is alive.
+        The Hello decides, because tags can lag and older servers have none. Without tags, gossip cannot move this node to a cluster of
+        older servers. This process therefore accepts such a cluster itself if no server of its own cluster is alive.
         """
         reported = self._hello_clusters[address] = cluster_tag(cluster_id)
         own = self._cluster or self._used_cluster
@@ -208,8 +211,8 @@ class RaftByGossip(RaftSource):
 class RaftByConsensus(RaftSource):
     """The leader and the peers for a gateway whose consensus runs in another process. Consensus learns of a new leader before the views.
 
-    Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views are connected to another
-    server.
+    Calls on ``held`` wait while the consensus process is being replaced. ``fallback`` is used while the views have failed over from this
+    server's catalog to another server (``is_on_fallback``).
     """
 
     def __init__(self, consensus: ConsensusClient, views: Hub, held: ConsensusClient, fallback: RaftByGossip) -> None:
