@@ -1,4 +1,6 @@
-"""The catalog's Prometheus and Consul-compatible metrics, and the functions that update them."""
+"""The catalog's Prometheus and Consul-compatible metrics, and the functions that update them. A *virtual node* holds services that were
+registered without an agent, through a gateway *replica* (a gateway that belongs to no node). A *link* is another cluster that reads this
+one."""
 
 from __future__ import annotations
 
@@ -175,7 +177,7 @@ def watch_state(datacenter: str, store: Callable[[], Store | None], members: Cal
 
 
 def write_applied(command: Command, seconds: float) -> None:
-    """Records how long a write of this server took. A group counts as its first command."""
+    """Records how long a write of this server took. A group of commands counts as its first command."""
     first = command.commands[0] if type(command) is CommandGroup and command.commands else command
     if name := _TIMED.get(type(first)):
         WRITES.observe(name, seconds)

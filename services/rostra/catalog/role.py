@@ -1,7 +1,10 @@
 """Builds the catalog role from its parts, and runs their background tasks.
 
 The role opens no port; the process that runs it serves its gRPC servicers. While the catalog is *closed*, it refuses all requests. That
-happens if it lacks the ``acl`` block that other servers have, or if its state has diverged from the cluster's log.
+happens if it lacks the ``acl`` block that other servers have, or if its state has diverged from the cluster's log. The *driver* applies the
+log to the state. A *secure* cluster admits its nodes by invitation (``admission``); any other is *open*. A *link* lets one secure cluster
+read another. "Agentless" services are registered without an agent, on *virtual* nodes. On Watch streams, a *report* is a heartbeat that
+says how fresh this server is.
 """
 
 from __future__ import annotations
@@ -204,6 +207,7 @@ class CatalogRole:
         self._disagreement = ""
         """Why the catalog is closed although its state is correct (it lacks the ``acl`` block), or an empty string."""
         self._has_diverged = False
+        """Whether the state has applied entries that the cluster's log has lost."""
         self._build_state_machine(hint)
         self._build_cluster()
         self._build_parts()
@@ -214,6 +218,7 @@ class CatalogRole:
     def _build_state_machine(self, hint: HintReader | None) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
         self.leadership = LeadershipWatch(consensus, lambda: self.driver.applied, time.monotonic, rng)
+        # Probes the connections to the other servers. It is unrelated to links between clusters.
         self._links = ServerLinks(self._identity, self.leadership.configurations, self._connect)
         self.driver = CatalogDriver(
             consensus,
@@ -226,6 +231,7 @@ class CatalogRole:
             unreached_servers=self._links.unreached,
         )
         timeout_s = self.leadership.leader_wait_s
+        # Decides whether commands record their author, which requires a newer command version.
         self._authors = AuthorGate(consensus, lambda: self.driver.state)
         self.writes = CommandWriter(
             consensus,
@@ -312,6 +318,7 @@ class CatalogRole:
         return self.driver.state.store.access.cluster_secrets or in_files or admission.cluster_secrets()
 
     def _build_subjects(self) -> None:
+        """Builds the parts for reads, Watch streams, links, the console, sessions and agentless services."""
         parts = self._parts
         self.outgoing_links.listen(lambda: parts.datacenters.set_links(self.outgoing_links.all(), self._connect_link))
         self.link_reader = LinkReader(parts, self.outgoing_links, self._settings.max_outgoing_links)
@@ -336,7 +343,9 @@ class CatalogRole:
         parts, access = self._parts, self._settings.access
         self.access_leader: AccessLeader | None = None
         self.acl_servicer: AclServicer | None = None
+        # Replicates ACLs from the primary datacenter. None in that datacenter.
         self.replica: AccessReplica | None = None
+        # Closes a catalog without ACLs if other servers enforce them.
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
         heartbeats = self.stream_servicer.heartbeats
@@ -545,17 +554,21 @@ class CatalogRole:
         return secrets.ancestors[-1] if secrets is not None and secrets.ancestors else ""
 
     async def _report_links(self) -> None:
+        """Periodically renews this cluster's links at the clusters that it reads, once the state has caught up."""
         while not self.driver.is_caught_up(self.leadership.commit_index):  # the rest of the log may remove a link
             await next_beat(BARRIER_CONTACT_S)
         await self.outgoing_links.run(lambda: self.leadership.current.is_leader and not self._settings.observer, self.writes.write)
 
     async def _keep_time(self) -> None:
+        """Monitors the log's date, and rechecks the tokens after the wall clock has jumped."""
+
         def recheck_tokens() -> None:
             self._access_changed(self.driver.state.topics.of(ACCESS_TOPIC), None)
 
         await LogTimeKeeper(self.driver, self.leadership, None if self._settings.observer else self.writes, recheck_tokens).run()
 
     async def _send_keepalives(self) -> None:
+        """Sends heartbeats on the streams that are waiting for a barrier."""
         while True:
             await self.stream_servicer.has_pending_barriers.wait()
             await next_beat(BARRIER_CONTACT_S)
@@ -602,6 +615,8 @@ class CatalogRole:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)
 
     def _admit(self, command: Command, author: Author) -> None:
+        """Raises an error if this server must not propose the command: for the size of a value, the name of a key, or a duplicate node
+        ID."""
         check_value_sizes(command, self._settings.value_bytes(), self._identity.name)
         check_new_names(command, self.driver.state.store.keys.get, refuses=self._settings.validates_key_names)
         name, node_id = SENDER.get() or ((self._identity.name, self._identity.id) if author.kind is AuthorKind.AGENT else ("", ""))
@@ -609,6 +624,7 @@ class CatalogRole:
         refuse_duplicate_id(command, sender, self.driver.state.store, self.members.named if self.members.is_current else None)
 
     def _replaced(self, is_other_cluster: bool) -> None:
+        """Handles the replacement of the whole state, for example by a snapshot."""
         self.writes.state_replaced()
         self.members.compare_all()
         if is_other_cluster:

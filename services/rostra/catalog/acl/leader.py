@@ -46,17 +46,20 @@ class AccessLeader:
         self._clock_ns = clock_ns
         self._last_problem = ""
         self._removal_date = RemovalDate()
+        """Limits removals to a date that a second source confirms, because the wall clock may be wrong."""
 
     @property
     def awaits_invitations(self) -> bool:
-        """Whether the invitations in ``cluster.json`` may not have been stored yet."""
+        """Whether the invitations in ``cluster.json``, the file with which a secure cluster's servers first start, may not have been stored
+        yet."""
         first = self._settings.first_tokens
         return first is not None and bool(first.server_invitation) and not is_bootstrapped(self._driver.state.store)
 
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
         """Creates the first management token, or another one if the reset file permits it, and then removes that file.
 
-        The caller must ensure that the state is fresh, because a request that it refuses is never proposed.
+        The caller must ensure that the state is fresh, because this method refuses a request on the basis of the local state, without
+        proposing it.
         """
         reset_index = await on_disk(self._read_reset_file)
         if request_id not in self._driver.state.results:

@@ -1,7 +1,7 @@
 """Forwards a secondary datacenter's writes of policies, roles and global tokens to the primary datacenter.
 
-The result then comes back through replication (``replica``). A replicated record is a *copy*, and has the primary's name in ``origin``.
-Records that were created in this datacenter earlier are still changed here.
+The result then comes back through ACL replication (the module ``replica``). A replicated record is a *copy*, and has the primary's name in
+``origin``. Records that were created in this datacenter earlier are still changed here.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 See https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters. Nothing is removed before all of the primary's
 records have arrived. While it is unreachable, the local *copies* stay as they are.
 
-A *proof* is a confirmation that the copies are complete. ``copy_age`` decides when the last one is too old, which is then reported as a
-trouble (a persistent problem that ``rostra status`` shows).
+A *proof* is a confirmation by the primary's leader that the copies are complete. If the last one is too old (``CopyAge`` decides that),
+this is reported as a trouble (a persistent problem that ``rostra status`` shows).
 """
 
 from __future__ import annotations
@@ -146,7 +146,8 @@ class AccessReplica:
         self._update_trouble()
 
     async def _store(self, records: Sequence[Copied], term: int) -> None:
-        """Stores the records, without the fields that an older server in this datacenter does not know. The next leader copies those."""
+        """Stores the records, without the fields that an older server in this datacenter does not know. The next leader copies those. A
+        *level* is a version of the log's commands; each attempt uses an older one."""
         access, primary = self._driver.state.store.access, self._settings.primary
         for form in (records, map(for_level_4, records)):
             with suppress(Unsupported):
@@ -159,6 +160,7 @@ class AccessReplica:
         settings, store = self._settings, self._driver.state.store
         header = common_pb2.RequestHeader(datacenter=settings.primary)
         request = acl_replication_pb2.WatchAclRecordsRequest(header=header, tokens=settings.copies_tokens, level=COMMAND_LEVEL)
+        # The keys received before the first complete round. Copies that are not among them are then removed.
         keys: dict[AccessKind, set[str]] | None = {kind: set() for kind in REPLICATED_KINDS}
         removed: list[tuple[AccessKind, str]] = []
         async with aclosing(self._datacenters.forward_stream(_watch, settings.primary, request)) as responses:
@@ -175,7 +177,8 @@ class AccessReplica:
                     removed, keys = missing(store.access, keys, tokens=settings.copies_tokens), None
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
-                if self._datacenters.is_confirmed(settings.primary):  # a server of version 0.4 says "complete" without a leader too
+                # a server of version 0.4 also reports a complete round while it has no leader
+                if self._datacenters.is_confirmed(settings.primary):
                     self._on_confirmed(changes.index)
                 elif self._age.is_stale(_now()):
                     self._on_failure(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))

@@ -1,4 +1,6 @@
-"""AclReplicationService: streams ACL records to secondary datacenters, and reports this datacenter's own replication status."""
+"""AclReplicationService: streams ACL records to secondary datacenters, and reports this datacenter's own replication status. Each *round*
+sends the changes, and then a message with ``complete``, which says that the receiver has all records. A *level* is the version of the log
+commands that the receiver supports."""
 
 from __future__ import annotations
 
@@ -50,7 +52,8 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
     async def WatchAclRecords(
         self, request: acl_replication_pb2.WatchAclRecordsRequest, context: Any
     ) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
-        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))  # a server that lags would undo changes
+        # a server that lags would send old records, and so undo changes
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         sent: SentIndexes = {kind: {} for kind in REPLICATED_KINDS if request.tokens or kind is not AccessKind.TOKEN}
         index, clock = -1, asyncio.get_running_loop().time
         changed = asyncio.Event()

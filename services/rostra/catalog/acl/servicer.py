@@ -1,7 +1,10 @@
 """AclService: the gRPC methods for ACL records, logins, and the invitations and admitted nodes of a secure cluster.
 
 It checks permissions, converts between proto and domain types, and writes the audit log. Bootstrap, logins and ``ResolveAclToken`` need no
-permission. All other methods need acl:read or acl:write.
+permission. All other methods need acl:read or acl:write. ``in_any_datacenter`` forwards a request that names another datacenter, and
+``in_primary`` forwards a write that belongs to the primary one. A token's *links* are its references to policies and roles. An *edge* is a
+DNS or gateway process without a node. ``_admissions`` (invitations) and ``_members`` (admitted nodes) are None unless the cluster is
+secure.
 """
 
 from __future__ import annotations
@@ -166,8 +169,10 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
             record = replace(record, type=old.type)
         warnings = await self._check(record)
         await self._require(Level.WRITE, request.header)  # again, because the check can take seconds
+        # A write must not widen the permissions of another cluster that reads this one.
         if self._members is not None:
             await refuse_widening(self._tables, record, self._clock_ns())
+        # The built-in read-only policy is stored only once a write needs it, because storing it prevents a downgrade to version 0.2.
         if read_only.is_needed_by(record) and (built_in := read_only.unstored(self._tables)):
             with suppress(Conflict):  # another request has stored it
                 await self._commands.write(SetAccess(built_in, create=True), timeout_s=timeout_s(request.header))
@@ -337,7 +342,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         is_for_write = any(check.level is Level.WRITE for check in checks)  # the ports of gossip and consensus rely on this
         caller = await (self._reads.caller_despite_outage(request.header) if is_for_write else self._access.caller())
         other = self._tables.tokens.get(request.token.lower())
-        # passing a secret needs no permission, as the caller could use it
+        # Naming another token by its accessor ID needs acl:read. Passing its secret needs no permission, because the caller could use it
+        # directly.
         if other is not None and other.accessor_id != caller.accessor_id:
             caller.require(Resource.ACL, Level.READ)
         if request.token:
@@ -423,7 +429,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         return token_to_proto(written)
 
     def _has_expired(self, record: AccessRecord) -> bool:
-        """Whether the record is an expired token. The leader may remove such a token only later (see ``expired_tokens``)."""
+        """Whether the record is an expired token. The leader may remove such a token only later, once a second source has confirmed the
+        date (``expired_tokens``)."""
         return isinstance(record, Token) and record.is_expired(self._clock_ns())
 
     def _writer(self, new_id: uuid.UUID) -> AccessWriter:
@@ -433,7 +440,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         with self._audit.record(command, header.request_id) as recording:
             try:
                 index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
-            except Unsupported:  # people must be able to log in during an upgrade
+            except Unsupported:  # people must be able to log in during an upgrade, so the token is stored in the format of older servers
                 if not (isinstance(command, SetAccess) and isinstance(command.record, Token) and command.record.account):
                     raise
                 older = SetAccess(for_level_4(command.record), command.create)

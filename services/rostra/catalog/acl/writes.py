@@ -1,7 +1,9 @@
 """Turns an ACL record that a client sends into a command for the log. The module performs no I/O.
 
 It resolves *links* (references to policies and roles) by name, chooses IDs and secrets, and sets times. The state machine applies the
-command later, and rechecks whatever may have changed meanwhile.
+command later, and rechecks whatever may have changed meanwhile. A record's ``origin`` names the datacenter that it was replicated from. In
+a secure cluster, a token with ``invitation`` admits nodes, and one with ``membership`` belongs to an admitted node. ``account`` identifies
+the person behind an OIDC login.
 """
 
 from __future__ import annotations

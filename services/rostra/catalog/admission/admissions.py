@@ -1,9 +1,12 @@
 """Creates invitations, and decides which nodes may join a secure cluster (docs/design/admission.md).
 
 An invitation is a token without permissions, so it is stored, found, listed, removed and expired like any token. Its *text* is the string
-that the operator passes to ``-invite``. Admitting a node stores a token for it, which is the node's member *record*.
+that the operator passes to ``-invite``, and its *terms* say what it admits. Admitting a node stores a token for it, the node's *record*.
+The record's ``Membership`` has the node's kind, key and address. Afterwards the node sends periodic *reports* to a server's admission port.
 
-An *edge* is a replica of DNS or the gateway. A *level* is the version of the command format that all servers must support.
+An *edge* or *replica* is a DNS or gateway process that runs without a node. A *link* is another cluster that may read this one; the type
+``Link`` is unrelated, and refers to a policy. The *cluster secrets* are the CA and the gossip keys. A *level* is the version of the command
+format that all servers must support. The *log's time* is the timestamp of log entries, which can differ from the wall clock.
 """
 
 from __future__ import annotations
@@ -97,8 +100,9 @@ async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
 def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
     """Raises ``Unavailable`` unless a caller that has not proven its private key may act as the node with the ``known`` record.
 
-    Agents before version 0.12 sign only their reports. Such an agent repeats its admission request if the response was lost, so that is
-    allowed until its first report. It is always allowed for a replica, whose response contains no secret.
+    Agents before version 0.12 sign their reports, but not their admission request. Such an agent repeats the request if the response was
+    lost, so an unsigned repeat is allowed until its first report, which sets ``fetches_keys``. It is always allowed for a replica, whose
+    response contains no secret.
 
     The refusal is not final, because an older server that has lost its log repeats the request until it has a log again, and a final
     refusal would make it exit.
@@ -124,7 +128,8 @@ class Admissions:
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.may_await_restore: Callable[[], bool] = lambda: False
-        """Returns whether this server's backup schedule suspects a lost cluster. It detects that seconds before gossip shows it."""
+        """Returns whether this server's backup destination may hold the backups of a lost cluster, so that this one may be awaiting a
+        restore. The backup schedule detects that seconds before gossip shows it."""
         self._parts = parts
         self._reads = FreshReads(parts)
         self._members = members
@@ -133,7 +138,8 @@ class Admissions:
         self._clock_ns = clock_ns
 
     def new_invitation(self, terms: Invitation, ttl_ns: int | None, *, is_for_files: bool = False) -> SetAccess:
-        """Returns the command that stores a new invitation. If ``ttl_ns`` is None, it never expires."""
+        """Returns the command that stores a new invitation. If ``ttl_ns`` is None, it never expires. ``is_for_files`` marks the invitation
+        whose secret goes into the files that ``cluster_file`` exports."""
         if ttl_ns and not SECOND_NS <= ttl_ns <= MAX_TTL_NS:
             raise BadRequest("TTL: an invitation is valid for one second to 365 days", field="TTL")
         check_terms(terms)
@@ -155,7 +161,8 @@ class Admissions:
     async def cluster_file(self, management: str) -> ClusterFile:
         """Returns an up-to-date ``cluster.json`` with this management token. The log must have the secrets.
 
-        The file lists no ancestor clusters, because a cluster that bootstraps from it has restored nothing.
+        The file lists no ancestors (clusters whose backups were restored here), because a cluster that bootstraps from it has restored
+        nothing.
         """
         tokens = FirstTokens(management, await self._secret_for_files(for_servers=True), await self._secret_for_files(for_servers=False))
         addresses = tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server)))
@@ -164,7 +171,8 @@ class Admissions:
         return ClusterFile(self._parts.identity.datacenter, addresses, replace(secrets, ancestors=()), tokens)
 
     async def _secret_for_files(self, *, for_servers: bool) -> str:
-        """Returns the secret of the invitation in the exported files. Creates it if needed, or records that it now names the current CA."""
+        """Returns the secret of the invitation for the exported files. Creates that invitation if it is missing, and updates its
+        description, which names the CA, if the CA has changed."""
         command = self.new_invitation(Invitation(for_servers), None, is_for_files=True)
         new, old = command.record, invitation_of_files(self._store.access, for_servers=for_servers)
         assert isinstance(new, Token)
@@ -281,8 +289,9 @@ class Admissions:
     async def use_invitation(self, command: AdmitNode) -> int:
         """Writes the command, and returns its log index.
 
-        If the log's time is so far ahead that a valid invitation is refused, retries with the wall-clock date. That is not done from the
-        start, because a date needs level 4.
+        The state machine compares the invitation's expiry with the log's time. If that is so far ahead of the wall clock that a valid
+        invitation is refused, this retries with the wall-clock date in the command. The first attempt has no date, because that field needs
+        level 4.
         """
         try:
             return await self._parts.writes.write(command)
@@ -304,6 +313,8 @@ class Admissions:
         return any(abs(each - created_ns) < ARRIVAL_GRACE_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
     async def _may_store_record(self) -> bool:
+        """Whether this server may store its own record: it must be in the consensus configuration, and must not displace a running server
+        with the same name."""
         identity = self._parts.identity
         record = self._store.access.member(identity.name)
         is_taken = record is not None and record.secret_id != self._settings.own_secret
@@ -313,6 +324,7 @@ class Admissions:
         return may_store_record(configuration, identity, status.store_id, is_taken=is_taken)
 
     def _own_token_command(self) -> AdmitNode | NoteMember | None:
+        """Returns the command that stores or completes this server's own record, or None if the record is in order."""
         identity, settings, store = self._parts.identity, self._settings, self._store
         old = store.access.member(identity.name)
         if old is None or old.secret_id != settings.own_secret:
@@ -325,7 +337,8 @@ class Admissions:
         return NoteMember(old.accessor_id, old.create_index, own)
 
     def _token(self, node: str, secret: str, origin: str, membership: Membership, policies: Sequence[Link] = ()) -> Token:
-        """Builds a node's record. It has a membership, which needs level 4, only once the log has the secrets and thus that level.
+        """Builds a node's record. A ``Membership`` needs level 4, so it is included only once the log has the cluster secrets, which prove
+        that all servers support that level.
 
         Without ``policies``, a server inherits those of the server that it replaces. A client inherits none, because its invitation would
         then grant more than it states.
@@ -359,8 +372,8 @@ class Admissions:
     def _require_free_name(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
         """Raises ``Unavailable`` if the name belongs to another node that is alive or may return.
 
-        A name in gossip proves nothing, and may be the joining node's own. A node without ``serfHealth`` counts as alive, unless it is a
-        server that gossip does not list: a backup may predate the moment at which the leader added that check.
+        That gossip lists the name is not enough, because that member may be the joining node itself. A node without ``serfHealth`` counts
+        as alive, unless it is a server that gossip does not list: a backup may predate the moment at which the leader added that check.
         """
         store = self._store
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))

@@ -1,6 +1,8 @@
 """Tracks the heartbeats of replicas (DNS and gateway processes without a node) (docs/design/admission.md#replicas).
 
-Only the leader keeps them, in memory, so they cost no log entry. Followers forward them to the leader.
+Only the leader keeps them, in memory, so they cost no log entry. Followers forward them to the leader. A heartbeat says whether the replica
+is *disconnected*: it reaches an admission port, but no server port. A replica is *overdue* if the leader has had no heartbeat from it for
+``HEARTBEAT_TIMEOUT_S``.
 """
 
 from __future__ import annotations
@@ -28,6 +30,7 @@ class Heartbeats:
     def __init__(self, parts: CatalogParts) -> None:
         self._parts = parts
         self.presence = ReplicaPresence()
+        """Which replicas are connected, and how late the application heartbeats that they relay are."""
         self._term = 0
         self._last: dict[str, tuple[float, bool]] = {}
         """By case-folded name: the time of the last heartbeat in ``_term``, and whether the replica was disconnected."""
@@ -35,8 +38,8 @@ class Heartbeats:
 
     @property
     def is_refused(self) -> bool:
-        """Whether the leader refuses ``survey``. With ACLs but no certificates, it requires a server's secret ticket, which only consensus
-        has."""
+        """Whether the leader has refused ``survey`` in the current term. That happens in a cluster with ACLs but no certificates, where the
+        call needs a secret server credential (a ticket) that only the consensus role has."""
         return self._refused_term == self._parts.leadership.current.term
 
     async def record(self, name: str, *, is_disconnected: bool) -> bool:
@@ -62,7 +65,8 @@ class Heartbeats:
             return unknown
 
     async def failures(self) -> ReplicaFailures:
-        """Returns the failures that the leader has detected. If it does not respond, only the reports in the log count."""
+        """Returns the failures that the leader has detected. If it does not respond, returns none, and callers rely on the time of each
+        replica's last report in the log."""
         response = await self.survey()
         return ReplicaFailures(frozenset(response.overdue), frozenset(response.disconnected))
 

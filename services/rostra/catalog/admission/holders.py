@@ -1,6 +1,8 @@
 """Finds everything that could obtain a new cluster secret, for ``rostra rotate all`` (docs/design/admission.md#compromised-servers).
 
-These *holders* are the members and invitations, and the tokens and auth methods whose permissions reveal secrets.
+These *holders* are the members and invitations, and the tokens and auth methods whose permissions reveal secrets. A member's *record* is
+its token. An *edge* is a DNS or gateway process without a node. ``is_link`` marks another cluster that reads this one; elsewhere, a *link*
+is a reference from a token or role to a policy or role.
 """
 
 from __future__ import annotations
@@ -49,7 +51,9 @@ def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMem
 async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
     """Returns the invitations, and the tokens and auth methods with acl:write or keyring:read, except the caller's own token.
 
-    One policy with such a permission is enough, because another policy that denies it can be deleted.
+    One policy with such a permission is enough, because another policy that denies it can be deleted. The kind "rights" stands for the
+    permissions of the anonymous token or of a node's token, which cannot be deleted. ``changes_left`` is the number of further CA rotations
+    that an invitation survives.
     """
     texts = {**TEMPLATES, **{key: each.rules for key, each in access.policies.items()}}
     privileged = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})

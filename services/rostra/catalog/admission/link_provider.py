@@ -1,7 +1,8 @@
 """Invites, admits, lists and revokes *links*: other clusters that may read this one (docs/design/links.md#the-providers-record).
 
 This cluster is the *provider*, and the other one the *reader*. A link is admitted like a node, and its *record* is a token with the
-invitation's policies. The type ``Link`` is unrelated: it refers to a policy.
+invitation's policies. The type ``Link`` is unrelated: it refers to a policy. An invitation's *terms* are what it grants: the link's name,
+its policies and the number of uses. An admitted reader sends periodic *reports*, which update its record.
 """
 
 from __future__ import annotations
@@ -170,7 +171,8 @@ class LinkProvider:
                 raise
 
     def _require_room_for(self, name: str, taken: Set[str]) -> None:
-        """Raises unless this cluster can have a link with this name, in addition to the ``taken`` ones."""
+        """Raises unless this cluster can have a link with this name, in addition to the ``taken`` ones. Links need enforced ACLs, so an
+        open cluster, in which a token without permissions may read everything, can have none."""
         if self._parts.access.is_open:
             raise Conflict("the provider cannot enforce a link's policies: set acl.default_policy to deny, and disable report mode")
         if self._access.cluster_secrets is None:

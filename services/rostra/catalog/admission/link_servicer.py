@@ -1,4 +1,8 @@
-"""LinkService: checks the caller's permissions, writes the audit log, and converts between proto and domain types."""
+"""LinkService: checks the caller's permissions, writes the audit log, and converts between proto and domain types.
+
+A *link* lets one cluster, the *reader*, read another one, the *provider*. The provider invites and revokes (inbound links); the reader adds
+and removes (outbound links).
+"""
 
 from __future__ import annotations
 

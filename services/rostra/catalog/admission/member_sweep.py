@@ -1,7 +1,9 @@
 """The leader's periodic comparison of a secure cluster's member records with the catalog and gossip (docs/design/admission.md#members).
 
-A member's *record* is its token, which it renews by reporting to the admission port. An *edge* is a replica of DNS or the gateway. A
-*stranger* is a gossip member that was never admitted, and is reported as a trouble in ``rostra status``.
+A member's *record* is its token, which it renews by reporting to the admission port. An *edge* or *replica* is a DNS or gateway process
+that runs without a node. A *link* is another cluster that reads this one; it has a record but no node. A *stranger* is a gossip member that
+was never admitted, and is reported as a *trouble*, a persistent problem that ``rostra status`` shows. If the log is in etcd
+(``configuration.engine``), each running server holds a *lease* there. The *log's time* is the timestamp of the last log entry.
 """
 
 from __future__ import annotations
@@ -43,8 +45,9 @@ NEVER_NS: Final = 2**63
 class MemberSweep:
     """Removes expired records, deregisters nodes without a record, and reports strangers.
 
-    A record expires if a client has not reported for ``lifetime_ns``, a replica is silent, or a server has no lease. This also wakes the
-    leader loop, because a gossip member may match its record once the node or the record has changed.
+    A record expires if a client has not reported for ``lifetime_ns``, a replica is silent, or a server has no lease. After a node or record
+    has changed, the sweep also makes the leader compare all gossip members with the catalog again, because a member that was not trusted
+    may now match its record.
     """
 
     def __init__(self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, lifetime_ns: int) -> None:
@@ -53,12 +56,16 @@ class MemberSweep:
         self._consensus = consensus
         self._lifetime_ns = lifetime_ns
         self._compared_state: object = None
+        """The term and the change counters at the last sweep, and at the last search for strangers. Work is skipped while they are
+        unchanged."""
         self._strangers_state: object = None
         self._next_expiry_ns = NEVER_NS
         self._names: Set[str] = frozenset()
+        """The names that had a record at the last sweep, and those whose record that sweep found removed."""
         self._just_removed: Set[str] = frozenset()
         self._strangers: list[str] = []
         self._waits: Absences[str] = Absences()
+        """The grace period that is left to each stranger before it is reported."""
         self._former = FormerMembers()
         self._term_since = (0, 0.0)
         """The last term in which this server was the leader, and when that was first seen."""

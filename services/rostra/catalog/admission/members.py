@@ -1,7 +1,8 @@
 """Lists the admitted nodes of a secure cluster, changes their policies, and removes them (docs/design/admission.md#members).
 
-A node's *record* is its token. An *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one. The type
-``Link`` is unrelated: it refers to a policy.
+Admitting a node stores a token for it, its *record*. The record names the invitation that the node joined with. An *edge* is a *replica* (a
+DNS or gateway process that runs without a node) or a *link* (another cluster that reads this one). The type ``Link`` is unrelated: it
+refers to a policy.
 """
 
 from __future__ import annotations
@@ -188,6 +189,7 @@ class Members:
         )
 
     def _state(self, name: str) -> str:
+        """Returns the node's status in gossip. "unverified" means alive, but not with the ID and address that its agent registered."""
         if not self._tracker.is_current:
             return "unknown"
         member = self._tracker.members.get(name)

@@ -1,7 +1,9 @@
 """Authenticates and records the reports that members send to the admission port (docs/design/admission.md#members).
 
-With a *report*, a node fetches its credentials, keeps its *record* (its token) from expiring, and confirms the *epoch*: the generation of
-the cluster secrets that it holds. An *edge* is a replica of DNS or the gateway, and a *link* is another cluster that reads this one.
+With a periodic *report*, a node fetches its credentials, keeps its *record* (its token) from expiring, and confirms the *epoch*: the
+generation of the cluster secrets (CA and gossip keys) that it holds. ``fetches_keys`` marks an agent of version 0.4 or later, which gets
+its gossip keys this way. An *edge* is a *replica* (a DNS or gateway process that runs without a node) or a *link* (another cluster that
+reads this one).
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ class Reports:
         token, cluster_secrets = store.access.member(node), store.access.cluster_secrets
         if token is not None and token.is_link:
             return await self._accept_from_link(token, report, is_signed=is_signed, is_quiet=is_quiet), cluster_secrets
-        # only links send no secret, and a refusal empties their caches
+        # Only a link sends no secret. It would take a refusal as a revocation and empty its caches, so it gets a temporary error.
         if token is None and not secret and self._is_unrelated_cluster(member_of):
             raise Unavailable(CLUSTER_RECREATED)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
@@ -103,7 +105,9 @@ class Reports:
     def _is_unrelated_cluster(self, member_of: str) -> bool:
         """Whether this cluster is neither the node's nor a continuation of it.
 
-        If the node does not know its cluster, this is true while the servers are waiting for the restore of a backup.
+        A cluster continues another if it has restored that one's backup (an ancestor), or if it is renamed: its existing log got a new ID,
+        as after a restore of etcd. If the node does not know its cluster, the result is True while the servers are waiting for the restore
+        of a backup.
         """
         if is_renamed(self._parts.driver.cluster_id):
             return False

@@ -1,8 +1,12 @@
-"""Keeps the cluster secrets (CA and gossip keys) in the replicated log, and drives their rotation.
+"""Keeps the cluster secrets (CA and gossip keys) in the replicated log, and drives their rotation
+(docs/design/admission.md#secret-rotation).
 
-Each version of the secrets has an *epoch*. Nodes fetch it from the admission port, and confirm it in their *reports*. The leader takes the
-next step of a rotation once all *followers* (the voters and the live members) have confirmed the current epoch. See
-docs/design/admission.md#secret-rotation. An *authority* is a CA.
+Each version of the secrets has a number, its *epoch*. A server announces a new epoch in a gossip tag. Nodes then fetch the secrets from the
+admission port, and confirm the epoch in their periodic *reports*. The leader takes the next step of a rotation once all *followers* have
+confirmed the current epoch. Here that word means the voters and the live members, not Raft followers.
+
+An *authority* is a CA. An *older* client runs version 0.3 and cannot fetch gossip keys, so the leader pushes them to it through gossip. A
+*trouble* is a persistent problem that ``rostra status`` shows.
 """
 
 from __future__ import annotations
@@ -75,11 +79,13 @@ class SecretsKeeper:
         self._gossip = gossip
         self._changed = asyncio.Event()
         self._announced_epoch = 0
+        """The epoch that this server last put into its gossip tag."""
         self._finished_epoch = 0
         """The epoch that all followers have, if no rotation is in progress."""
         self._pushed_keys: tuple[tuple[bytes, ...], set[str]] = ((), set())
         """The gossip keys that were last pushed, and the clients of version 0.3 that have received them."""
         self._step_since = (0, 0.0)
+        """The epoch of the current step, and when the wait for it started."""
         self._slow_clients = SlowClients(settings.certificate_lifetime_s / 2)
         self._lost: ClusterSecrets | None = None
         """The secrets that the log has lost, until they are stored again."""
@@ -112,7 +118,7 @@ class SecretsKeeper:
     def split(self, followers: Sequence[Follower]) -> tuple[list[Follower], list[Follower]]:
         """Splits the result of ``followers`` into the nodes that a rotation waits for, and the clients that it skips as too slow.
 
-        Skipped clients stay listed even when they fail in gossip, which a new key causes.
+        A skipped client lacks the new gossip key, so gossip soon marks it failed and it is no longer a follower. It is listed anyway.
         """
         skipped, by_name = self._slow_clients.skipped, {each.name: each for each in followers}
         awaited = [each for each in followers if each.is_server or each.name not in skipped]
@@ -152,7 +158,7 @@ class SecretsKeeper:
             pause_s = POLL_INTERVAL_S * (1 + len(self._members.members) // 1000)
             try:
                 if await self._step():
-                    with suppress(TimeoutError):  # until the log has secrets, gossip may change the keys in the files
+                    with suppress(TimeoutError):  # until the log has secrets, poll the files, because gossip may change the keys in them
                         async with asyncio.timeout(pause_s if self.current is None else None):
                             await self._changed.wait()
                     continue

@@ -1,8 +1,11 @@
 """SecretsService, which ``rostra rotate`` and ``rostra secrets`` call to inspect, rotate and export the cluster secrets.
 
-It checks the caller's permissions, writes the audit log, and starts the requested change; ``SecretsKeeper`` then completes it. The
-*authority* is the CA, ``seal_to`` is the key that encrypts backups, and *followers* are the nodes that must confirm each step of a
-rotation.
+It checks the caller's permissions, writes the audit log, and starts the requested change; ``SecretsKeeper`` then completes it step by step.
+
+The *authority* is the CA; ``trusts_former`` is true during its rotation. ``seal_to`` is the key that encrypts backups. The *epoch* is the
+version number of the secrets. *Followers* are the nodes that must confirm each step of a rotation. *Holders* are the nodes, invitations,
+tokens and auth methods that could obtain a new secret. The *recovery mark* is a digest of the secrets, members and management tokens; a
+backup with the same mark is current.
 """
 
 from __future__ import annotations
@@ -98,7 +101,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
                     new = with_new_key(old, os.urandom(GOSSIP_KEY_BYTES))
                 else:
                     new = old if old.trusts_former else keeper.settings.with_new_authority(old)
-                with contextlib.suppress(Conflict):  # the leader has just taken a step
+                with contextlib.suppress(Conflict):  # the keeper has just written the next step of a rotation: retry
                     recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
                     break
         return secrets_pb2.BeginSecretChangeResponse(status=await self._status(caller))
@@ -133,7 +136,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             while True:
                 keeper, old = self._require_secrets()
                 new = with_backup_key(old, request.key, self._saving_servers())
-                with contextlib.suppress(Conflict):  # the leader has just taken a step
+                with contextlib.suppress(Conflict):  # the keeper has just written the next step of a rotation: retry
                     recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
                     break
         return secrets_pb2.ChangeBackupKeyResponse(status=await self._status(caller))
@@ -203,6 +206,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         return token
 
     def _saving_servers(self) -> list[SavingServer]:
+        """Returns the backup status that each live, admitted server announces in gossip."""
         alive = (each for each in self._members.members.values() if each.status is MemberStatus.ALIVE)
         servers = (each for each in alive if is_server(each.tags, self._parts.identity.datacenter))
         return saving_servers((each for each in servers if is_admitted_server(self._state.store, each.name)), recovery_mark(self._parts))

@@ -2,6 +2,10 @@
 
 A step is taken once all *followers* (the voters and the live members) have confirmed the previous one. The functions perform no I/O, and
 leave the *epoch* (the generation number of the secrets) unchanged. The caller raises it when it writes the result.
+
+A new gossip key (``next_gossip_key``) is first installed, then made the primary (the first of ``gossip_keys``), and finally the others are
+dropped. During a CA rotation the former CA stays trusted (``trusts_former``). A follower's ``has_keys`` and ``has_authority`` say that it
+has confirmed the current step of each rotation.
 """
 
 from __future__ import annotations
@@ -100,9 +104,11 @@ def followers_of(
         if (record := store.access.member(name)) is None and key not in voting:
             continue
         membership = (record and record.membership) or Membership()
-        if membership.is_edge and key not in voting:  # a replica's token can register a node with a serfHealth check
+        # a DNS or gateway replica is no member, but its token can register a node with a serfHealth check
+        if membership.is_edge and key not in voting:
             continue
         is_server, is_current = membership.is_server or key in voting, membership.epoch == secrets.epoch
+        # A client of version 0.3 gets the gossip keys through gossip, and a new CA only when it renews its certificate.
         if not (is_server or membership.fetches_keys) and key in known and is_before_reports(known[key].tags):
             renews_ns = (membership.renewed_ns or now_ns) + renews_after_ns
             found.append(

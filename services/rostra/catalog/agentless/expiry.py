@@ -2,6 +2,9 @@
 
 The leader marks a TTL check critical when its heartbeats stop, removes an instance that has been critical for too long, and removes an
 empty node. ``SessionExpiry`` calls ``step`` with a clock that stops during an outage, so an outage expires nothing.
+
+Applications send their heartbeats to a *gateway replica*, a gateway process without an agent. A timer's key is (node, check ID); a node's
+own timer has an empty check ID.
 """
 
 from __future__ import annotations
@@ -81,6 +84,7 @@ class VirtualExpiry:
         if is_critical and not (check.service_id and check.definition.deregister_critical_service_after_s > 0):
             return
         heartbeat_s = check.definition.ttl_s * TTL_FACTOR + GRACE_S
+        # Postpone the removal until a replica has been connected for long enough that a living application could have sent a heartbeat.
         if is_critical and not self._presence.is_connected(asyncio.get_running_loop().time(), for_s=heartbeat_s):
             self._timers.queue.set(key, now + REPORT_S)
             return

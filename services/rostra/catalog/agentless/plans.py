@@ -1,8 +1,9 @@
 """Turns a registration on a virtual node into a command for the log. Changes nothing itself.
 
-A virtual node holds the services of applications that register at a gateway replica instead of an agent. Applications can share a node, so
-rules apply in addition to an agent's: an instance may take over the service ID or a check ID of another only if that one, its predecessor,
-appears to be dead. Active checks (HTTP, TCP and so on) are executed by runners, agents that run checks for other nodes.
+A *virtual node* holds the services of applications that register at a *gateway replica* (a gateway process without an agent). Applications
+can share a node, so rules apply in addition to an agent's: an instance may reuse the service ID or a check ID of another only if that one,
+its *predecessor*, appears to be dead. *Active checks* (HTTP, TCP and so on) are executed by *runners*, agents that run checks for other
+nodes. A restore marks an instance as *unconfirmed* with a maintenance check, until a heartbeat or a registration shows that it is running.
 """
 
 from __future__ import annotations
@@ -94,7 +95,8 @@ def _describe_conflict(view: NodeView, old: Service, new: Service) -> str:
 
 
 def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_checks: bool = False, is_move: bool = False) -> Plan | None:
-    """Compares the requested service and checks with the stored ones, and returns the command that makes them equal."""
+    """Compares the requested service and checks with the stored ones, and returns the command that makes them equal. Returns None if they
+    already are. With ``is_move``, the address has changed, so the stored instance is removed first."""
     node = view.node.name
     stored_checks = {fold(check.check_id): check for check in view.checks_of(service.id)}
     before = {} if is_move else stored_checks
@@ -173,6 +175,7 @@ def _with_status(view: NodeView, service: Service, check: Check, old: Check | No
         if not passing_runners(view.store.instances(RUNNER_SERVICE)).get(group):
             is_misdirected = _targets_loopback(check) and not is_loopback(view.node.address or service.address)
             return replace(check, status=HealthStatus.CRITICAL, output=NOT_RUN + LOOPBACK if is_misdirected else NO_RUNNER)
+    # A new check, and a maintenance check that replaces one of another type, get the requested status.
     if old is None or check.type == MAINTENANCE != old.type:
         return check
     return replace(check, status=old.status, output=old.output, status_since_ns=old.status_since_ns)

@@ -1,7 +1,9 @@
-"""Implements AgentlessService, through which gateway replicas serve applications that have no agent.
+"""Implements AgentlessService, through which gateway replicas (gateway processes that run without an agent) serve applications that have no
+agent.
 
-The applications' services and checks are stored on virtual nodes. Any server handles reads of services; all other requests are forwarded to
-the leader. Each replica also sends a periodic report, which shows that it is connected and carries a batch of TTL heartbeats.
+The applications' services and checks are stored on virtual nodes, which stand in for an agent's node. Any server handles reads of services;
+all other requests are forwarded to the leader. Each replica also sends a periodic report, which shows that it is connected and carries a
+batch of TTL heartbeats.
 """
 
 from __future__ import annotations
@@ -92,6 +94,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
         presence.report(ConnectedReplica(name=name, version=version, is_gateway=replica.is_gateway, address=client_addresses()[0]), now)
         response = agentless_pb2.ReportReplicaResponse(takes_heartbeats=True)
         if await self._may_slow_timers():
+            # "Pace" means one report a second. While a report that the leader expects is overdue, the leader slows the TTL timers.
             response.expects_pace = request.keeps_pace and bool(self._state.store.virtual.nodes)
             presence.note_pace(name, min(request.delay_ms / 1000, MAX_DELAY_S), now, expects_more=response.expects_pace)
         response.ttl_ms.extend(await self._registry.renew_all(request.heartbeats))

@@ -2,6 +2,9 @@
 
 The leader plans each write from the store, so no other write to the same instance may be pending. A write therefore locks its service and
 check IDs, and reserves its share of the limits, until its outcome is known, even if the client has disconnected.
+
+A ``Plan`` is a write's command, with the number of instances and of *active checks* (HTTP, TCP and so on) that it adds. The applications
+register at *gateway replicas*, gateway processes that run without an agent.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ class OrderedWrites:
         self._settings = settings
         self._pending: dict[str, _Pending] = {}
         self._new_nodes: set[str] = set()
+        """The nodes and the number of instances that pending writes will add. They already count against the limits."""
         self._new_instances = 0
 
     def is_in_use(self, node: str) -> bool:

@@ -51,6 +51,7 @@ class AuditFile:
         self._lines: deque[bytes] = deque()
         self._has_lines = asyncio.Event()
         self._lost = 0
+        """The number of dropped lines that have not been logged yet."""
         # Only the event loop changes _queued_bytes, and only the thread changes _written_bytes, so they need no lock.
         self._queued_bytes = 0
         self._written_bytes = 0
@@ -58,6 +59,7 @@ class AuditFile:
         self._is_partly_written = False
         """Whether a part of the batch is written, so that the rest must go to the same file."""
         self._failed = False
+        """Whether the last write failed, so that a lasting error is logged only once."""
 
     def append(self, line: bytes) -> None:
         """Adds a line to the queue, or counts it as lost if the queue is full."""

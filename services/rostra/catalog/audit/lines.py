@@ -50,7 +50,7 @@ UNKNOWN_TOKEN: Final = "unknown"  # noqa: S105 (no secret)
 
 
 class Change(Struct, frozen=True, omit_defaults=True):
-    """One record that a write touches, with the names that the client gave."""
+    """One record that a write touches, with the names that the client gave. ``account`` is the user who logged in, for a login token."""
 
     verb: str
     kind: str

@@ -97,6 +97,7 @@ class AccessControl:
     ) -> None:
         self.mode = AccessMode.of(enabled=settings is not None, report_only=settings is not None and settings.report_only)
         self.is_on = settings is not None
+        """Whether requests are checked: access control is on, or all requests are being refused."""
         self.refusal = ""
         """The reason why all requests are refused, or empty if they are served."""
         self.awaits_restore = False
@@ -189,7 +190,8 @@ class AccessControl:
     def grants_now(self, secret_digest: bytes) -> TokenGrants | None:
         """Returns the grants (policies, roles and default policy) of the token with this digest. None if it is unknown or has expired.
 
-        Raises ``NotReady`` if one of its policies is long and has not been parsed yet. Await ``prepare`` in that case.
+        Raises ``NotReady`` if one of its policies is long and has not been parsed yet. Await ``prepare`` in that case. Each ``visible_``
+        field identifies what the token may read of that kind, so that tokens with the same value can share responses.
         """
         resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is None and self._report_only:

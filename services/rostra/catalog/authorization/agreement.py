@@ -3,8 +3,9 @@
 Such a catalog would show every record to any caller, and propose any write. It is therefore closed, meaning that it refuses all requests,
 while another server or the gossip role of its own node enforces access control.
 
-To learn their access modes, the catalog keeps an idle Write stream to each server in the Raft configuration. The stream's Hello message
-carries the mode, and the stream closes when that server restarts. The mode that an incoming caller claims is ignored.
+To learn their access modes, the catalog keeps an idle Write stream to each server in the Raft configuration. The server's first message on
+that stream carries its mode (ACLs on, off or report-only), and the stream closes when that server restarts. The mode that an incoming
+caller claims is ignored.
 """
 
 from __future__ import annotations
@@ -55,6 +56,7 @@ class AgreementHooks(Struct, frozen=True, kw_only=True):
     close: Callable[[str], None]
     """Called with the reason why all requests must be refused, or with an empty string when they may be served again."""
     configurations: Configurations | None = None
+    """The Raft configuration as consensus last reported it, which saves a call."""
 
 
 class ServerAgreement:
@@ -76,7 +78,7 @@ class ServerAgreement:
         self._wake = asyncio.Event()
         self._has_configuration = False
         self._is_alone = False
-        """Whether no other server votes. A server that is still joining cannot know that."""
+        """Whether no other server votes. False while this server is still joining, because it cannot know that yet."""
         self._is_confirmed_off = False
         """Whether the other servers have confirmed that access control is off, so that the ACL records are no longer in use."""
         self._refusal = ""
@@ -124,8 +126,8 @@ class ServerAgreement:
                 self._wake.clear()
                 with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
                     has_joined = self._hooks.is_leader() or self._hooks.has_records()
-                    # Until access control is confirmed to be off, query consensus directly: the configuration must be newer than
-                    # ``has_joined``.
+                    # ``_is_alone`` needs a configuration that was read after ``has_joined``. Until access control is confirmed to be off,
+                    # therefore query consensus directly instead of using its last report.
                     reports = self._hooks.configurations if self._is_confirmed_off and not self._refusal else None
                     configuration = await (reports or self._consensus).get_configuration(timeout_s=INTERVAL_S)
                     self._update_servers(configuration, has_joined=has_joined)

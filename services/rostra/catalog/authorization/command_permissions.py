@@ -238,6 +238,7 @@ class _CommandCheck:
                 self._require_stored(Resource.SERVICE, known.name, (Resource.NODE, node))
             elif not self._new_services.get(key):  # permission on a new service has already been checked
                 self._require_on_node(Resource.NODE, node)
+        # The check's ID is reserved for the node, or for the maintenance of another service.
         if has_foreign_id(check):
             self._require_on_node(Resource.NODE, node)
 

@@ -1,6 +1,7 @@
 """Publishes the grants (policies and roles) of each watched token as a topic.
 
-A Watch stream follows these topics for the tokens of its subscriptions. Agents of version 0.2 subscribe to them directly.
+A Watch stream follows these topics for the tokens of its subscriptions. Agents of version 0.2 subscribe to them directly. A topic's
+*publisher* holds its current entry and notifies its listeners of changes.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ class TokenTopics:
         self._index = index
         self._publishers: dict[str, TokenPublisher] = {}
         self._dependents: Dependents[TokenPublisher] = Dependents()
+        """The publishers, indexed by the keys of the token, policies and roles that each depends on."""
         self._idle_since: dict[str, float] = {}
         self._trim_at = MAX_NEW_PUBLISHERS
         self._preparing: set[asyncio.Task[None]] = set()
@@ -78,7 +80,8 @@ class TokenTopics:
                 del self._publishers[name], self._idle_since[name]
 
     def _republish(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
-        """Publishes the current state of a token. If a long policy must be parsed first, a background task publishes it afterwards."""
+        """Publishes the current state of a token. If a long policy must be parsed first, a background task publishes it afterwards. With
+        ``is_new``, or without a newer index, it replaces the topic's content instead of sending a change."""
         try:
             grants = self._access.grants_now(bytes.fromhex(publisher.topic.name))
         except NotReady:

@@ -47,7 +47,7 @@ class _SharedGrants(Struct, frozen=True):
 
 
 class _WatchedToken:
-    """One token on one stream. ``timer`` queues an update when the token expires."""
+    """One token on one stream. ``number`` is the hub's ID for it, and ``timer`` queues an update when the token expires."""
 
     __slots__ = ("digest", "number", "stream", "timer")
 
@@ -66,6 +66,7 @@ class TokenWatches:
         self._access = access
         self._dependents: Dependents[_WatchedToken] = Dependents()
         self._shared: dict[object, _SharedGrants] = {}
+        """The cache of encoded grants, keyed by a token's references to policies and roles (``Token.links``)."""
         self._shared_bytes = 0
         self._pending: dict[_WatchedToken, None] = {}
         """Tokens with a long policy that must be parsed first."""
@@ -143,6 +144,7 @@ class StreamTokens:
         self._wake = wake
         self._tokens: dict[int, _WatchedToken] = {}
         self._due: dict[_WatchedToken, None] = {}
+        """The tokens whose state must be sent, oldest first."""
 
     @property
     def is_quiet(self) -> bool:

@@ -91,6 +91,7 @@ class Backup:
         """Yields the bytes of the file. Some chunks may be empty, which lets the caller yield to the event loop."""
         writer = ArchiveWriter(self._meta)
         if self._to_measure is None:
+            # Counts the records and their bytes by type, for the summary at the end of the file.
             tally = Tally()
             yield from writer.rostra_file(pieces(self._frames(tally)), tally.summary)
         else:
@@ -119,8 +120,11 @@ class Backup:
 class PartMaker:
     """Groups the records from ``reader`` into the frames of restore parts, and collects what else the restore needs.
 
-    ``sessions`` collects the sessions of a file from Consul, and ``access`` the ACL records. If the file was saved by
-    ``unbatched_cluster``, each key gets its own frame, which saves the work of ``without_batches``.
+    ``sessions`` collects the sessions of a file from Consul, ``access`` the ACL records, ``links`` the connections to other clusters that
+    this one reads, and ``virtual`` the records on virtual nodes (those of applications without an agent).
+
+    Small keys are packed into *batches*, one frame for many keys. If the file was saved by the cluster with the ID ``unbatched_cluster``,
+    each key gets its own frame instead, which saves splitting the batches later in ``without_batches``.
     """
 
     def __init__(self, reader: SnapshotReader, restore_id: bytes, *, unbatched_cluster: str | None = None) -> None:
@@ -178,7 +182,8 @@ class PartMaker:
     def first_part(self, applied_index: int) -> RestorePart:
         """Returns an empty part with the fields that all parts share. Call it after the whole file has been read.
 
-        ``applied_index`` is the index of this cluster's log.
+        ``applied_index`` is the index of this cluster's log. The records of a file from Consul keep their indexes only if that is not below
+        the file's index.
         """
         level = max(self._level, VIRTUAL_LEVEL if self.virtual.has_instances else 1)
         part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
@@ -206,6 +211,8 @@ class PartMaker:
                 self._delay_lock(record.key)
 
     def _delay_lock(self, key: bytes) -> None:
+        """Adds a lock delay for a key whose lock may have just been released. Only a file from Consul needs this, because it omits its
+        delays."""
         if self._reader.is_from_consul:
             self._append_frame(command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key)))
 

@@ -2,6 +2,10 @@
 
 The report compares the backup file with the records before and after the restore, so it does not duplicate the rules in ``restore_trust``.
 Its warnings depend on the file's ``BackupOrigin``: this cluster, a lost cluster that this one replaces, or an unrelated cluster.
+
+To *revive* a deleted record is to restore it at the operator's explicit request. An *admission* is the token of a member or an invitation.
+A *replica* is a DNS or gateway process without a node. A *link* lets one cluster read another, but ``Token.links`` are a token's references
+to policies and roles. The *authority* is the CA.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ class TrustReport:
         self._origin = origin_of(terms, cluster_secrets)
         self._is_guarded = is_guarded
         self._ordinary_counts: Counter[str] = Counter()
+        """By kind of change, the number of tokens that are neither management tokens nor admissions."""
         self._tokens_by_rank: tuple[list[TokenChange], ...] = ([], [], [])
         self._links: list[str] = []
 
@@ -81,6 +86,7 @@ class TrustReport:
         return KEEPS_PERMISSIONS if now.links != token.links else ""
 
     def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
+        """Adds a finding if a policy, role, auth method or binding rule was not restored as it is in the file."""
         if now is None:
             self.findings.append(_with_revive_advice(finding(saved, "it was deleted after the backup, and stays deleted"), saved))
         elif replace(now, create_index=saved.create_index, modify_index=saved.modify_index) == saved or access_key(saved).startswith(

@@ -6,7 +6,8 @@ applied here. A failure before the last part leaves the catalog unchanged, becau
 
 A secure cluster, in which nodes must be admitted, restores under ``RestoreTerms``, which keep revoked tokens from coming back. A cluster's
 ancestors are the clusters whose backups it has restored. A command's level is the format version that all servers must support; proposing a
-higher one raises ``Unsupported``, and the restore then falls back where it can.
+higher one raises ``Unsupported``, and the restore then falls back where it can. A *revived* record is a deleted ACL record that the caller
+wants back. *Virtual nodes* hold the services of applications without an agent.
 """
 
 from __future__ import annotations
@@ -107,7 +108,8 @@ async def restore(
     """Restores a whole file. Yields progress once the file has been validated, and finally the result.
 
     ``propose`` returns the log index at which a part was applied. ``names`` lists the deleted ACL records that the caller wants restored.
-    Raises ``BadRequest``, or any error of a write.
+    ``own_cluster`` is this cluster's ID, and is empty for ``-init-from``. ``jump`` says when this cluster's index is first raised above the
+    indexes that the file's cluster may have issued, so that clients never see one decrease. Raises ``BadRequest``, or any error of a write.
     """
     reader = SnapshotReader()
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES), unbatched_cluster=None if state().ancestors else own_cluster or None)
@@ -146,6 +148,7 @@ async def restore(
             done += LENGTH.size + len(frames)
             before = state().store.access
             part = replace(first, number=number, frames=frames)
+            # The file's last part completes the restore, unless terms or records of virtual nodes must follow in further parts.
             is_last = done == spool.size and not (has_terms or state().store.virtual.instances or maker.virtual)
             index = await (_finish(propose, part, state(), ancestors, raises_lock_indexes) if is_last else _propose(propose, part))
             number += 1
@@ -172,7 +175,7 @@ async def restore(
 
 
 def _is_recovery(meta: Meta, origin: BackupOrigin | None, own_cluster: str, state: CatalogState) -> bool:
-    """Whether the file has more recent knowledge of the running applications than this cluster.
+    """Whether the restore recovers lost data, so that the file knows more about the running applications than this cluster does.
 
     Only a secure cluster can distinguish a lost cluster from an unrelated one. ``own_cluster`` is empty for ``-init-from``.
     """
@@ -230,7 +233,7 @@ async def _copy_virtual(
 
 
 async def _propose_jump(propose: Callable[[RestorePart], Awaitable[int]], index: int) -> int:
-    """Proposes the jump as an empty first part, which the real first part replaces."""
+    """Raises the cluster's index to at least ``index``. Proposes an empty first part for that, which the real first part replaces."""
     return await _propose(
         propose, RestorePart(secrets.token_bytes(RESTORE_ID_BYTES), 0, compress_frames(b""), last=False, lowest_index=index)
     )
@@ -253,8 +256,9 @@ async def _finish(
 ) -> int:
     """Proposes the last part, which completes the restore.
 
-    A server with an older version does not prevent that. Lock indexes then continue from those in the file, and later backups may not name
-    the ancestors.
+    With ``raises_lock_indexes``, all later lock indexes are at least the index of the restore, so no fencing token repeats. If a server is
+    too old for that flag or for ``ancestors``, the part is proposed without them. Lock indexes then continue from those in the file, and
+    later backups may not name the ancestors.
     """
     staging = state.staging
     if raises_lock_indexes or (staging is not None and staging.restore_id == part.restore_id and staging.lowers_lock_indexes(state.store)):
@@ -271,8 +275,8 @@ async def _finish(
 def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: BackupOrigin | None, *, known: Sequence[str]) -> tuple[str, ...]:
     """Returns the clusters that become ancestors of this one through the restore.
 
-    If this cluster cannot take over the file's members, it gains no ancestors. Otherwise its backups would supersede the only backups from
-    which those members can be restored.
+    If the file has admitted members that this cluster does not restore, it gains no ancestors. A cluster's backups supersede those of its
+    ancestors, and here they would supersede the only backups from which those members can be restored.
     """
     if origin is BackupOrigin.LOST and isinstance(meta.cluster_secrets, ClusterSecrets):
         known = (*known, *meta.cluster_secrets.ancestors, meta.cluster)  # these are recorded in the secrets, even by servers of version 0.4

@@ -3,11 +3,12 @@
 The file names are the only persistent state. Each contains the cluster, the server and the time. A restarted server can therefore determine
 when the next backup is due, and deletes only files that it wrote for this cluster. A name does not show which encryption key or cluster
 secrets a file has. A server that encrypts ("seals") its backups, or belongs to a secure cluster, therefore saves once after it starts, and
-again whenever these change.
+again whenever these change. A backup is written to a temporary file, the *draft*, verified, and then published under its name.
 
 Between backups, the server polls the destination. It checks that its newest file is still there, and whether this cluster has started empty
-next to the backups of a lost cluster. In that case it writes a note file there and reports a problem until one of those backups is restored
-(see ``lost_cluster``).
+next to the backups of a *lost cluster*: an earlier cluster of this datacenter whose data was not restored here. In that case it writes a
+*note* file there, and reports a problem in ``rostra status`` until one of those backups is restored (see ``lost_cluster``). Clusters whose
+backups were restored here are *ancestors*, and do not count as lost.
 """
 
 from __future__ import annotations
@@ -56,7 +57,8 @@ PAUSE_FACTOR: Final = 10
 DISCARD_TIMEOUT_S: Final = 2.0
 """Maximum time to wait for the draft's removal, so that a hung disk cannot delay the process's exit."""
 FIRST_LISTING_TIMEOUT_S: Final = 10.0
-"""Maximum time for which a hung destination can delay the admission of gateway replicas after a start."""
+"""Maximum time for which a hung destination can delay the admission of gateway replicas after a start. They are not admitted while
+``may_await_restore`` is true."""
 POLL_TIMEOUT_S: Final = 30.0
 """A destination that takes longer to respond to a poll counts as failing."""
 WRITE_BYTES: Final = 1 << 20
@@ -74,8 +76,11 @@ class _Content(NamedTuple):
 
 
 class BackupSchedule:
-    """The backup schedule of this server. ``report`` has its status, ``to`` is the destination, and ``data_dir`` locates the Raft log's
-    disk."""
+    """The backup schedule of this server.
+
+    ``report`` has its status; ``report.mark`` is ``OUTDATED`` while the newest backup lacks a change. ``to`` is the destination. ``keep``
+    and ``keep_daily`` are the numbers of recent and of daily backups to retain. ``data_dir`` locates the Raft log's disk.
+    """
 
     def __init__(
         self,
@@ -105,11 +110,12 @@ class BackupSchedule:
         self._outdated_at: float | None = None
         """When this server noticed the oldest change that is in no backup, by ``time.monotonic``."""
         self._pause_ends_at = 0.0
+        """Until this time, a change triggers no further backup."""
         self._store = parts.driver.state.store
         """The store as last seen. A restore replaces the catalog's store object, which is how it is detected."""
         self._distrusts_files = False
-        """Whether there was a restore, or a file went missing, since the first listing. If so, not even an unencrypted file is known to be
-        current."""
+        """Whether there was a restore, or a file went missing, since the first listing. If so, a recent file name no longer proves that the
+        file is current, as it otherwise does for an unencrypted backup of a cluster that is not secure."""
         self._newest: StoredFile | None = None
         """The newest file of this server. Reset to None when it goes missing."""
         self._replaced_s: int | None = None
@@ -258,6 +264,7 @@ class BackupSchedule:
         ancestry = Ancestry((*state.ancestors, *(in_secrets if state.changes.restore else ())), in_secrets)
         lost = lost_backup(listed, self._parts.identity.datacenter, driver.cluster_id, ancestry, self._clock() + MAX_CLOCK_AHEAD_S)
         has_note = any(each.name == note for each in listed)
+        # This cluster is new at the destination if no file there predates the backups that this process saved before it could check.
         is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_unlisted_s for each in stored)
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:

@@ -39,7 +39,9 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
     def __init__(self, parts: CatalogParts, *, restores_jump: bool) -> None:
         super().__init__(parts)
         self._jump = IndexJump.BY_AGE if restores_jump else IndexJump.NEVER
+        """Whether a restore first raises this cluster's index above those that the backup's cluster may have issued."""
         self._sealing = partial(choose_sealing, parts)
+        """Returns the key to which a backup is encrypted ("sealed"), if any, and the cluster secrets to include in it."""
         self._parts = parts
         self._identity = parts.identity
         self._propose = parts.writes.write

@@ -14,7 +14,7 @@ from it for ``LOST_AFTER_S``.
   learner is removed as soon as Raft has lost it and another store of its node responds.
 - The due changes are tried in rotation, so one that fails or has no effect does not block the others.
 
-``due_changes`` and ``ChangeRotation`` are pure.
+A *dev agent* is a development server that keeps its data only in memory. ``due_changes`` and ``ChangeRotation`` are pure.
 """
 
 from __future__ import annotations
@@ -97,7 +97,8 @@ class ClusterFacts(Struct, frozen=True):
 
     configuration: Configuration
     servers: Mapping[str, Member]
-    """This datacenter's servers in gossip, by node ID, in any status. Reaped servers keep their last status."""
+    """This datacenter's servers in gossip, by node ID, in any status. A server that gossip has reaped (dropped from its list) keeps its
+    last status."""
     stable_since: Mapping[MemberKey, float]
     """Since when each member has been alive in gossip and in contact with the leader."""
     leaving: Collection[str]
@@ -105,6 +106,7 @@ class ClusterFacts(Struct, frozen=True):
     settled: bool
     """Whether gossip has had time to learn of every member."""
     last_index: int
+    """The leader's commit index."""
     now: float
     overdue: Collection[str] = ()
     """The nodes that gossip does not list, and whose grace period for rejoining is over."""
@@ -294,7 +296,8 @@ class Departures:
 
 
 class Autopilot:
-    """The autopilot loop. It runs in every server's catalog, except an observer, but makes changes only while that server is the leader."""
+    """The autopilot loop. It runs in every server's catalog, except an observer (an extra catalog that only follows the log), but makes
+    changes only while that server is the leader."""
 
     def __init__(
         self,

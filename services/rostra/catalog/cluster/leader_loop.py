@@ -5,6 +5,9 @@ sends a full list, when a missing node's grace period ends, and every minute unl
 
 Each command is valid only in the term in which it was decided, so a former leader changes nothing. The other servers must confirm a
 member's failure (docs/design/fitness.md); one that they dispute is checked again later.
+
+A *missing* node is registered with ``serfHealth``, but gossip does not show it alive. A *reaped* member is one that gossip has dropped from
+its list.
 """
 
 from __future__ import annotations
@@ -54,7 +57,8 @@ class _LostLeadership(Exception):
 
 
 class LeaderLoop:
-    """The reconciliation loop. It runs in every server's catalog, except an observer, but writes only while that server is the leader.
+    """The reconciliation loop. It runs in every server's catalog, except an observer (an extra catalog that only follows the log), but
+    writes only while that server is the leader.
 
     ``disputed`` returns those of the given members whose failure another server disputes. ``refused`` has the members whose registration
     the catalog rejected, with the reason.
@@ -86,9 +90,11 @@ class LeaderLoop:
         self._reconcile_s = reconcile_s
         self._changed = asyncio.Event()
         self._awaited_part: tuple[bytes, int] | None = None
+        """The restore ID and part number that an unfinished restore needs next, and since when."""
         self._awaited_since = 0.0
         self._agreed_fingerprint: object = None
-        """The value of ``MemberTracker.fingerprint`` before the last full comparison, if that found no difference."""
+        """The change counters of gossip and the store (``MemberTracker.fingerprint``) before the last full comparison, if that found no
+        difference."""
         self.refused: dict[str, str] = {}
 
     async def run(self) -> None:

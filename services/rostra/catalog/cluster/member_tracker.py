@@ -47,6 +47,7 @@ class MemberTracker:
         self.events = 0
         """The number of events received from gossip."""
         self.changed = asyncio.Event()
+        """Set when ``take_changes`` has something to return."""
         self._gossip = gossip
         self._rng = rng
         self._heartbeat_at = -math.inf

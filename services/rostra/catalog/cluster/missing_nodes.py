@@ -3,6 +3,8 @@ gossip does not know").
 
 This happens after gossip restarts, for example. Every server has its gossip role try to contact these nodes. After a grace period, the
 server has gossip list them as failed, and the leader marks them critical.
+
+A *moved* node is one that gossip lists as alive, but at another address than the catalog has. It is contacted too.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ NameAndId: TypeAlias = tuple[str, str]
 
 
 class MissingNodes:
-    """Tracks the missing nodes. Runs in every server's catalog, except an observer."""
+    """Tracks the missing nodes. Runs in every server's catalog, except an observer (an extra catalog that only follows the log)."""
 
     def __init__(
         self,
@@ -59,6 +61,7 @@ class MissingNodes:
         self._missing: dict[NameAndId, Node] = {}
         self._moved: list[Node] = []
         self._overdue: Collection[NameAndId] = ()
+        """The missing nodes whose grace period is over."""
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -138,6 +141,7 @@ class MissingNodes:
         A server that is still a member of a working cluster, such as the only voter, must keep searching for the nodes.
         """
         status = await self._gossip.get_status(GOSSIP_TIMEOUT_S, without_pools=True)
+        # ``stays_out`` means that this node has not rejoined the gossip pool since ``rostra leave``.
         if not status.stays_out:
             return False
         if not self._leadership.current.leader:

@@ -31,11 +31,14 @@ class ReplicaPresence:
         self._reports: OrderedDict[str, tuple[float, ConnectedReplica]] = OrderedDict()
         """The time and content of each replica's last report, by lowercase name, oldest first."""
         self._paces: dict[str, tuple[float, float]] = {}
-        """For each replica whose next report is expected: when its last one arrived, and how long the heartbeats in it had waited."""
+        """For each replica that is expected to report every second (its "pace"): when its last report arrived, and how long the heartbeats
+        in it had waited."""
         self._expiries: Counter[int] = Counter()
         """The number of expired TTL checks in each minute."""
         self._observed_since = math.inf
+        """Since when this server has been able to receive reports."""
         self._connected_since = 0.0
+        """Since when some gateway replica has been connected without a break, and when the last request from one arrived."""
         self._gateway_at = -math.inf
 
     def restart(self) -> None:
@@ -56,6 +59,8 @@ class ReplicaPresence:
             self.note_gateway(now)
 
     def note_pace(self, name: str, delay_s: float, now: float, *, expects_more: bool) -> None:
+        """Records how long the heartbeats in a replica's report had waited. Without ``expects_more``, the replica's silence does not count
+        as a delay."""
         self._paces.pop(name, None)
         if expects_more and len(self._paces) < MAX_REPLICAS:
             self._paces[name] = now, delay_s
@@ -91,6 +96,7 @@ class ReplicaPresence:
         return now - self._gateway_at <= TIMEOUT_S and now - self._connected_since >= for_s
 
     def gateways(self, now: float) -> common_pb2.GatewayPresence.ValueType:
+        """Returns whether a gateway replica is connected. Unknown until this server has been able to receive reports for ``TIMEOUT_S``."""
         if self.is_connected(now):
             return common_pb2.GATEWAY_PRESENCE_CONNECTED
         return common_pb2.GATEWAY_PRESENCE_MISSING if now - self._observed_since > TIMEOUT_S else common_pb2.GATEWAY_PRESENCE_UNKNOWN

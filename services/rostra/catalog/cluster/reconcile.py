@@ -147,11 +147,13 @@ def is_critical(store: Store, node: Node) -> bool:
 
 
 def _reconcile_alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
+    """Returns the change that registers a living member, if one is needed. Its ``serfHealth`` is critical if nothing runs its checks."""
     old = store.nodes.get(fold(member.name))
     node = _node_from_member(old, member)
     service = consul_service(int(member.tags["port"])) if is_server(member.tags, datacenter) else None
     is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
     kind, check = ReconciliationKind.ALIVE, _serf_health(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
+    # ``AWAITS_TAG`` means that gossip has started, but the node's health checker has not reported yet.
     stays_critical = AWAITS_TAG in member.tags and _health(store, member.name) is HealthStatus.CRITICAL
     if stays_critical or "local" in down_roles(member.tags):
         kind, check = ReconciliationKind.UNCHECKED, _serf_health(member.name, HealthStatus.CRITICAL, UNCHECKED_OUTPUT)
@@ -221,8 +223,9 @@ def _mark_critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
 def _reconcile_gone(store: Store, member: Member, kind: ReconciliationKind, *, trusted: bool) -> Reconciliation | None:
     """Returns the change that removes the member's node, or a critical node with exactly the member's name.
 
-    Gossip has one record per name, so such a node has no member of its own that could leave or be reaped. The only evidence of its death is
-    silence, so it counts as reaped, which the other servers must confirm.
+    The second case is a node that another machine with the same name has displaced in gossip. Gossip has one record per name, so that node
+    has no member of its own that could leave or be reaped. The only evidence of its death is silence, so it counts as reaped, which the
+    other servers must confirm.
     """
     node = store.nodes.get(fold(member.name))
     if node is None:

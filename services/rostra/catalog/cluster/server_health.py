@@ -1,7 +1,7 @@
 """Determines for autopilot whether each server is healthy, and since when, from the leader's view of Raft and gossip. Pure.
 
-A server is healthy only if both Raft and gossip show it as working, and it does not report itself as unfit (docs/design/fitness.md). An
-unknown state counts as unhealthy.
+A server is healthy only if both Raft and gossip show it as working, and it does not report itself as unfit to lead
+(docs/design/fitness.md). An unknown state counts as unhealthy.
 """
 
 from __future__ import annotations
@@ -88,6 +88,7 @@ class ServerHealth:
         if last_index < observation.last_index and previous.behind_since is None:
             previous.behind_since = observation.now
         reason = _gossip_problem(gossip, observation) or _raft_problem(member, contact_ms, previous, observation, settings)
+        # ``member.unfit`` is the server's own explanation, or empty. Append it unless the reason already covers it.
         if member.unfit not in reason and not member.cannot_write:
             reason = f"{reason}; {member.unfit}" if reason else member.unfit
         if previous.healthy is not (not reason):
@@ -121,6 +122,7 @@ def _gossip_problem(server: Member | None, observation: Observation) -> str:
         return "its catalog does not run"
     if "consensus" in down_roles(server.tags):
         return "its consensus does not run, or does not reach its gossip"
+    # Troubles are the persistent problems that a server announces in its gossip tags.
     kinds = {each.kind for each in troubles_in(server.tags)}
     if "not_applying" in kinds:
         return "it does not store or apply entries"

@@ -2,6 +2,9 @@
 
 Virtual nodes hold the records of applications that have no agent. The counts single out records that would outlive their application:
 instances without a check, and sessions with neither a TTL nor a check.
+
+The applications register at *gateway replicas*, gateway processes without an agent. An *unconfirmed* instance was restored from a backup,
+and has had no heartbeat or registration since.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The catalog keeps recent changes, called effects, in two ring buffers: one for nodes, services and checks, and one for keys. They hold up to
 30,000 changes, and a console sends a new request after each change. Only the changes on the screen are therefore converted to rows. The
 others are only counted, and without a filter they are not even inspected.
+
+An effect's ``before`` and ``after`` are health states, where 0 means that the record did not exist. Its ``moves`` are the instances whose
+state it changed.
 """
 
 from __future__ import annotations
@@ -102,6 +105,7 @@ class ChangeList:
         self._restore = changes.restore
         self._per_step: list[int] = []
         self._next = 0
+        """The ``before_index`` of the next page, or 0 if this is the last."""
 
     def scan(self) -> Iterator[None]:
         """Builds the rows, then the histogram. Yields regularly, so that the caller can let other tasks run."""
@@ -218,6 +222,7 @@ def known_since_ms(changes: Changes, *, with_effects: bool = True, with_keys: bo
 
     If they reach back to the start of the log, this is the time of the first change.
     """
+    # These two times are 0 as long as the buffers reach back to the start of the log.
     before_ns = max(changes.before_ns if with_effects else 0, changes.keys_before_ns if with_keys else 0)
     if before_ns:
         return before_ns // MILLISECOND_NS + 1

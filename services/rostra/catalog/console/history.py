@@ -1,6 +1,7 @@
 """Builds the response to GetServiceHistory, the web console's chart of how many instances of a service were in each state. Pure.
 
-It counts the current instances, and then undoes the catalog's recent changes one by one to go back in time.
+It counts the current instances, and then undoes the catalog's recent changes one by one to go back in time. Such a change is called an
+*effect*, and its ``moves`` are the instances whose state it changed, each with its state before and after.
 """
 
 from __future__ import annotations

@@ -34,7 +34,11 @@ GONE_MS: Final = 24 * 3600 * 1000
 
 
 class Problem(Struct, frozen=True):
-    """One line of the overview, about a service or a node. ``rank`` is its group in the list above, counted from 0."""
+    """One line of the overview, about a service or a node. ``rank`` is its group in the list above, counted from 0.
+
+    For a node, ``lost_services`` have had no usable instance since it failed, and ``reduced_services`` have a warning only because of their
+    nodes.
+    """
 
     rank: int
     state: State
@@ -128,6 +132,7 @@ def gone_services(changes: Changes, existing: Container[str], caller: Caller, no
     """
     visibility, node, service = ChangeVisibility(caller), EffectKind.NODE, EffectKind.SERVICE
     first_ns = (now_ms - GONE_MS) * MILLISECOND_NS
+    # An effect is a recent change of one record. Its ``after`` state is 0 if the record was removed.
     removals = [each for each in changes.effects if not each.after and each.time_ns >= first_ns]
     dead = {(each.index, each.node) for each in removals if each.kind is node and each.before == CRITICAL}
     if not dead:

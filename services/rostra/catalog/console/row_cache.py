@@ -59,7 +59,8 @@ class HealthRows:
         self._services: dict[str, _CachedRow[ServiceRow]] = {}
         self._nodes: dict[str, _CachedRow[NodeRow]] = {}
         self._summary: CheckSummary | None = None
-        """Precomputed data for the first list of services. If that request is cancelled halfway, the next one reuses it."""
+        """The unhealthy instances and change times of all services, from one pass over the checks. It speeds up the first list of services.
+        If that request is cancelled halfway, the next one reuses it."""
         self._standings: dict[str, HealthSummary | None] = {}
         """The health of each node that the current computation has visited. None if the caller may not see the node."""
 
@@ -129,6 +130,7 @@ class HealthRows:
     async def _service(self, store: Store, name: str, summary: CheckSummary | None, time_slice: TimeSlice) -> ServiceRow | None:
         if summary is not None and (row := await self._service_from_summary(store, name, summary, time_slice)) is not None:
             return row
+        # The tally adds up the instances into the service's row. A node's "standing" is its health according to its own checks.
         tally, standings = ServiceTally(), self._standings
         for number, (key, service, checks) in enumerate(store.services_named(fold(name))):
             if number % CHECK_EVERY == CHECK_EVERY - 1 and time_slice.is_over():
@@ -143,6 +145,7 @@ class HealthRows:
 
         Returns None if the instances spell the service's name differently, because the store counts the tags of each spelling separately.
         """
+        # ``use`` counts the instances and tags that have exactly this spelling of the name.
         key, use = fold(name), store.name_uses.get(name)
         keys = store.instance_keys(key)
         if use is None or use.instances != len(keys):

@@ -53,7 +53,8 @@ class Row(Protocol):
 class ServiceRow(Struct, frozen=True, gc=False):
     """A service. ``instances`` has the number of instances in each state.
 
-    ``own_faults`` is the number of instances with a critical or warning check of their own, not only of their node.
+    ``own_faults`` is the number of instances with a critical or warning check of their own, not only of their node. ``reason`` is the most
+    frequent reason among the unhealthy instances, and ``reason_count`` the number of instances that have it.
     """
 
     key: str
@@ -124,7 +125,9 @@ class ServiceTally:
         self._tags: list[tuple[str, ...]] = []
         self._reasons: Counter[str] = Counter()
         self._first_ns: dict[State, int] = {}
+        """For each unhealthy state, when the first instance entered it."""
         self._latest_ns = 0
+        """When the state of any instance last changed."""
         self._own_faults = 0
         self._passing = 0
 
@@ -223,7 +226,7 @@ def node_row(node: Node, standing: HealthSummary, *, serf_health: Check | None, 
 
 
 def instance_row(instance: ServiceInstance, standing: HealthSummary) -> InstanceRow:
-    """Returns an instance's row. Its key sorts by service ID, then by node."""
+    """Returns an instance's row. ``standing`` is the combined result of its checks. Its key sorts by service ID, then by node."""
     key = f"{instance.service.id}{SEPARATOR}{instance.node.name}".lower()
     return InstanceRow(key, instance, standing.state, standing.since_ns // MILLISECOND_NS)
 

@@ -42,7 +42,8 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
 
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:
-    """Returns the best hits among everything that the caller may see."""
+    """Returns the best hits among everything that the caller may see. ``finder`` holds the search text, and ranks the hits that are added
+    to it."""
     async for service in in_slices(await rows.services(), await start_request()):
         finder.add_service(service)
     async for node in in_slices(await rows.nodes(), await start_request()):

@@ -1,6 +1,10 @@
 """Implements ConsoleService, which gives the web console its overview, health lists, recent changes, locks and search.
 
 Every read can be a blocking query, and returns only what the caller's token may see.
+
+A request's *window* is its filter, order and page. An *agentless* instance belongs to an application that has no agent; it is stored on a
+*virtual node*, and registered through a *gateway replica*, a gateway process without an agent. A *runner* is an agent that runs checks for
+other nodes. An *unrun* check is one that nothing executes.
 """
 
 from __future__ import annotations
@@ -74,8 +78,8 @@ from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 HEALTH: Final = (NODES, SERVICES, SERVICES_WITH_INSTANCES, ANY_CHECKS)
 """One of these topics changes whenever the health of a service or node does."""
 CHANGES: Final = (*HEALTH, keys_topic(b""))
-"""One of these topics changes whenever there is something new to show. Their index is the same on all servers, unlike that of the list of
-recent changes."""
+"""One of these topics changes whenever there is something new to show. Blocking queries wait on these topics because their index is the
+same on all servers, whereas each server has its own list of recent changes."""
 KEYS_DELAY_MS: Final = 2000
 """Key writes wake the overview only after this time. Otherwise each open console would scan all nodes four times a second."""
 LATEST_CHANGES: Final = 5
@@ -163,6 +167,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         assignments, node_checks, of_program = Assignments(store, caller), [], False
         if (stored_node := store.nodes.get(node)) is not None and sees_node(caller, stored_node.name):
             node_checks = [check_to_proto(check, assignments.of(stored_node, check)) for check in store.checks_of(node, "")]
+            # Whether the node belongs to an application ("program") that registered over a stream, and lasts as long as its session.
             of_program = is_owned_by_session(store, stored_node)
         async for row in instances(store, caller, service=service, node=node, service_id=service_id):
             tags.update(row.tags)
@@ -215,7 +220,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         meta, caller = await self._read(request.header, request.read, (*HEALTH, SESSIONS_TOPIC))
         response = await self.unrun.count(caller, with_replicas=caller.permissions.allows(Resource.OPERATOR, Level.READ))
         if (response.agentless.gateways == GATEWAY_PRESENCE_UNKNOWN or self._heartbeats.is_refused) and not self._leader.is_here:
-            with suppress(RostraError):  # with ACLs but no certificates, the leader responds only to the caller's token
+            # with ACLs but no certificates, the leader refuses this server's own query, so forward the caller's request with its token
+            with suppress(RostraError):
                 leader = ConsoleServiceStub(await self._leader.get())
                 response = await response_of(leader.CountUnrunChecks(request, timeout=LEADER_TIMEOUT_S / 2))
         response.meta.CopyFrom(meta)

@@ -40,7 +40,8 @@ class UnrunChecks:
     """Counts the checks that are not executed, and adds the status of agentless services to the response.
 
     After the last runner has left, the datacenter still counts as using runners until this process exits or consul-esm replaces them.
-    ``survey`` returns the leader's information about the connected replicas.
+    ``survey`` returns the leader's information about the connected replicas, the gateway and DNS processes that run without a node.
+    consul-esm is HashiCorp's external checker.
     """
 
     def __init__(

@@ -47,7 +47,8 @@ class Window(Struct, frozen=True):
 
 
 class Selected(Struct, Generic[R], frozen=True):
-    """One page of a list, with counts for the whole list. ``more`` says whether other rows follow."""
+    """One page of a list, with counts for the whole list. ``more`` says whether other rows follow. ``total`` and ``counts`` cover all rows,
+    and ``matching`` those that pass the filter."""
 
     keyed_rows: list[tuple[SortKey, R]]
     more: bool

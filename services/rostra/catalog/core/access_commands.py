@@ -4,7 +4,8 @@ This is part of the state machine, so it must be deterministic (see ``state``). 
 
 Only conditions that depend on the state are checked here: names and secrets are unique, links refer to existing policies and roles, and
 some fields are immutable. The error texts are those of Consul 1.8.7. The caller's permissions are checked before the command enters the
-log.
+log. A *link* is a reference from a token or role to a policy or role. A record's ``origin`` is set if it was replicated from the primary
+datacenter.
 """
 
 from __future__ import annotations
@@ -125,7 +126,8 @@ def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
 
 
 def bootstrap_access(store: Store, moment: Moment, command: BeginAccess) -> None:
-    """Bootstraps ACLs: creates the built-in records, and the command's management token if that is permitted."""
+    """Bootstraps ACLs: creates the built-in records, and the command's management token if that is permitted. A ``configured`` token comes
+    from the server's settings, and is created even after an earlier bootstrap."""
     access, token = store.access, command.token
     bootstrap = access.bootstraps.get(SINGLETON_KEY)
     if token is not None and not command.configured:
@@ -198,7 +200,8 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
 
 
 def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
-    """Stores the cluster secrets (``command.cluster_secrets``: the CA and the gossip keys), whose epoch must be one above the current one.
+    """Stores the cluster secrets (``command.cluster_secrets``: the CA and the gossip keys), whose epoch (version number) must be one above
+    the current one.
 
     The first secrets may have any epoch, because they can come from a backup. The stored ancestors (clusters whose backups were restored
     here) are always preserved: a restore adds them without a new epoch, so the command may lack them.

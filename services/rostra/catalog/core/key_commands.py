@@ -82,6 +82,7 @@ def _lock(store: Store, moment: Moment, operation: KeyOperation, old: KeyValue |
         if left_ns > 0:
             left_ms = -(-left_ns // 10**6)  # whole milliseconds, as in the contract of errors
             raise Conflict(f'failed to lock key "{printable_key(operation.key)}" due to lock delay', retry_after_s=left_ms / 1000)
+        # A restore can raise ``lowest_lock_index``, so that no fencing token of a lost cluster is issued again.
         lock_index = max(lock_index + 1, store.keys.lowest_lock_index)
     return _write(store, moment, operation, old, session, lock_index)
 

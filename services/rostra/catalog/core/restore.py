@@ -1,5 +1,5 @@
-"""Applies a restore, which arrives through the log as a series of parts. They build a staging store, and the last one replaces the current
-store with it.
+"""Applies a restore, which arrives through the log as a series of parts. Each part holds encoded records (frames). The parts build a
+staging store, and the last one replaces the current store with it.
 
 This is part of the state machine, so it must be deterministic (see ``state``). ``moment`` is the index and time of the log entry.
 
@@ -67,7 +67,9 @@ class Staging:
     def __init__(self, restore_id: bytes, first_index: int) -> None:
         self.restore_id = restore_id
         self.first_index = first_index
+        """The log index of the first part."""
         self.next_number = 0
+        """The number of the part that must come next, and the time of the last part's entry."""
         self.time_ns = 0
         self.store = Store()
         self.autopilot: AutopilotConfiguration | None = None
@@ -103,7 +105,8 @@ class Staging:
         """Returns the restored store, which takes effect at ``moment``.
 
         Records that changed in the current store during the restore get the index of ``moment`` as their modify index, so that it does not
-        decrease.
+        decrease. ``terms`` is set in a secure cluster, and decides which members and tokens are kept. With ``keeps_virtual``, the current
+        instances of virtual nodes are kept.
         """
         store = self.store
         if keeps_virtual:
@@ -117,6 +120,7 @@ class Staging:
         if terms is not None:
             keep_trust(store, current_store, moment, terms)
         else:
+            # Links are this cluster's connections to the other clusters that it reads.
             keep_links(store, current_store, is_recovery=False)
         store.commit()
         self._delay_locks(moment, current_store)
@@ -130,7 +134,8 @@ class Staging:
             store.history.rebase_after_restore(moment)
             store.history.note(store.keys.commit(moment.index), store.keys, VersionStamp(moment.index, moment.date_ns))
         store.commit()
-        # skipped without keys, so that a server that predates them can read the snapshot
+        # Record a deletion of all keys, so that the index of every key and prefix rises. This is skipped if there were never any keys, so
+        # that a server that predates the KV store can read the snapshot.
         if store.keys or current_store.keys.index_below(b""):
             store.keys.deletions.add(moment.index, b"", is_prefix=True)
         return store
@@ -158,10 +163,11 @@ class Staging:
         else:
             record = record_of(frame, is_in(self.store))
             if not part.has_coordinates and needs_level_2(frame):
-                # A server of level 1 ignores coordinates and refuses other records, and all servers must reach the same state.
+                # ``has_coordinates`` marks a part of command level 2 (format version 2). A server of level 1 ignores coordinates and
+                # refuses the other records of level 2, and all servers must reach the same state.
                 require(isinstance(record.value, Node), "a frame out of place")
                 record = Record(record.row, record.key, replace(record.value, coordinate=None))
-            # restore_virtual recognizes the file's instances by their new indexes
+            # Instances on virtual nodes always get new indexes, because ``restore_virtual`` recognizes the file's instances by them.
             is_agentless = part.keeps_virtual and kind == "service" and is_virtual(self.store.nodes.get(record.key[0]))
             self._adapt_to_cluster(record, moment, current_store, keeps_indexes=part.keeps_indexes and not is_agentless).put(self.store)
 
@@ -169,6 +175,7 @@ class Staging:
         """Adds keys with this cluster's indexes. To save memory, they share their bytes with the current keys where these are equal."""
         if not keys:
             return
+        # Despite its name, this flag marks any part of command level 2, which keys need.
         require(part.has_coordinates, "a frame out of place")
         restored: list[KeyValue] = []
         for saved, old in zip(keys, current_store.keys.get_each([each.key for each in keys]), strict=True):
@@ -180,6 +187,7 @@ class Staging:
                 restored.append(KeyValue(saved.key, saved.value, saved.flags, saved.session, saved.lock_index, index, index))
             else:
                 value = old.value if old.value == saved.value else saved.value
+                # A change of holder counts as a new acquisition of the lock.
                 lock_index = max(saved.lock_index, old.lock_index) + (saved.session not in ("", old.session))
                 restored.append(KeyValue(old.key, value, saved.flags, saved.session, lock_index, old.create_index, index))
         self.store.keys.load_all(restored)
@@ -225,6 +233,7 @@ class Staging:
         if isinstance(value, Check) and value.status is not saved.status:
             return False
         if isinstance(value, KeyValue):
+            # The key must not have been deleted here: clients have seen the index of that deletion.
             if old is None:
                 return current_store.keys.deletions.of(value.key) <= current_store.keys.deletions.floor
             if value.lock_index < old.lock_index + (value.session not in ("", old.session)):

@@ -2,7 +2,7 @@
 
 The current members, invitations and administrators' permissions survive the restore, and revoked ones do not come back. Members and
 invitations are stored as tokens. A link is a reference from a token or role to a policy or role. In this module, ``store`` and ``saved``
-hold the file's records and are modified in place.
+hold the file's records and are modified in place. A *revived* record is one that the operator has explicitly requested back from the file.
 
 This is part of the state machine, so it must be deterministic (see ``state``). It runs when the last part of the restore is applied, and
 reads only the two stores and that part. It therefore sees every admission and removal up to that entry, and needs no state in a Raft
@@ -70,7 +70,8 @@ def is_management(token: Token, roles: Mapping[str, Role] | AccessTable[Role]) -
 def keep_trust(store: Store, current_store: Store, moment: Moment, terms: RestoreTerms) -> None:
     """Merges the current members, tokens and permissions into ``store``, which has the file's records. Raises ``Conflict``.
 
-    The caller must invalidate the sessions of the nodes that this removes.
+    The caller must invalidate the sessions of the nodes that this removes. ``terms`` names the file's cluster and CA, the token that
+    started the restore, and what to revive.
     """
     secrets = current_store.access.secrets.get(SINGLETON_KEY)
     if secrets is None:
@@ -79,6 +80,7 @@ def keep_trust(store: Store, current_store: Store, moment: Moment, terms: Restor
     if origin is BackupOrigin.LOST:
         cluster_secrets = with_ancestors(secrets.cluster_secrets, (*terms.ancestors, terms.cluster))
         store.access.secrets.set(SINGLETON_KEY, replace(secrets, cluster_secrets=cluster_secrets, modify_index=moment.index))
+    # The links here are of another kind: this cluster's connections to the other clusters that it reads.
     keep_links(store, current_store, is_recovery=origin is BackupOrigin.LOST)
     names = _member_names(current_store.access, store.access)
     saved_members = _members(store.access, names)
@@ -145,7 +147,7 @@ def _filter_tokens(
     for key, token in [each for each in saved.tokens.items() if each[0] not in kept_tokens]:
         if not is_restored(token):
             saved.tokens.set(key, None)
-        elif token.membership is not None:  # times and epochs of the lost log mean nothing in this one
+        elif token.membership is not None:  # the lost log's timestamps and version numbers of the secrets (epochs) mean nothing in this one
             saved.tokens.set(key, replace(token, membership=replace(token.membership, seen_ns=moment.time_ns, epoch=0)))
 
 
@@ -186,9 +188,10 @@ def _revived_named(
 
 
 def _filter_grants(saved: AccessTables, current: AccessTables, moment: Moment, *, revives: bool) -> None:
-    """For a backup of this cluster, keeps the records that grant permissions as they are now, or deleted.
+    """For a backup of this cluster, replaces the file's roles, auth methods, binding rules and policies by their current versions.
 
-    Only a deleted policy is restored, because it grants nothing until something links to it.
+    Those that have been deleted since stay deleted, unless ``revives`` is set. A deleted policy is always restored, because it grants
+    nothing until something links to it.
     """
     tables: tuple[tuple[AccessTable[Any], AccessTable[Any]], ...] = (
         (saved.roles, current.roles),

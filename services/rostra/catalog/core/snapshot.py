@@ -1,7 +1,11 @@
 """Saves and loads the catalog's state as a Raft snapshot: length-prefixed ``StateFrame`` messages in a fixed order.
 
 Equal states give equal bytes. Besides the records, a snapshot has the indexes of topics and deleted keys (which blocking queries need), the
-outcomes of recent requests, and any restore that is in progress.
+outcomes of recent requests, and any restore that is in progress ("staged").
+
+Only recent deletions are tracked individually; the *floor* is the index up to which they have been dropped. The dropped ones are
+*forgotten*, and summarized by prefix. The *base* of that summary is an index that applies to every name, such as that of a restore. A base
+is *inherited* if it was taken from the floor in an older version's snapshot, and may then differ between servers.
 
 Both directions work in steps of about a millisecond, so that they do not block the event loop. ``Saver`` captures the tables once and then
 yields small pieces; ``Loader`` decodes a limited number of frames per step.
@@ -65,6 +69,7 @@ class Saver:
         self._forgotten_topics = state.topics.forgotten.capture()
         self._topics = capture_topics(state.store)
         self._live, self._gone = state.topics.capture()
+        """The index of the last change of each existing topic, and of each topic that no longer has records."""
         self._autopilot = state.autopilot
         self._results = state.results.capture()
         self._subjects = state.results.capture_subjects()
@@ -191,6 +196,7 @@ class Loader:
         self._reader = FrameReader()
         self._frames = 0
         self._position = 0
+        """The position in ``_ORDER`` of the last frame's kind."""
         self._floor = 0
         self._forgotten_topics = ForgottenDeletions()
         self._topic_indexes: list[tuple[Topic, int]] = []
@@ -236,6 +242,7 @@ class Loader:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content") or ""
         position = self._position if _ORDER[self._position] == kind else _next_position(kind, self._position)
+        # The preamble, at position 0, must be the first frame and no other.
         if position < 0 or self._complete or (position == 0) is not (self._frames == 0):
             raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
         self._position = position

@@ -14,9 +14,10 @@ A few fields are exempt. ``Check.status_since_ns`` has no level although the rel
 catalogs after an upgrade. That is safe as long as it is only displayed: no decision, comparison or size may depend on it. It is therefore
 absent from commands, results and topics, and appears only in snapshots and backups (``record_types``), where an older version skips it. The
 same holds for the wall-clock date from which it is derived (``Moment.date_ns``), and for ``Secrets.dates``. The subject of a remembered
-outcome (``request_ids``) is also only in snapshots. It decides which requests receive the outcome, never what is applied.
+outcome (a digest of its command, see ``request_ids``) is also only in snapshots. It decides which requests receive the outcome, never what
+is applied.
 
-Applying is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
+Applying is deterministic, every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,
 ``restore`` and ``restore_trust``.
 """
@@ -74,7 +75,7 @@ MAX_AUTHOR_NAME: Final = 128
 class ApplyResult(Struct, frozen=True):
     """The effect of one log entry: its outcome, and the topic entries and keys that it added, changed or removed.
 
-    ``replaced`` says that a restore replaced the whole state.
+    ``replaced`` says that a restore replaced the whole state. ``touched`` has the topic entries, and ``keys`` the KV keys.
     """
 
     outcome: CommandOutcome
@@ -93,7 +94,9 @@ class CatalogState:
     def __init__(self) -> None:
         self.store = Store()
         self.results = Results()
+        """The outcomes of recent requests, by request ID."""
         self.topics = self._new_topics()
+        """The index of the last change of each topic."""
         self.autopilot: AutopilotConfiguration | None = None
         """None until the configuration is first written."""
         self.staging: Staging | None = None
@@ -112,6 +115,7 @@ class CatalogState:
         self.term_before = 0
         """The term of the entry before the last, or 0 if it is unknown. Not replicated."""
         self._timeline = Timeline()
+        """The stamps of earlier entries (see ``position``)."""
 
     @property
     def log_index(self) -> int:
@@ -132,7 +136,8 @@ class CatalogState:
     def needs_alignment(self) -> bool:
         """Whether servers may report different indexes for old removals, because each loaded its own snapshot from an older version.
 
-        A command with ``aligns_indexes`` makes them equal on all servers.
+        Old removals are no longer tracked individually (they are "forgotten"), and such a snapshot has only one index for all of them. A
+        command with ``aligns_indexes`` makes the indexes equal on all servers.
         """
         return self.topics.forgotten.is_inherited or self.store.keys.deletions.forgotten.is_inherited
 
@@ -244,9 +249,11 @@ class CatalogState:
             self.staging.add(part, moment, self.store)
             if part.last:
                 old, self.store = self.store, self.staging.finish(moment, self.store, part.terms, keeps_virtual=part.keeps_virtual)
-                if part.keeps_indexes:  # a view of a key ignores states with a lower index than its own
+                # the keys' own indexes may be old, and a view of a key ignores states with a lower index than its own
+                if part.keeps_indexes:
                     self.store.keys.restored_at = index
-                if self.skipped_indexes and not self.store.keys.index_below(b""):  # the lost cluster may have had keys after its backup
+                # the lost cluster may have created keys after its backup, so record that all keys were deleted
+                if self.skipped_indexes and not self.store.keys.index_below(b""):
                     self.store.keys.deletions.add(index, b"", is_prefix=True)
                 keys = KeyChanges(removed=((b"", old.keys.detach()),))
                 if self.staging.autopilot is not None:

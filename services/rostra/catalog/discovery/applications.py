@@ -21,7 +21,8 @@ MIN_GRACE_S: Final = 3.0
 MAX_GRACE_S: Final = 3600.0
 DEFAULT_GRACE_S: Final = 10.0
 RENEWALS: Final = 3
-"""Number of times that an application reports in each grace period."""
+"""Number of times that an application reports (sends a message on its stream) in each grace period. The grace period is how long it stays
+registered after its connection breaks."""
 CHECK_TYPE: Final = "program"
 """The type of an application's checks. It identifies them in lists of checks, which lack the node's metadata."""
 

@@ -1,7 +1,9 @@
 """Builds CatalogService's lists of services, of a node's services, of the inventory and of coordinates. ``record_lists`` has the others.
 
-A list is returned whole or in pages. A ``Sieve`` applies the caller's permissions and the request's conditions. Where none is used, the
-permissions are still checked before ``wanted``, the filter expression, which could otherwise reveal the contents of hidden records.
+A list is returned whole or in pages. The *inventory* has one summary of the instances for each service. ``Entries`` reads (key, record)
+pairs from the store; a record of None only lets a long scan yield to the event loop. A ``Sieve`` applies the caller's permissions and the
+request's conditions. Where none is used, the permissions are still checked before ``wanted``, the filter expression, which could otherwise
+reveal the contents of hidden records.
 """
 
 from __future__ import annotations

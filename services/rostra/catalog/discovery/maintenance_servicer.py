@@ -73,6 +73,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
             node = self._node_with_agent(request.node)
             service_id, name = (service.id, service.name) if service is not None else ("", "")
             order = MaintenanceOrder(secrets.token_bytes(ID_BYTES), service_id, name, request.enable, request.reason)
+            # The log index before the agent's change, after which ``_attribute_to_caller`` searches for it.
             reset_token = self._state.applied_index
             await self._orders.deliver(node.name, order)
             recording.outcome = CommandOutcome(self._state.applied_index)
@@ -110,7 +111,10 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         return await self._commands.write(command, timeout_s=timeout_s(request.header), author=client_author(caller.accessor_id))
 
     async def _attribute_to_caller(self, caller: Caller, node: str, order: MaintenanceOrder, after_index: int) -> None:
-        """Records on all servers that the agent made its change on the caller's behalf. If that fails, the agent remains the author."""
+        """Records on all servers that the agent made its change on the caller's behalf. If that fails, the agent remains the author.
+
+        It finds the change among the recent ones, and writes an empty command whose author refers to it.
+        """
         changes, check_id = self._state.changes, maintenance_check_id(order.service_id)
         for effect in changes.of_check(node, check_id, after_index + 1):
             if effect.author.kind is AuthorKind.AGENT and bool(effect.after) == order.enable:

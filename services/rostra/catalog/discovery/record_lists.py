@@ -2,7 +2,9 @@
 
 A response is a concatenation of fragments, each of which is one encoded record. A list that is read repeatedly takes them from a
 ``Listing``, a cache in the publisher of its topic. Any other list encodes the records from the store. A ``Sieve`` selects the records by
-the caller's permissions and the request's conditions; ``wanted`` is its compiled filter expression.
+the caller's permissions and the request's conditions; ``wanted`` is its compiled filter expression. A listing holds its records in
+*blocks*, and a list's *form* says how its records are encoded and ordered. ``near`` is Consul's parameter that sorts a list by network
+distance from a node.
 """
 
 from __future__ import annotations
@@ -207,6 +209,7 @@ def _sieve(request: ListRequest, caller: Caller, conditions: Conditions, wanted:
     """
     if isinstance(caller, ReportingCaller):
         return Sieve(caller, conditions, wanted), None
+    # Identifies what the caller may read; empty if that is everything.
     visible = visible_set(caller, (Resource.NODE,) if isinstance(request, catalog_pb2.ListNodesRequest) else CATALOG)
     digest = hashlib.sha256(msgspec.msgpack.encode((visible, conditions, request.options.filter))).digest()
     return Sieve(caller if visible else None, conditions, wanted), digest

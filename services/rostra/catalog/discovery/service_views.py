@@ -36,10 +36,12 @@ class ServiceView:
         """The log index that the view shows; 0 while it is incomplete."""
         self._driver = parts.driver
         self._updates = 0
+        """The number of copies that have been started."""
         self._updating = asyncio.Lock()
 
     async def update(self) -> None:
-        """Makes the view at least as fresh as the store is now. Read the view before the next await."""
+        """Makes the view at least as fresh as the store is now. Read the view before the next await. A copy that started after this call is
+        fresh enough, so concurrent callers share it."""
         updates = self._updates
         if self.index != last_change(self._driver.state, (self.view.topic,)):
             async with self._updating:

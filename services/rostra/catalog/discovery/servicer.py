@@ -1,7 +1,8 @@
 """Implements CatalogService: reads and writes of nodes, services and checks, the watch of a service, and operator requests.
 
 The operator requests cover autopilot, the Raft servers, datacenters, gossip keys, coordinates and user events. The servicer authorizes each
-call, and converts between proto and domain types.
+call, and converts between proto and domain types. ``may_hide`` in a response says that records may have been omitted for lack of
+permissions.
 """
 
 from __future__ import annotations
@@ -165,6 +166,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def AuthorizeOperation(
         self, request: catalog_pb2.AuthorizeOperationRequest, context: Any
     ) -> catalog_pb2.AuthorizeOperationResponse:
+        """Checks, and audits, whether the caller may perform a gossip operation. The agent then performs it itself."""
         operation = _operation(request)
         if self._agreement is not None:  # a catalog that has just started does not know yet whether the cluster uses ACLs
             await self._agreement.wait_until_queried(min(timeout_s(request.header) or HOLD_S, HOLD_S))
@@ -178,6 +180,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
     @in_any_datacenter(CatalogServiceStub)
     async def MirrorKeyChange(self, request: catalog_pb2.MirrorKeyChangeRequest, context: Any) -> catalog_pb2.MirrorKeyChangeResponse:
+        """Applies a gossip key change that was made in the LAN pool to the WAN pool. Without an action, only counts the WAN members."""
         (await self._reads.caller_despite_outage(request.header)).require(Resource.KEYRING, Level.WRITE)
         if not request.action:
             return catalog_pb2.MirrorKeyChangeResponse(result=gossip_pb2.ChangeKeyResponse(members=len(await self._wan_members())))
@@ -189,6 +192,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def MirrorWanKeyChange(
         self, request: catalog_pb2.MirrorWanKeyChangeRequest, context: Any
     ) -> catalog_pb2.MirrorWanKeyChangeResponse:
+        """Applies a gossip key change that was made in the WAN pool to this datacenter's LAN pool."""
         action = _key_action(request.action)
         with self._audit.record(Change(action.name.lower(), "gossip key"), request.header.request_id) as recording:
             (await self._reads.caller_despite_outage(request.header)).require(Resource.KEYRING, Level.WRITE)
@@ -207,6 +211,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         self, request: catalog_pb2.ListNodeCoordinatesRequest, context: Any
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
         caller = await self._reads.caller(request.header, Consistency.STALE)
+        # ``told_only`` selects the coordinates that were set with UpdateCoordinate, without those from gossip.
         member_coordinates = {} if request.told_only else await self.datacenters.node_coordinates()
         return await self._lists.coordinates(request, caller, member_coordinates)
 

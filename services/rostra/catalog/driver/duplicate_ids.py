@@ -68,8 +68,8 @@ def refuse_duplicate_id(command: Command, sender: Sender, store: Store, find_mem
 def _require_name(name: str, node_id: str, store: Store, find_members: FindMembers | None) -> None:
     """Raises ``Conflict`` if the name belongs to a machine with another ID.
 
-    The node in the catalog keeps the name while it is passing or alive. Otherwise gossip decides, which reserves a failed member's name for
-    a while.
+    The node in the catalog keeps the name while its ``serfHealth`` is passing or gossip shows it alive. Otherwise gossip decides, which
+    reserves a failed member's name for a while.
     """
     holder, node_id = store.nodes.get(fold(name)), fold(node_id)
     if holder is not None and fold(holder.id) == node_id:
@@ -80,6 +80,7 @@ def _require_name(name: str, node_id: str, store: Store, find_members: FindMembe
         raise _name_reserved_error(name, holder, is_alive=fold(holder.id) in living)
     if node_id in living:
         return
+    # A recalled member is one that gossip lists only because the catalog reported it missing, so it reserves no name.
     for other in members:
         if _id(other) != node_id and other.status is not MemberStatus.LEFT and not other.is_recalled:
             raise _name_reserved_error(name, Node(other.name, other.address, _id(other)), is_alive=other.status in _LIVING)

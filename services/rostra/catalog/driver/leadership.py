@@ -1,5 +1,9 @@
 """Tracks which server is the leader, as reported by consensus, and how fresh this server's state is. Decides how long requests wait for a
-leader."""
+leader.
+
+Consensus reports ``last_contact_ms``, the time since it heard from the leader, and ``needed_index``, the index that the state must have
+applied to be that fresh. The state's *age* is the time since it was last known to be current.
+"""
 
 from __future__ import annotations
 

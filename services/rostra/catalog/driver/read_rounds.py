@@ -59,7 +59,8 @@ class ReadRounds:
     """The read rounds of this catalog.
 
     ``hold_s`` is the longest that a read waits for a leader, and ``leader_wait_s`` returns how much of that is left. ``read_hint`` returns
-    a read index that a consensus process on this host has published, if there is one.
+    a read index that a consensus process on this host has published, if there is one, as a pair of its shared page's identity and the
+    index.
     """
 
     def __init__(
@@ -123,6 +124,7 @@ class ReadRounds:
             return NO_CONSENSUS
         if self._disk_problem:
             return self._disk_problem
+        # The applied index is unconfirmed while it may belong to a log that has been replaced.
         if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_unconfirmed):
             return catching_up_message(self._applied.index, self._read_index)
         return ""
@@ -138,7 +140,11 @@ class ReadRounds:
         return index if index <= self._applied.index else 0
 
     def local_read_index(self, consistency: Consistency) -> int:
-        """Returns the read index without a round, if consensus on this host has a lease or grant that covers it. Otherwise returns 0."""
+        """Returns the read index without a round, or 0 if a round is needed.
+
+        Consensus on this host knows the index if it is the leader and holds its lease, or is a follower with a read grant: the leader's
+        promise to commit, for a short time, only entries that this follower has stored.
+        """
         if consistency not in self._batches:
             return 0
         if consistency is Consistency.DEFAULT and (mark := self._read_hint(self.consensus_process)):

@@ -3,6 +3,9 @@
 A *route* keeps a Watch stream without topics open to that server. The server's heartbeats (``Contact`` reports) and the route's periodic
 read barriers show whether it is up to date, and ``Failover`` decides when to switch servers, as it does for a hub. All forwarded calls go
 to the route's server, and are aborted when the route switches. Their callers then retry.
+
+An ``Upstream`` is a candidate server with its channel. ``Failover`` is in the state ``STAYING`` while it has a server that it does not
+suspect. Its reasons for leaving a server are, from the mildest: the stream ``ENDED``, or the server is ``LATE``, ``BEHIND`` or ``SILENT``.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ UNUSED_S: Final = 60.0
 UNUSED_BARRIER_INTERVAL_S: Final = 5.0
 """Pause between two barriers of an unused route."""
 OPEN_TIMEOUT_S: Final = 3.0
-"""Time that a new route may take for TCP, TLS, its Hello and its first barrier."""
+"""Time that a new route may take for TCP, TLS, the server's first message and its first barrier."""
 CALLS_PER_CHANNEL: Final = 900
 """A server accepts 1000 calls on one connection, and queues further ones."""
 _POLL_INTERVAL_S: Final = 0.02
@@ -238,7 +241,7 @@ class DatacenterRoute:
     def population(self) -> int:
         return 0
 
-    # Watcher
+    # StreamUser
 
     def demand(self, now: float) -> Demand:
         """Describes to ``Failover`` how urgently the route needs a server.

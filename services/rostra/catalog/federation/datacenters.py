@@ -1,8 +1,8 @@
 """Forwards requests for other datacenters to one of their servers.
 
 The WAN gossip pool shows which datacenters and servers exist. Links, which are read-only connections to other clusters, add further ones.
-Each has a route (``datacenter_route``), which chooses the server and switches to another when that fails. Servicers use the decorators at
-the end of this module.
+Each datacenter and link has a *route* (``datacenter_route``), which chooses the server and switches to another when that fails. A *kept*
+route stays open while it is unused. Servicers use the decorators at the end of this module.
 
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
@@ -98,6 +98,7 @@ class DatacenterRouter:
         self._wan: Sequence[Datacenter] = ()
         """The WAN datacenters. Empty until gossip has responded."""
         self._announced: Sequence[Datacenter] = ()
+        """The list that was last passed to the callback of ``follow``."""
         self._on_change: Callable[[Sequence[Datacenter]], None] | None = None
 
     @property
@@ -130,6 +131,7 @@ class DatacenterRouter:
                 route = former.pop(link.name)
             else:
                 route = LinkRoute(self._identity, link, partial(connect, link), self._rng, self._announce)
+                # It is still the same link, so an outage keeps counting from the same time.
                 if old is not None and old.link is link:
                     route.due_at = old.due_at
                 self._new_routes.put_nowait(route)
@@ -336,7 +338,7 @@ async def _await_on_route(connection: Connection, kind: CallKind, response: Awai
         case CallKind.REPEATABLE:
             return await connection.await_call(response, Reason.ENDED)
         case CallKind.WRITE:
-            try:  # a stopping server closes the route's stream, but still completes its open requests
+            try:  # a stopping server closes the route's stream but still completes its open requests, so abort only for a worse reason
                 return await connection.await_call(response, Reason.LATE)
             except Unavailable as error:
                 if type(error) is not Unavailable:  # the subclasses say whether the write happened

@@ -3,6 +3,10 @@
 A link lets this cluster read another one, its provider, as if that were a datacenter with the link's name. ``LinkRoute`` extends
 ``DatacenterRoute``, which chooses the server. It translates between the link's name and the provider's own datacenter name, and fails fast
 when the link is down or revoked.
+
+Each server sends periodic *reports* to the provider, which renew the link's certificate and reveal a revocation (the state ``REFUSED``).
+The link's *generation* changes with its certificate and trusted CAs. ``member`` is the link's name at the provider, and ``datacenter`` the
+provider's own name.
 """
 
 from __future__ import annotations
@@ -153,7 +157,8 @@ class LinkRoute(DatacenterRoute):
                 if not response.next:
                     raise Unavailable(f"the provider of link {self.link.name} sent a malformed page key")
         elif isinstance(response, WatchResponse) and response.HasField("hello") and response.hello.access != AccessMode.ON.value:
-            # An agent of version 0.6 could adopt the mode in this Hello, and stop checking tokens.
+            # The stream's first message, Hello, carries the provider's ACL mode. An agent of version 0.6 could adopt it, and stop checking
+            # tokens.
             raise Unavailable(f"the provider of link {self.link.name} does not enforce access control")
         return response
 

@@ -78,6 +78,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         response, newest = keys_pb2.GetKeysResponse(by_own_tokens=True), 0
         for each in found.keys:
             if each is None:
+                # The key is large, or its token was rejected or is not resolved yet. The agent must read it in a separate call.
                 response.results.add(ask_alone=True)
             else:
                 _fill_result(response.results.add(), each)
@@ -261,6 +262,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             async with self._reads.notify_on_change(changed):
                 while True:
                     changed.clear()
+                    # A progress message assures the client that it has missed nothing, so a fresh read must confirm that first.
                     if is_confirmed := progress.is_due:
                         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
                     await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
@@ -305,7 +307,8 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     def _is_in_log(self, position: keys_pb2.WatchPosition, topic_index: int) -> bool:
         """Whether the watch position is still part of this log, which it is not after a storage rollback.
 
-        If the position's stamp cannot be compared, only an index above the topic's reveals a rollback.
+        The position's *stamp*, derived from its entry's time and term, distinguishes entries with the same index in different logs. If the
+        stamp cannot be compared, only an index above the topic's reveals a rollback.
         """
         relation = self._state.relation(LogPosition(position.index, position.stamp))
         return relation is Relation.SAME or (relation is not Relation.OTHER and position.index <= topic_index)

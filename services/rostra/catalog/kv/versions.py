@@ -2,6 +2,10 @@
 
 For prefixes with history enabled, ``store.history`` records each change to a key, with the record that it replaced. The versions are
 reconstructed from these changes and the current keys.
+
+A change's *number* is its log index plus ``prefix.base``; changes with numbers up to ``base`` came from a backup. A change's ``key`` joins
+the key and that number, and so does a page's cursor. ``is_first`` marks a change whose predecessors have been dropped. A prefix's history
+has no gaps from the index ``complete_from`` on.
 """
 
 from __future__ import annotations

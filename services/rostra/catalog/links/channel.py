@@ -1,7 +1,8 @@
 """The gRPC channel through which this cluster reads a linked cluster, the provider (docs/design/links.md).
 
 It authorizes each call against this cluster's tokens, and strips what must not reach the provider: tokens, client addresses, traces and
-other metadata. An open call is aborted when one of its tokens gains or loses the permission to use the link.
+other metadata. An open call is aborted when one of its tokens gains or loses the permission to use the link, this cluster's connection to
+the provider. ``CallTokens`` watches the tokens of one call for such a change, and ``filtered`` returns a request as it may be sent.
 """
 
 from __future__ import annotations
@@ -48,6 +49,7 @@ class LinkChannel(Channel):
         self._token_watches = token_watches
         self._handlers = Handlers()
         self._front = InProcessChannel(self._handlers, stream_limit=1)
+        """Calls enter this in-process channel. Its handlers authorize them, and then call the provider."""
 
     def unary_unary(self, method: str, *serde: Any, **options: Any) -> Any:
         if method not in self._handlers.methods:
@@ -94,6 +96,7 @@ class LinkChannel(Channel):
 
         try:
             check_link_method(path)
+            # An open cluster lets any token read everything, so it cannot restrict who uses the link.
             if self._access.is_open:
                 raise PermissionDenied(f"{OPEN_CLUSTER} in this cluster")
             with closing(CallTokens(self._access, self._token_watches)) as tokens:

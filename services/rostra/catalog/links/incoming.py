@@ -1,7 +1,8 @@
 """Serves the calls of other clusters that read this one through a link.
 
-The listener identifies the link by its certificate (``LinkMark``). Each call acts for that link's token, whatever token it carries itself.
-Its requests are filtered, and the number of open calls is limited.
+A *link* is such a cluster's read-only access, and is stored here as a token. The listener identifies the link by its certificate, and
+*marks* the call: it sets ``LINK`` to a ``LinkMark`` with the link's member name and key. Each call acts for that link's token, whatever
+token it carries itself. Its requests are filtered, and the number of open calls is limited.
 """
 
 from __future__ import annotations
@@ -81,6 +82,8 @@ class IncomingCalls:
         return with_behaviour(handler, unary, stream)
 
     def _secret_of(self, link: LinkMark) -> str:
+        """Returns the secret of the link's token. Raises an error if the link is revoked, or if this cluster is open (does not enforce
+        ACLs)."""
         if self._parts.access.is_open:
             raise PermissionDenied(f"{OPEN_CLUSTER} in the linked cluster")
         record = self._parts.driver.state.store.access.member(link.member)

@@ -1,7 +1,8 @@
 """Keeps each outgoing link usable (docs/design/links.md). A link lets this cluster read another one, its provider.
 
 The links are stored in the log. Each server reports to each provider periodically, which renews its certificate, updates the provider's CAs
-and addresses, and detects a revocation.
+and addresses, and detects a revocation (the state ``REFUSED``). A ``Dialler`` makes these calls to the provider's admission port.
+``member`` is the link's name at the provider.
 """
 
 from __future__ import annotations
@@ -77,7 +78,8 @@ class OutgoingLink:
             self._on_change()
 
     async def run(self, is_leader: Callable[[], bool], write: Callable[[SetLink], Awaitable[object]]) -> None:
-        """Reports until cancelled. The provider records only the leader's reports, so that each link costs it one write a minute."""
+        """Reports until cancelled. The provider records only the leader's reports, so that each link costs it one write a minute. The other
+        servers' reports are *quiet*."""
         clock = asyncio.get_running_loop().time
         pause_s = MIN_PAUSE_S
         while True:
@@ -92,6 +94,7 @@ class OutgoingLink:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(reported_at + EDGE_REPORT_S):
                     await self._report_requested.wait()
+            # Double the pause if another report was requested soon after this one, and otherwise reset it.
             pause_s = MIN_PAUSE_S if clock() > reported_at + pause_s + MAX_PAUSE_S else min(2 * pause_s, MAX_PAUSE_S)
 
     async def _report(self, *, is_quiet: bool) -> None:

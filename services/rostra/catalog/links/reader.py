@@ -1,6 +1,7 @@
 """Adds, removes and lists links. A link lets this cluster read another one, its provider, whose operator has issued an invitation for it.
 
-The caller of this module checks permissions, after making the state fresh.
+The caller of this module checks permissions, after making the state fresh. A ``Dialler`` contacts the provider's admission port, where it
+redeems the invitation for a certificate.
 """
 
 from __future__ import annotations

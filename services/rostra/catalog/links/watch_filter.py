@@ -1,7 +1,8 @@
 """Filters a Watch stream that goes through a link to another cluster, the provider.
 
 One stream carries the requests of many tokens. If a token may not use the link, this cluster responds to that request itself instead of
-forwarding it, and the stream continues.
+forwarding it, and the stream continues. ``CallTokens`` decides whether a token may use the link, and watches for that to change.
+``filtered`` returns a request without what must not reach the provider.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ MAX_FRAGMENTS: Final = 4096
 
 
 class WatchFilter:
-    """One Watch stream. ``call`` is the stream to the provider, and ``secret`` is the token for subscriptions that name none."""
+    """One Watch stream. ``call`` is the stream to the provider, and ``secret`` is the token for subscriptions that name none. ``member`` is
+    the link's name at the provider."""
 
     def __init__(self, call: Any, member: str, tokens: CallTokens, secret: str) -> None:
         self._call = call
@@ -40,7 +42,8 @@ class WatchFilter:
         self._secret = secret
         self._responses: Pipe[pb.WatchResponse] = Pipe(1)
         self._send_lock = asyncio.Lock()
-        """Held while a response is sent. No response may precede the Hello, or come between two fragments."""
+        """Held while a response is sent. No response may precede the provider's first message, or come between two fragments of a large
+        message."""
         self._permitted: set[str] = set()
         """The permitted tokens that the stream has used. They are watched for changes until it closes."""
         self._refused: dict[int, int] = {}
@@ -73,6 +76,7 @@ class WatchFilter:
         """Sends a response of the provider to the client, with all its remaining fragments."""
         fragments = size = 0
         while response is not aio.EOF:
+            # ``place`` is the log position of a message, and ``contact`` the server's heartbeat.
             self._index = max(self._index, require_decoded(response).place.index, response.contact.applied_index, response.tokens.index)
             fragments += 1
             size += len(response.fragment.data)
@@ -131,8 +135,11 @@ class WatchFilter:
         return None
 
     async def _keep(self, request: pb.WatchRequest) -> pb.WatchRequest | None:
-        """Filters a ``Keep`` request. It has no token, but reveals when a name changed, so the stream must already have used a permitted
-        token."""
+        """Filters a ``Keep`` request, with which a client that has cached a service or node requests a notice of its next change.
+
+        The request has no token, but its response reveals when the name changed, so the stream must already have used a permitted token.
+        Otherwise the response says that the cached entry, whose ID is ``mark``, is not tracked.
+        """
         if self._permitted:
             with suppress(PermissionDenied):
                 return filtered(request, self._member)

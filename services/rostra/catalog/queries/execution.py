@@ -1,5 +1,9 @@
 """Executes prepared queries: finds the healthy instances in this datacenter or, if there are none, in the next datacenter that has some.
 
+A *link* gives read access to another cluster, and can be named like a datacenter. In a paged response, the *page key* (``next``, which the
+caller sends back as ``after``) is the datacenter, node and service ID of the last instance. ``meta.may_hide`` says that the token's
+permissions may hide instances.
+
 https://developer.hashicorp.com/consul/api-docs/query#failover
 """
 
@@ -75,6 +79,7 @@ class QueryExecution:
         """Adds the instances in this datacenter."""
         caller, store = await self._access.caller(), self._driver.state.store
         response.meta.may_hide = may_hide_instances(caller, service=query.service.service)
+        # the node from which distances are measured; empty if the instances are not sorted by distance
         start = origin(store, request.near or query.service.near, request.agent, request.client)
         found: Iterable[ServiceInstance] = await self._selected(query, caller, store, 0 if start else request.limit)
         if start:
@@ -102,7 +107,8 @@ class QueryExecution:
     ) -> None:
         """Adds a further page from another datacenter.
 
-        The caller's page key names that datacenter, so it must be checked to be one to which the query's token may be sent.
+        The caller's page key names that datacenter, and the query's token is sent there. It must therefore be one of the query's failover
+        datacenters.
         """
         if datacenter not in await self._failover_datacenters(query.service.failover):
             raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
@@ -141,7 +147,8 @@ class QueryExecution:
     ) -> None:
         """Queries the other datacenters in order until one has instances, or the request has too little time left.
 
-        An unreachable datacenter counts as having none, as in Consul. Any other failure is raised if no instance is found.
+        An unreachable datacenter counts as having none, as in Consul. Any other failure, such as a link that the other cluster has revoked,
+        is raised if no instance is found.
         """
         refusal: RostraError | None = None
         clock = asyncio.get_running_loop().time

@@ -92,9 +92,11 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
     async def ExecuteQuery(self, request: queries_pb2.ExecuteQueryRequest, context: Any) -> queries_pb2.ExecuteQueryResponse:
         consistency = consistency_from_proto(request.options.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
+        # A datacenter that fails over to this one sends the whole query instead of its name.
         is_forwarded = request.HasField("forwarded")
         query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
-        if LINK.get() is not None:  # a call from a linked cluster uses only the link's policies, and must not reach a third cluster
+        # another cluster that reads this one (a link) has only the link's policies, and must not reach a third cluster
+        if LINK.get() is not None:
             query = replace(query, token="", service=replace(query.service, failover=QueryFailover()))
         response = await self._execution.run(query, request)
         if not is_forwarded and not request.after:

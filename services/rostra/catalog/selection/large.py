@@ -1,6 +1,8 @@
 """Serves a single read of a list of any length, in pages and without creating a view (docs/design/gateway.md#large-lists).
 
-The list is captured from the store at one moment. All work is split into time slices, so that a large list does not block the event loop.
+The list is captured from the store at one moment. All work is split into *time slices*, between which other tasks run, so that a large list
+does not block the event loop. A ``Selection`` is a topic with the request's conditions, a *sieve* applies those conditions and the caller's
+permissions to each page, and a ``Contact`` says how fresh the state was.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from rostra.v1 import common_pb2
 LARGE_THRESHOLD: Final = 64
 """A topic with more records than this is read in pages. Below it, a view costs little more.
 
-No view is needed to survive an outage, because this catalog is in the same process.
+A view would also keep serving reads while the catalog is unreachable, but that cannot happen to a catalog in the same process.
 """
 MIN_WAIT_PER_RECORD_S: Final = 50e-6
 """The minimum time that a blocking query waits, per record. Otherwise one watcher of a busy catalog would use a whole CPU."""
@@ -53,6 +55,7 @@ class LargeReads:
         self._capture = asyncio.Lock()
         """Ensures that only one list at a time holds copies of the tables."""
         self._unsent = 0
+        """The number of records in the lists that are being sent."""
 
     def is_large(self, topic: Topic) -> bool:
         return count_entries(self._driver.state.store, normalized(topic)) > LARGE_THRESHOLD
@@ -64,6 +67,7 @@ class LargeReads:
     async def list(
         self, selection: Selection, consistency: Consistency, timeout_s: float | None, *, wait_index: int = 0, wait_s: float = 0.0
     ) -> ListedTopic:
+        """Returns the selected records in pages. With ``wait_index``, first waits up to ``wait_s`` for a later change."""
         selector = Selector(selection, self._schemas)
         await self._reads.wait(consistency, timeout_s)
         if wait_index:
@@ -88,6 +92,7 @@ class LargeReads:
     async def list_keys(
         self, wanted: KeyPrefix, consistency: Consistency, timeout_s: float | None, *, after: bytes = b"", limit: int = 0
     ) -> ListedKeys:
+        """Returns the visible keys with a prefix that sort after ``after``: at most ``limit``, or all if ``limit`` is 0."""
         await self._reads.wait(consistency, timeout_s)
         time_slice, caller = await start_request(), await self._access.caller()
         if self._access.key_list_policy:
@@ -133,6 +138,7 @@ class LargeReads:
         async with self._capture:
             time_slice, caller = await start_request(), await self._access.caller()
             seen = last_change()
+            # If the list is already newer than the caller's index, wait from that index, so that the wait returns immediately.
             if await _highest_index(selector.indexes(self._driver.state, caller), time_slice) > index:
                 seen = index
         level = common_pb2.Consistency.ValueType(consistency.value)

@@ -1,7 +1,8 @@
 """Selects the records of a large list from the store, one page per step, with the result that a view would give. Pure.
 
 The iterators work on shallow copies of the tables, so they show the state at the time of the call that returned them. A ``Sieve`` applies
-the caller's permissions and the request's conditions to each page.
+the caller's permissions and the request's conditions to each page. ``FilterFields`` says what the filter expression refers to: the topic's
+own records (``OWN``), an instance without its checks (``CATALOG_SERVICE``), or a check (``CHECK``).
 """
 
 from __future__ import annotations
@@ -52,7 +53,9 @@ class Selector:
             raise BadRequest("topic.kind cannot be listed with these fields", field="topic.kind")
         self._match = compile_filter(selection.filter, schema) if selection.filter else None
         self._is_by_instances = topic.kind is TopicKind.SERVICES and selection.fields is FilterFields.CATALOG_SERVICE
+        """Whether the service list is filtered by fields of instances, so that it must be built from all instances."""
         self._joins_nodes = topic.kind is TopicKind.CHECKS and bool(selection.conditions.node_meta)
+        """Whether checks are selected by the metadata of their nodes."""
 
     @property
     def topics(self) -> tuple[Topic, ...]:
@@ -79,6 +82,7 @@ class Selector:
 
     def sieve(self, caller: Caller) -> Sieve:
         """Returns the rules of this selection for a caller."""
+        # None if the caller may see all nodes and services, so that no permissions need to be checked
         limited = caller if visible_set(caller, CATALOG) else None
         return Sieve(limited, self._selection.conditions, self._match, wan_addresses=self._selection.wan_addresses)
 
@@ -119,6 +123,7 @@ class Selector:
 
     def _instances(self, store: Store, sieve: Sieve) -> Iterator[list[ServiceInstance]]:
         selection = self._selection
+        # A condition on health needs all checks of an instance, even if the response omits them.
         needs_all = selection.conditions.worst is not HealthStatus.CRITICAL
         with_checks, with_node_checks = needs_all or selection.with_checks, needs_all or selection.fields is not FilterFields.CHECK
         _, instances = capture_instances(store, self._topic.name, with_checks=with_checks, with_node_checks=with_node_checks)

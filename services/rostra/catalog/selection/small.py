@@ -1,7 +1,8 @@
 """Serves reads that are small enough for one step: a key, a short list of keys, a service with few instances, or a node.
 
 The gateway in this process calls this module directly. Other processes reach it through ``GetKeys`` and the one-shot reads on Watch
-streams. A result of None means that the read is too large, or needs a full authorization, and must take the ordinary path.
+streams. A result of None means that the read is too large, or that its token is unknown or lacks a permission. The caller must then use the
+ordinary read, which handles these cases.
 """
 
 from __future__ import annotations
@@ -45,9 +46,11 @@ class SmallReads:
         self._reads = FreshReads(parts)
 
     def fresh_now(self, consistency: Consistency) -> Contact | None:
+        """Returns how fresh the state is, or None if a read with this consistency would have to wait."""
         return self._reads.contact_after_wait(consistency) if self._reads.is_fresh(consistency) else None
 
     def select(self, wanted: ReadTarget, secret: str) -> Found | None:
+        """Reads a topic, a key or a prefix from the current state, with the permissions of the token ``secret``."""
         caller = self._access.caller_now(secret)
         if caller is None:
             return None
@@ -56,6 +59,8 @@ class SmallReads:
     async def find(
         self, wanted: Sequence[bytes | KeyPrefix], tokens: Sequence[str], consistency: Consistency, timeout_s: float | None
     ) -> FoundKeys:
+        """Waits until the state is fresh enough, and reads each key or prefix with its own token. Stops early at a limit, so there may be
+        fewer results than requests."""
         await self._reads.wait(consistency, timeout_s)
         total = scanned = 0
         results: list[FoundKey | None] = []

@@ -1,7 +1,9 @@
 """The steps that the reads of all servicers share.
 
 They wait until the state is fresh enough and, for a blocking query, until it has changed. They also resolve the caller, and describe how
-fresh the response is. A ``Contact`` says whether a leader is known, and how long ago it confirmed this server's state.
+fresh the response is. A ``Contact`` says whether a leader is known, and how long ago it confirmed this server's state. The *driver* applies
+the log to the state. The *read index* is the log index that it must have applied before a read is served, or 0 if that index is not known
+yet.
 """
 
 from __future__ import annotations
@@ -84,7 +86,8 @@ class FreshReads:
                     if consistency is Consistency.STALE and options.wait_index > self._driver.state.applied_index:
                         with suppress(Unavailable):  # this server may merely be lagging
                             await self.wait(Consistency.DEFAULT)
-                    seen = min(options.wait_index, index())  # a higher index is from before a rebuild of the cluster
+                    # a caller's index above the current one dates from before the cluster was rebuilt
+                    seen = min(options.wait_index, index())
                     while True:
                         await self._access.caller()  # a token that is unknown or was deleted is refused now, not after minutes
                         if index() > seen:
@@ -131,8 +134,8 @@ class FreshReads:
         return self._contact() if consistency is Consistency.STALE else CONFIRMED
 
     def meta(self, index: int, consistency: Consistency, contact: Contact | None = None, *, may_hide: bool = False) -> common_pb2.ReadMeta:
-        """Returns the metadata of a response that was read just now and last changed at ``index``. ``contact`` defaults to the current
-        one."""
+        """Returns the metadata of a response that was read just now and last changed at ``index``. ``contact`` defaults to the current one.
+        ``may_hide`` says that the token's permissions may have hidden results."""
         contact = contact or self._contact()
         return common_pb2.ReadMeta(
             index=index,

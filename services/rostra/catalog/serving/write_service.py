@@ -1,6 +1,8 @@
 """The steps that the writes of all servicers share: check the caller's permissions, propose the command, and record it in the audit log.
 
-A command that required no permission, such as destroying an unknown session, is kept out of the log where possible (see ``idle_commands``).
+A command on a record that does not exist, such as destroying an unknown session, requires no permission. It is kept out of the log if it is
+*idle*, which means that it would change nothing (``idle_commands``). ``IS_SYNC`` is true while an agent syncs its own node; the agent is
+then recorded as the write's author.
 """
 
 from __future__ import annotations
@@ -108,6 +110,7 @@ class ClientWrites:
 
 
 def _hide_reads(command: Command, caller: Caller) -> Command:
+    """Returns a transaction without the reads of records that the caller may not see. Other commands are unchanged."""
     return without_hidden_reads(command, caller) if isinstance(command, Transaction) else command
 
 

@@ -68,6 +68,7 @@ class Candidate:
         self._exit_error: RostraError | None = None
         self._leaving = False
         self._may_act_as_leader = False
+        """Whether the client was notified that it leads, and has not been notified since of its withdrawal."""
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Done when the session has been destroyed, or the attempt has failed."""
 

@@ -5,7 +5,8 @@ steps of a renewal every ``PROBE_INTERVAL_S`` while any timer runs, and immediat
 the process stalled or the state was not fresh, the timers are paused for the same time.
 
 A virtual node holds the instances that were registered without an agent. Their renewals may pass through a replica (a gateway process that
-belongs to no node), so their timers also slow down while a replica lags.
+belongs to no node), so the timers of virtual nodes and of their sessions also slow down while a replica lags. ``SessionTimers.slowed_s`` is
+the total time by which they were held back.
 """
 
 from __future__ import annotations
@@ -208,6 +209,7 @@ class SessionExpiry:
             elif isinstance(result, BaseException):
                 raise result
             elif session is not None and session.owns_node:
+                # The session was created together with its node, which is removed with it.
                 metrics.PROGRAMS_LOST.inc()
                 log.info("program removed: it no longer reports", extra={"node": session.node, "service": session.name})
             else:

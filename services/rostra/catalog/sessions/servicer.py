@@ -1,6 +1,8 @@
 """Implements the gRPC SessionService: sessions, and elections that hold a lock while a stream is open.
 
-Converts between protobuf messages and domain types. Followers forward renewals to the leader, which alone runs the session timers.
+Converts between protobuf messages and domain types. Followers forward renewals to the leader, which alone runs the session timers. A
+``Candidate`` is one client in an election: it renews a session, tries to lock the key, and yields the client's status (``standing``)
+whenever that changes.
 """
 
 from __future__ import annotations
@@ -66,9 +68,11 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         self._expiry = expiry
         self._members = members
         self._leader_batches = Batches()
+        """Combines the renewals that this server forwards to the leader into batches."""
         self._min_ttl_s = min_ttl_s
         self._candidates: set[Candidate] = set()
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
+        """The tasks that destroy the sessions of closed ``Elect`` streams."""
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def CreateSession(self, request: sessions_pb2.CreateSessionRequest, context: Any) -> sessions_pb2.CreateSessionResponse:
@@ -82,7 +86,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
         equivalent_command, header = DestroySession(request.id), request.header  # renewing needs the same permission as destroying
-        # saves a follower a round trip for a fresh read
+        # If a follower's own state permits the renewal, the final check is left to the leader. That saves the follower a round trip for a
+        # fresh read.
         leader_authorizes = not self._leader.is_here and self._writes.permits_now(equivalent_command)
         if not leader_authorizes:
             await self._writes.check(equivalent_command, header)
@@ -234,7 +239,8 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         return session, await self._writes.write(CreateSession(session), header)
 
     def _awaits_member(self, session: Session) -> bool:
-        """Whether the session needs a record that the leader is about to write: its node is this server, or has just joined."""
+        """Whether the session needs a record that the leader is about to write: the node or its ``serfHealth`` check is missing, and the
+        node is this server or a live gossip member."""
         node, store = fold(session.node), self._state.store
         lacks_check = SERF_HEALTH in session.node_checks and (node, fold(SERF_HEALTH)) not in store.checks
         if node in store.nodes and not lacks_check:

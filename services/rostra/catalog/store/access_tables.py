@@ -1,7 +1,12 @@
 """The catalog's tables of ACL records: policies, roles, tokens, auth methods and binding rules, plus cluster secrets and links.
 
-IDs are stored in lower case ("folded"), and a token's secret is looked up by its digest. The token table also holds the members of a secure
-cluster: each admitted node, replica or inbound link is a token with further fields, which the member updates by periodic reports.
+IDs are stored in lower case ("folded"), and a token's secret is looked up by its digest. The ``Journal`` records how to undo each change,
+and which topics it touches.
+
+The token table also holds the *members* of a secure cluster, as tokens with further fields. A member is an admitted node, a *replica* (a
+DNS or gateway process without a node), or an inbound *link* (another cluster that may read this one). The last two do not gossip
+(``is_edge``). A member updates its token by periodic *reports*. An *invitation* is a token with which a new member can join. Unrelated to
+links between clusters, ``Token.links`` holds a token's references to policies, roles and identities.
 """
 
 from __future__ import annotations
@@ -178,7 +183,8 @@ class AccessTables:
 
 
 def _granting_index(old: VersionedRecord | None, new: VersionedRecord) -> int:
-    """Returns the log index of a write that may grant a permission. Returns 0 for a login and for the report of a node."""
+    """Returns the log index of a write that may grant a permission. Returns 0 for a token that a login created, and for an update that
+    changes neither a token's permissions nor its invitation, such as a member's report."""
     if isinstance(new, Token) and isinstance(old, Token):
         return new.modify_index if (old.links, old.invitation) != (new.links, new.invitation) else 0
     if isinstance(new, Token):

@@ -1,4 +1,5 @@
-"""The latest changes that this server applied, for the web console and ``rostra changes``. Pure.
+"""The latest changes that this server applied, for the web console and ``rostra changes``. An *effect* is one such change: a node or
+instance that is registered or removed, a check that changes its state, or a key that is written or deleted. Pure.
 
 They are not part of the replicated state: each server has its own list, and nothing depends on it. After a restart, the server replays the
 log since the last snapshot, which rebuilds the changes since then with their original times. The list starts empty when the server loads a
@@ -59,8 +60,8 @@ class Restore(Struct, frozen=True):
 class Changes:
     """The latest changes, the oldest first.
 
-    ``effects`` is complete after the time ``before_ns``, and ``keys`` after ``keys_before_ns``. Both are wall-clock times; 0 means that
-    nothing has been dropped.
+    ``effects`` has every change of nodes, instances and checks after the time ``before_ns``, and ``keys`` every change of keys after
+    ``keys_before_ns``. Both are wall-clock times; 0 means that nothing has been dropped.
     """
 
     def __init__(self, before_ns: int = 0) -> None:
@@ -72,6 +73,7 @@ class Changes:
         self.has_authors = False
         """Whether the log is known to accept commands that name their author."""
         self._move_fields = 0
+        """The total length of ``flat_moves`` in ``effects``."""
 
     @property
     def last_index(self) -> int:
@@ -85,8 +87,11 @@ class Changes:
         return changes
 
     def record_author(self, author: Author) -> None:
-        """Records that a log entry has an author. If an agent changed a check earlier on this author's order, attributes that change to the
-        author."""
+        """Records that a log entry has an author.
+
+        ``author.ordered`` may refer to an earlier change of a check, which an agent made at this author's request. That change is then
+        attributed to the author.
+        """
         self.has_authors = True
         if (ordered := author.ordered) is not None:
             for effect in self.of_check(ordered.node, ordered.check_id, ordered.index):

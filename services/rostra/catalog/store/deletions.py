@@ -1,8 +1,8 @@
 """Tombstones of deleted keys. With them, a missing key or an emptied prefix reports the index of its last change on every server.
 
 A deletion covers one key, or all keys with a prefix. Only a limited number is remembered. Every forgotten deletion happened at or before
-the index ``floor``, and ``forgotten`` has a tighter bound. Servers up to version 0.5 know only the floor. The remembered deletions and the
-floor must therefore stay exactly as those versions calculate them, because a restore depends on them.
+the index ``floor``, and the table ``forgotten`` has a tighter bound for each prefix. Servers up to version 0.5 know only the floor. The
+remembered deletions and the floor must therefore stay exactly as those versions calculate them, because a restore depends on them.
 """
 
 from __future__ import annotations
@@ -76,6 +76,7 @@ class Deletions:
 
     def add(self, index: int, key: bytes, *, is_prefix: bool) -> None:
         """Adds a deletion that is newer than all others. Also loads the deletions from ``capture``, which must be added in their order."""
+        # All keys were deleted, so this index bounds every earlier deletion.
         if is_prefix and not key:
             self.floor = index
             self.forgotten.reset(index)

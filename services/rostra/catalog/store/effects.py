@@ -1,6 +1,8 @@
 """Derives *effects*, the changes that users see in the web console and ``rostra changes``, from changes of records. Pure.
 
-An effect is a node or instance that is registered or removed, or a check that changes its state, with the instances that follow it.
+An effect is a node or instance that is registered or removed, or a check that changes its state, together with the instances whose state
+changes as a result (*moves*). States are integers; a higher one is worse. The *owner* of a check is its service or its node, given as
+(node, service ID) with an empty ID for the node.
 
 ``store`` calls these functions before it changes a record. Most writes change no health state, and then nothing is recorded. This code runs
 for every write, so enum members are cached in module constants: looking one up takes longer than comparing it.
@@ -45,7 +47,8 @@ _CHECK: Final = EffectKind.CHECK
 class Effect(Struct, gc=False):
     """A change of one node, instance or check.
 
-    ``service`` and ``service_id`` are empty for a node and its own checks. ``index`` and ``time_ns`` come from the log entry.
+    ``service`` and ``service_id`` are empty for a node and its own checks. ``index`` and ``time_ns`` come from the log entry. ``before``
+    and ``after`` are states. ``detail`` is the address of a node or instance, or the reason for a check's state.
     """
 
     kind: EffectKind
@@ -152,6 +155,7 @@ def note_check(
     moves: list[Any] = []
     if was != now:
         for service in services:
+            # the other half of the instance's state: its node's checks if the owner is the service, otherwise its own checks
             others = faults.worst((owner[0], "" if owner[1] else service.id.lower()))
             if others < was or others < now:
                 moves += (service.name, service.id, others if others > was else was, others if others > now else now)

@@ -38,8 +38,8 @@ class ForgottenDeletions:
     def __init__(self) -> None:
         self.base = 0
         self.is_inherited = False
-        """Whether ``base`` was taken from the floor index in the snapshot of an older version. Other servers may then have a different
-        base."""
+        """Whether ``base`` was taken from the snapshot of an older version, which has only one bound (the *floor*) for all forgotten
+        deletions. Other servers may then have a different base."""
         self._entries: SortedRecords[Deletion] = SortedRecords()
         self._prefixes: SortedList[bytes] = SortedList()
         """The prefixes of the entries, for access by position."""
@@ -71,7 +71,8 @@ class ForgottenDeletions:
     def compact(self, is_in_use: Callable[[bytes], bool] = lambda prefix: False) -> None:
         """Merges entries until the table is within its limit.
 
-        Avoids merging into a prefix that is in use, if a quarter of the run can be freed without doing so.
+        Each step merges one run of adjacent entries. A merge raises the index of the common prefix, so it avoids prefixes that still have
+        keys (``is_in_use``), if a quarter of the run can be freed without them.
         """
         while len(self) > MAX_PREFIXES:
             run = self._most_similar_run()

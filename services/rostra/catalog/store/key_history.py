@@ -6,7 +6,8 @@ A change is stored with the record *before* it. Enabling history therefore copie
 lost, and only replaced values take memory. Changes are recorded after their command has succeeded, so nothing here is ever rolled back.
 
 Each change has a *number*: its log index plus a base, which orders it after the changes that came from a backup. Its storage key is the
-escaped key followed by that number.
+escaped key followed by that number. ``made`` is its stamp: the log index, time and author. For each prefix, ``keep`` is the number of
+versions to retain per key, and ``complete_from`` the log index from which its history is complete.
 """
 
 from __future__ import annotations
@@ -44,10 +45,11 @@ CHANGE_OVERHEAD_BYTES: Final = 256
 """The size that is counted for each change in addition to its key and the replaced value."""
 MAX_PREFIXES: Final = 256
 CHUNKS_PER_SWEEP: Final = 64
-"""Each write frees the dropped changes in this many chunks. Freeing all of them in one step would take 0.1 s."""
+"""Dropped changes are freed gradually (*swept*): each write scans this many chunks of the table. Freeing all of them in one step would take
+0.1 s."""
 BULK_REMOVAL_THRESHOLD: Final = 1000
-"""If more keys are deleted together, the table of deleted records is kept as it is. Creating a change for each of 100,000 keys would take
-0.2 s."""
+"""If more keys are deleted together, their records are kept as one table, without a change for each. Creating a change for each of 100,000
+keys would take 0.2 s."""
 
 Tree: TypeAlias = tuple[bytes, SortedRecords[KeyValue]]
 """A prefix, and keys that start with it."""
@@ -107,6 +109,8 @@ class KeyHistory:
         return iter(merge(*found, key=attrgetter("key")))
 
     def capture(self) -> Iterator[tuple[bytes, PastChange]]:
+        """Returns all changes with their storage keys. With ``get`` and ``changed_after``, this lets snapshots and restores treat the
+        history like any other table."""
         return ((change.key, change) for change in self.between(b"", None))
 
     def get(self, storage_key: bytes) -> Any:
@@ -224,7 +228,7 @@ class KeyHistory:
     def _trim(self, key: bytes, keep: int) -> None:
         """Drops all versions of the key but the newest ``keep``."""
         for deleted, number, made in self._bulk_removals:
-            # one extra, so that the table shrinks faster than keys are added
+            # Expands this key's deletion into a change, and one other key's too, so that the table shrinks faster than keys are added.
             for record in filter(None, (deleted.get(key), deleted.first(b""))):
                 change = _removal(record, number, made)
                 self._changes.set(change.key, change)

@@ -39,7 +39,7 @@ NO_KEYS: Final = KeyChanges()
 
 
 class KeyStore:
-    """Keys in order. ``replace`` and ``remove_prefix`` can be undone by the journal."""
+    """Keys in order. The ``Journal`` records how to undo ``replace`` and ``remove_prefix``, in case the command fails."""
 
     def __init__(self, journal: Journal) -> None:
         self.locks = KeyLocks(journal)
@@ -54,7 +54,9 @@ class KeyStore:
         self._changed: dict[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
         """The keys that the current command changed one by one, with the record before the first change and after the last."""
         self._removed: list[tuple[bytes, SortedRecords[KeyValue]]] = []
+        """The prefixes that the current command deleted as a whole, with their records."""
         self._loaded: list[KeyValue] = []
+        """The records that ``load`` has queued."""
 
     def __len__(self) -> int:
         return len(self._records)

@@ -35,7 +35,7 @@ class RecordType(Struct, Generic[K, R], frozen=True):
     """One type of record. Names and IDs in keys are in lower case, as in the store."""
 
     frame: str
-    """Its field in ``rostra.v1.StateFrame``."""
+    """The name of its field in ``rostra.v1.StateFrame``, the message in which a snapshot stores one record."""
     type: type[R]
     table: Callable[[Store], Table[K, R] | KeyStore | KeyHistory]
     put: Callable[[Store, K, R], None]

@@ -3,7 +3,8 @@
 Names and IDs are compared in lower case ("folded"), as in Consul 1.8.7. Records keep their original spelling. Only ``set_node``,
 ``set_coordinate``, ``set_service`` and ``set_check`` change the catalog. Each keeps the derived indexes correct and can be rolled back. All
 but ``set_coordinate`` record which entries of which topics they touch. Sessions, keys, queries and access control have tables with the same
-properties.
+properties. To *touch* an entry is to record in the ``Journal`` that it changed; the journal also records how to undo each change. A ``Key``
+is a folded node name with a folded service or check ID.
 """
 
 from __future__ import annotations
@@ -99,12 +100,14 @@ class Store:
         self.runner_checks: dict[Key, Check] = {}
         """The checks that a health checker must actively run (unlike TTL checks), in no particular order."""
         self.faults = FailingChecks()
+        """The number of checks that are not passing, for each service and node."""
         self.effects: list[Effect] = []
         """The changes since the last commit, as the web console shows them to users."""
         self.renamed: set[tuple[Topic, str]] = set()
         """The topics and keys of the entries whose node or service was renamed, which can change the tokens that may see them.
         ``Publications`` empties the set. It is not part of the replicated state."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
+        """The instance count and tags of each service name, in its exact spelling."""
         self.coordinates: dict[str, Coordinate] = {}
         """The coordinates of the nodes that have one, by exact name."""
         self.agents: dict[str, None] = {}
@@ -117,8 +120,11 @@ class Store:
         self.addresses: KeyGroups[str] = KeyGroups()
         """The keys of the instances that have an IP address of their own, by ``canonical_address``."""
         self._node_of_id: dict[str, str] = {}
+        """The folded name of each node, by its folded UUID."""
         self._instances: KeyGroups[str] = KeyGroups()
+        """The keys of the instances, by folded service name."""
         self._checks_of: KeyGroups[Key] = KeyGroups()
+        """The keys of the checks, by the key of their service. A node's own checks are under an empty service ID."""
         self._checks_in: dict[HealthStatus, SortedList[Key]] = {status: SortedList() for status in HealthStatus}
         self._touched_services: dict[str, list[Service]] = {}
         """The services of the nodes whose own checks have changed in this command. They are touched once, not for each check."""
@@ -161,7 +167,8 @@ class Store:
         return map(self.checks.finder(is_frozen=True), self.checks.keys() if status is None else list(self._checks_in[status]))
 
     def check_keys(self, *, is_frozen: bool) -> Mapping[Key, Sequence[Key]]:
-        """Returns the keys of the checks of each instance. The checks of a node itself are under an empty service ID."""
+        """Returns the keys of the checks of each instance. The checks of a node itself are under an empty service ID. With ``is_frozen``,
+        the result is a copy that later changes do not affect."""
         return self._checks_of.by_name(is_frozen=is_frozen)
 
     def count_instances(self, service: str) -> int:
@@ -248,6 +255,7 @@ class Store:
         if old is None or node is None:
             note_node(self.effects, old, node)
         if node is None:
+            # Marks the sessions of this node as invalid.
             self.sessions.invalidate_bound((key, ""))
         self._touch(NODES, node_key(key))
         self._touch(Topic(TopicKind.NODE, key), NODE_ENTRY_KEY)
@@ -316,6 +324,7 @@ class Store:
         old = self.checks.get(key)
         self._journal.undo_with(partial(self.set_check, key, old))
         if check is None or check.status is HealthStatus.CRITICAL:
+            # Marks the sessions that depend on this check as invalid.
             self.sessions.invalidate_bound(key)
         before = None if old is None else (key[0], fold(old.service_id))
         after = None if check is None else (key[0], fold(check.service_id))
@@ -369,6 +378,7 @@ class Store:
     # --- internal ---
 
     def _note_rename(self, node: str, checks: Sequence[Check]) -> None:
+        """Adds the topic entries of these checks to ``renamed``."""
         for check in checks:
             self.renamed.add((Topic(TopicKind.NODE, node), node_check_key(check.check_id)))
             self.renamed.update((topic, check_key(check.node, check.check_id)) for topic in (ANY_CHECKS, _STATE_TOPICS[check.status]))

@@ -2,7 +2,7 @@
 
 Deletions count as changes. To bound memory, only a limited number of topics of removed nodes and services is remembered, and the oldest are
 forgotten. Every forgotten topic last changed at or before the index ``floor``, which is all that servers up to version 0.5 know.
-``forgotten`` has a tighter bound.
+The table ``forgotten`` has a tighter bound for each name prefix.
 """
 
 from __future__ import annotations
@@ -47,16 +47,19 @@ class TopicIndexes:
         self._exists = exists
         self._limit = limit
         self._live: dict[Topic, int] = {}
+        """The index of each topic that exists."""
         self._removed: dict[Topic, int] = {}
+        """The index of each remembered topic whose node or service was removed, the oldest first."""
 
     def __len__(self) -> int:
         return len(self._live) + len(self._removed)
 
     def of(self, topic: Topic) -> int:
         """Returns the index of the topic's last change. For a forgotten topic, returns an upper bound."""
+        # The topics of one session and of one node's sessions share the index of all sessions.
         if topic.kind in SOME_SESSIONS:
             topic = SESSIONS_TOPIC
-        elif topic.kind in SHARED_INDEX:  # older servers would reject a snapshot with an index for each address
+        elif topic.kind in SHARED_INDEX:  # an address; older servers would reject a snapshot with an index for each
             return max(self.of(SERVICES_WITH_INSTANCES), self.of(NODES))
         index = self._live.get(topic) or self._removed.get(topic) or self._calculate(topic)
         if index is not None:
@@ -86,7 +89,8 @@ class TopicIndexes:
             self.forgotten.compact()
 
     def align(self) -> None:
-        """Adopts the indexes that a server would have after loading a snapshot of version 0.5. No index decreases."""
+        """Replaces the tighter bounds by ``floor``, so that this server has the same indexes as one that loaded a snapshot of version 0.5.
+        No index decreases."""
         self.forgotten.reset(self.floor)
         if self.of(SERVICES_WITH_INSTANCES) <= self.floor:  # snapshots do not store this topic
             self._live.pop(SERVICES_WITH_INSTANCES, None)

@@ -7,8 +7,9 @@ type of entry value also needs a row in ``rostra.common.model.proto_topics``. Sn
 the rows.
 
 Topics of keys are special: their number is unlimited, because every prefix is a topic. Their indexes are therefore calculated from the
-records, and ``watched_keys`` finds those that a change touches. The topics of one session and of one node's sessions share the index of all
-sessions.
+records, and ``watched_keys`` finds those that a change touches. ``KEY`` is one key, ``KEYS`` all keys with a prefix, and ``KEY_NAMES`` only
+their names, which may be cut off after a separator to list directories. The topics of one session and of one node's sessions share the
+index of all sessions.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ ENTRY_BATCH_SIZE: Final = 1000
 """The maximum number of entries that are built or sorted in one step. They take about 5 ms."""
 COPIES_PER_JOIN: Final = 20
 """Joining an instance with its node and checks costs as much as copying and freeing this many table items. A service with a small share of
-all instances is therefore joined immediately, which takes no longer than the copy would."""
+all instances is therefore joined immediately, instead of lazily from copies of the tables: that takes no longer than copying them would."""
 
 STATES: Final = {status.value: status for status in HealthStatus}
 _KEY: Final = attrgetter("key")
@@ -83,6 +83,7 @@ def capture_instances(
 ) -> tuple[list[Key], Iterator[ServiceInstance]]:
     """Returns the keys and instances of the service with this lowercase name as of this call, in order of key."""
     keys = store.instance_keys(service)
+    # whether to copy the tables and join lazily, instead of joining all instances now
     is_frozen = len(keys) > max(ENTRY_BATCH_SIZE, (len(store.services) + 2 * len(store.checks)) // COPIES_PER_JOIN)
     node_of, service_of = store.nodes.finder(is_frozen=is_frozen), store.services.finder(is_frozen=is_frozen)
     check_of, groups = store.checks.finder(is_frozen=is_frozen and with_checks), store.check_keys(is_frozen=is_frozen and with_checks)

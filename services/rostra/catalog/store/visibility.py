@@ -88,6 +88,7 @@ def rules_below(topic: Topic, caller: Caller) -> Hashable:
         return sees_key(caller, name)
     prefix = rule_prefix(name)
     ranges = caller.permissions[Resource.KEY].summary(READ)
+    # ``ranges`` has the access level from each start key on; ``first`` is the level at the prefix itself.
     first = [level for start, level in ranges if start <= prefix][-1]
     return first, *((start, level) for start, level in ranges if start > prefix and start.startswith(prefix))
 

@@ -1,4 +1,10 @@
-"""Converts between the protobuf messages of the Write and Watch streams and domain types. Also batches and fragments responses."""
+"""Converts between the protobuf messages of the Write and Watch streams and domain types. Also batches and fragments responses.
+
+Each stream starts with a *Hello*, the handshake message. The ``Send…`` classes are the outgoing messages of a Watch stream: parts of a
+topic's snapshot, deltas, responses to barriers, and so on. A ``KeptNotice`` confirms or invalidates a response that the client caches under
+the number ``mark``. ``visible_set`` identifies what a token may see, ``hides`` says that entries are hidden from it, ``once`` marks the
+response to a read without a subscription, and ``like`` names a subscription whose entries the client should copy.
+"""
 
 from __future__ import annotations
 

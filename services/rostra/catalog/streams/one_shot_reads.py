@@ -1,7 +1,9 @@
 """Serves one-shot reads: reads of one service or node directly from the catalog's state, without a subscription or a publisher.
 
 The client is a hub, which manages the cached views of one process. A hub may cache the response under a number of its choice, the *mark*.
-The server then notifies it once, when the topic next changes (``topics.kept_responses``).
+The server then notifies it once, when the topic next changes (``topics.kept_responses``). ``keeper`` is the server's record of one hub's
+cached responses. A ``KeptNotice`` confirms a response, gives the index at which it changed, or, with neither, says that the server does not
+track it. A token's *visible set* identifies what it may see.
 """
 
 from __future__ import annotations
@@ -63,7 +65,9 @@ class OneShotReads:
     def respond(
         self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool, is_fresh: bool
     ) -> SendPart | SendResumed | None:
-        """Returns the response to ``Subscribe.once``, or None if the topic needs a regular subscription."""
+        """Returns the response to ``Subscribe.once``, or None if the topic needs a regular subscription. ``resumes`` says that the hub has
+        a copy from this cluster, which is only confirmed if it is still current. ``may_pack`` permits the compact encoding. ``is_fresh``
+        says that the state is as fresh as the request requires."""
         if topic.kind not in NAMED:
             return None
         topic = normalized(topic)
@@ -88,8 +92,8 @@ class OneShotReads:
     def remember(self, keeper: ClientCache, mark: int, topic: Topic, index: int) -> None:
         """Registers a response that the hub caches, so that the hub is notified when the topic changes.
 
-        A name that does not exist is not registered, because the hub never serves an empty response from its cache. A very long name is
-        reported as forgotten immediately.
+        A name that does not exist is not registered, because the hub never serves an empty response from its cache. For a very long name
+        (``name_bytes`` is not 0), the hub is notified immediately that the response is not tracked.
         """
         topic = normalized(topic)
         if name_bytes(topic):
@@ -98,7 +102,7 @@ class OneShotReads:
             self._driver.publications.kept_responses.add(keeper, mark, topic, index)
 
     def confirm(self, keeper: ClientCache, mark: int, topic: Topic, index: int) -> None:
-        """Handles ``Keep``: reports whether a cached response is still current, and if so registers it.
+        """Handles the hub's request ``Keep``: reports whether a cached response is still current, and if so registers it.
 
         This needs no token, because any one-shot read reveals the index of a name too.
         """

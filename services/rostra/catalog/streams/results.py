@@ -1,7 +1,8 @@
 """Collects the results of a Write stream, and sends all that are ready as one batch.
 
 A pending write is a small object here, not a task. So a thousand pending writes cost a thousand small objects and one wake-up of the
-stream.
+stream. The *backlog* is the memory that the stream's client occupies on this server; the stream is not read while it is full. The *write
+queue* holds back the writes of clients when the cluster is overloaded.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ class StreamWrite:
         self._results = results
         self._sequence = sequence
         self.waiter: Waiter | None = None
+        """The handle of the proposed command, with which the write can be abandoned. None until it is proposed."""
         self.free_slot: Callable[[], None] | None = None
         """Frees this write's slot in the write queue, if it has one."""
 

@@ -1,13 +1,17 @@
 """Implements CatalogStreamService: the long-lived Write and Watch streams from agents to this server.
 
-This module opens and runs the streams, and dispatches the requests that a *watcher* (the client of a Watch stream) can send:
+Each stream starts with an exchange of *Hello* messages. The client of a Watch stream, the *watcher*, can then send:
 
 - A subscription to a topic, such as one service. The server sends a snapshot and then deltas, from which the watcher maintains a view.
-- A one-shot read of a service or node, which creates no subscription.
+- A one-shot read of a service or node (``once``), which creates no subscription. The watcher may cache the response under a number
+  (``mark``), and check it later with ``Keep``.
 - A *barrier*, which the server confirms once it has sent every change that was acknowledged before the request.
+- A *receipt* for a snapshot part (flow control), the tokens whose permissions it watches, or its *pace*: the longest time between
+  heartbeats.
 
-The server also sends regular heartbeats (``Contact``, or "reports") that say how fresh it is. ``watch_stream`` decides what a Watch stream
-sends, and in which order. ``read_rounds`` decides when a barrier is reached.
+The server's heartbeats (``Contact``, or "reports") say how fresh it is. A *log position* (``place``) is an index with a stamp that reveals
+a rollback of the log. A token's *visible set* identifies what it may see. ``watch_stream`` decides what a Watch stream sends, and in which
+order. ``read_rounds`` decides when a barrier is reached.
 """
 
 from __future__ import annotations
@@ -102,18 +106,25 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._datacenters = parts.datacenters
         self.lists = TopicLists(parts)
         self._older_watchers = OlderWatchers(parts)
+        """Detects a rollback of the log for agents of version 0.2, which send no log position."""
         self.one_shot_reads = OneShotReads(parts)
         self._watches: set[Watcher] = set()
         self._watches_by_id: dict[int, Watcher] = {}
+        """The Watch streams by the ID that their client chose, with which its Write stream and ``GetBarrier`` refer to them."""
         self._was_fresh = False
+        """Whether this server has caught up with the leader at least once."""
         self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
         self._key_turns = TurnLimit(1)
+        """Lets the queued key subscriptions of all streams share one time slice in each iteration of the event loop."""
         self._datacenter_list = catalog_stream_pb2.DatacenterList()
         self.heartbeats = Heartbeats(parts)
+        """The heartbeats that this server receives from replicas: DNS and gateway processes without a node."""
         self.reports = ReportScheduler()
+        """Schedules the heartbeats that this server sends to watchers."""
         self.has_pending_barriers = asyncio.Event()
         """Set while some stream may have a pending barrier, so that ``report_to_waiting`` must be called."""
         self.pending_streams = PendingStreams()
+        """The queue in which new Watch streams wait, so that many agents that fail over together are accepted one at a time."""
 
     @property
     def watch_count(self) -> int:
@@ -196,6 +207,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
         hello_response = await self._hello_response(opening, watch)
+        # Announces the optional features that this version supports.
         hello_response.batches = hello_response.watches_tokens = hello_response.fresh_answers = hello_response.tells_changes = (
             hello_response.finds_addresses
         ) = True
@@ -245,6 +257,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.close()
 
     async def GetBarrier(self, request: catalog_stream_pb2.GetBarrierRequest, context: Any) -> catalog_stream_pb2.GetBarrierResponse:
+        """Returns the result of a barrier without waiting. The index is 0 if the client must send the barrier on its Watch stream
+        instead."""
         watch = self._watches_by_id.get(request.watch_id)
         if watch is None or not watch.is_quiet:
             return catalog_stream_pb2.GetBarrierResponse()
@@ -265,7 +279,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _report_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
         """Lets the client know when its views include these writes.
 
-        If its Watch stream has nothing left to send, the progress is attached to the results. Otherwise it is sent on the Watch stream.
+        If its Watch stream has nothing left to send, the results say so (``progress``). Otherwise an unrequested barrier response is sent
+        on the Watch stream.
         """
         watch, index = self._watches_by_id.get(opening.watch_id), 0
         if watch is None:
@@ -293,7 +308,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def _hello_response(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
         """Returns the server's Hello, with the relation of the watcher's last log position to this server's log.
 
-        If the two conflict, waits for the leader first, because only the leader can determine which of them is outdated.
+        The log has that position (``SAME``), has not reached it (``AHEAD``), no longer has the entry (``UNKNOWN``), or has a different
+        entry (``OTHER``). In the last case, waits for the leader first, because only the leader can determine which of them is outdated.
         """
         if not opening.HasField("place"):
             watch.cluster_id = self._older_watchers.cluster_id(opening.hello)
@@ -424,6 +440,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         try:
             check_datacenter(request.datacenter, self._identity.datacenter)
             topic = topic_of(request.topic)
+            # A named ACCESS topic has the permissions of one token, and only that token may watch it.
             if topic.kind is TopicKind.ACCESS and topic.name and topic != token_topic(digest(secret)):
                 raise UnknownToken()
         except RostraError as error:

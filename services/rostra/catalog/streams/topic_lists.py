@@ -51,6 +51,7 @@ class TopicLists(Servicer):
         async with aclosing(found.pages):
             meta = self._reads.meta(found.index, consistency, found.contact)
             yield ListTopicResponse(meta=meta, hides=found.hides, is_empty=found.is_empty)
+            # A list that is filtered by the fields of instances gives its service summaries the index 0.
             latest = found.index if selection.fields is FilterFields.OWN else 0
             async for page in found.pages:
                 for part in (

@@ -1,8 +1,8 @@
 """Decides what a server sends on one Watch stream, and in which order (docs/architecture.md, "A read").
 
 The client of the stream, the *watcher*, subscribes to topics. For each it gets a snapshot in one or more parts, and then deltas from a
-*feed* (``topics.publisher``). A topic is *live* once its snapshot is complete. A *barrier* is the watcher's request to confirm that it is
-up to date. A *turn* is one call of ``turn()``, which returns the next messages.
+*feed* (``topics.publisher``). A topic is *live* once its snapshot is complete. A feed's ``origin`` is the publisher that holds its entries;
+feeds of different tokens may share one. A *turn* is one call of ``turn()``, which returns the next messages.
 
 Ordering: the response to a barrier follows the deltas of every live topic up to the barrier's index. To ensure this, each turn first takes
 the list of reached barriers, then collects all deltas, and then responds to those barriers. The guarantee does not cover a topic whose
@@ -157,6 +157,7 @@ class _WatchedTopic:
         self.ahead_index = 0
         """The index of a resumed view that came from a server further along the log, until the feed reaches that index. Otherwise 0."""
         self.revision = feed.revision
+        """The feed's revision at the last snapshot. It rises when the entries change without a new index."""
         self.resume_index: int | None = None
         """The index from which the watcher offered to resume while the feed was still loading."""
         self.snapshot: Snapshot | None = None
@@ -176,7 +177,8 @@ class _WatchedTopic:
 class WatchState:
     """The subscriptions and the queued responses of one stream.
 
-    ``wake`` is called when there is something to send. ``receipts`` says whether the watcher acknowledges snapshot parts.
+    ``wake`` is called when there is something to send. With ``prompt_barriers``, barrier responses do not wait for new snapshots to
+    complete. ``receipts`` says whether the watcher acknowledges snapshot parts.
     """
 
     def __init__(self, wake: Callable[[], None], *, prompt_barriers: bool = True, receipts: bool = False) -> None:
@@ -190,13 +192,16 @@ class WatchState:
         self._prompt_barriers = prompt_barriers
         self._subscriptions: dict[int, _WatchedTopic] = {}
         self._dirty: dict[int, None] = {}
+        """The numbers of the subscriptions that may have deltas to send."""
         self._catalog_queue, self._key_queue = _SnapshotQueue("topics of the catalog"), _SnapshotQueue("keys, prefixes and sessions")
         self._recovering: dict[int, None] = {}
         """Subscriptions that were live and need a new snapshot. Barrier responses are held back until the watcher has been notified."""
         self._copy_sources: dict[Publisher, int] = {}
         """For each publisher, the subscription from which others may copy their entries."""
         self._responses: list[Send] = []
+        """The messages that the next turn sends first."""
         self._reached: list[SendReached] = []
+        """The barrier responses that have not been sent yet."""
         self.response_bytes = 0
         """Size of the responses that wait for the next turn."""
         self._progress = 0
@@ -242,6 +247,7 @@ class WatchState:
         return True
 
     def _resume(self, number: int, subscription: _WatchedTopic, index: int | None) -> bool:
+        """Continues a subscription after ``index`` without a snapshot. Returns False if the feed lacks the deltas for that."""
         if index is None or subscription.feed.catch_up(index) is None:
             return False
         subscription.cursor = index
@@ -349,7 +355,7 @@ class WatchState:
 
     def _mark_dirty(self, number: int) -> None:
         subscription = self._subscriptions.get(number)
-        # A snapshot in progress is finished first, because a watcher discards received parts only if the visible set changes.
+        # A snapshot in progress is finished first, because a watcher discards received parts only if what its token may see changes.
         if subscription is not None and subscription.snapshot is None and subscription.needs_snapshot():
             self._start_over(number, subscription)
         self._dirty[number] = None

@@ -31,8 +31,11 @@ class Watcher:
 
     def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
         self.hello = opening.hello
+        """The watcher's handshake message."""
         self.has_prompt_barriers = opening.prompt_barriers
+        """Whether a barrier response may overtake a topic's new snapshot, and key subscriptions that arrived in a batch."""
         self.reads_packed = opening.packed_layout == LAYOUT
+        """Whether the watcher can decode this version of rostra's compact encoding."""
         self.wants_datacenters = opening.datacenters
         self.datacenters: catalog_stream_pb2.DatacenterList | None = None
         """The last list that was sent."""
@@ -45,13 +48,14 @@ class Watcher:
         self.changed = asyncio.Event()
         """Wakes the task that sends on the stream."""
         self.backlog = Backlog()
+        """The memory that the watcher's requests occupy. The stream is not read while it is full."""
         wake = partial(_wake, wakes, self.changed)
         self.outbox = WatchState(wake, prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         """The subscriptions and the messages that wait to be sent."""
         self.report_recipient = ReportRecipient(self.outbox.send_contact)
         """Schedules the heartbeats that report the server's freshness."""
         self.client_cache = ClientCache(self.outbox.enqueue)
-        """The one-shot responses that the watcher has cached."""
+        """The responses to one-shot reads (reads without a subscription) that the watcher has cached."""
         self.tokens = StreamTokens(token_watches, wake)
         """The tokens whose permissions the watcher has requested to watch."""
         self.pending_barriers = 0

@@ -2,7 +2,7 @@
 Pure.
 
 A *fragment* is the protobuf encoding of one record; a response is a concatenation of fragments. A *selection* is the result of one filter
-on one block.
+on one block. The *publisher* holds the topic's entries for its watchers, and passes each change on to its listings.
 
 Records are kept in small copy-on-write blocks. A reader therefore captures the list by copying only the references to the blocks, and a
 change leaves the cached selections of the other blocks valid.
@@ -75,6 +75,7 @@ class Block(Struct, eq=False):
     """How often the listing had been captured when this block was created."""
     selections: dict[bytes, Selected] = {}
     is_replaced: bool = False
+    """Whether a copy has taken its place in the listing, so that its memory no longer counts."""
 
 
 class Listing:

@@ -6,6 +6,7 @@ A topic gets its publisher with the first subscription (``topic_parts``). The pu
 so that a watcher that reconnects can resume from the publisher's ring buffer of deltas. The total memory of all publishers is limited.
 
 If only the list methods of gRPC use a publisher, its changes are deferred until the next read, so that writes do not pay for encoding them.
+A *listing* is a publisher's cache of its records for those methods. A *sweep* is the periodic pass that drops idle feeds.
 """
 
 from __future__ import annotations
@@ -69,8 +70,10 @@ class Publications:
     def __init__(self, state: CatalogState, max_bytes: int = MAX_BYTES) -> None:
         self._state = state
         self._max_bytes = self._trim_at = max_bytes
+        """Memory is freed when ``size`` exceeds ``_trim_at``, which is raised above the limit while too little can be freed."""
         self.size = 0
         self._has_room = True
+        """Whether there is memory for new feeds of restricted tokens."""
         self._swept_at = 0.0
         self._trimmed_at = -math.inf
         """The time of the last sweep before memory had to be freed."""
@@ -78,10 +81,12 @@ class Publications:
         self._sizes: dict[Topic, int] = {}
         """The contribution of each topic to ``size``."""
         self._unswept: list[Topic] = []
+        """The feeds that the current cycle of sweeps has yet to inspect."""
         self._feeds: dict[Topic, Feed] = {}
         """The feeds, by their topic tagged with its visible set."""
         self._idle_since: dict[Topic, float] = {}
         self._waiting: dict[Topic, set[asyncio.Future[None]]] = {}
+        """The blocking queries that wait for each topic."""
         self._watched_keys = WatchedKeys()
         self._changed: dict[Topic, dict[str, int]] = {}
         """The keys that changed since the last ``flush``, each with the index of its last change."""
@@ -94,6 +99,7 @@ class Publications:
         self._loading: dict[Topic, TopicParts] = {}
         """Topics with feeds that are still loading their entries, in the order in which they get their next time slice."""
         self.kept_responses = KeptResponses()
+        """The responses that clients cache without a subscription. They are notified when the topic changes."""
         self.on_access_change: AccessListener = lambda index, keys: None
 
     def __len__(self) -> int:
@@ -115,6 +121,7 @@ class Publications:
         self._deferred.pop(topic, None)
         feed_topic = topic if caller is None else limited(topic, caller)
         parts = self._topics.get(topic) or TopicParts(topic, self._current_state)
+        # These topics share the index of a larger one, which may have risen without a change to them.
         if topic.kind in SHARED_INDEX:
             parts.advance()
         feed = self._feeds.get(feed_topic)
@@ -129,6 +136,7 @@ class Publications:
             self._watched_keys.add(topic)
             self._measure(topic)
             self._load_later(parts)
+        # In these topics, a rename can change what a restricted token sees without a delta, so older views must not resume.
         if isinstance(feed, Audience) and topic.kind in SILENT_RENAMES:
             feed.renamed_index = self._renamed_index
         return feed
@@ -216,14 +224,16 @@ class Publications:
             self._wake(topic)
         if applied.keys:
             self._publish_keys(index, applied.keys)
-        if renamed := self._state.store.renamed:  # a later entry of the batch could undo the rename, which a resumed view may have seen
+        # flush now: a later log entry could undo the rename, but a view may have seen it elsewhere
+        if renamed := self._state.store.renamed:
             self._renamed_index = index
             for topic in {topic for topic, _ in renamed if topic in self._topics}:
                 self._topics[topic].note_rename(index)
             self.flush()
 
     def _collect_change(self, topic: Topic, keys: dict[str, int]) -> None:
-        # not batched: these topics publish nothing about hidden entries, so a snapshot could not repair a view
+        # The topics of one session or of one node's sessions are not batched. They publish nothing about hidden entries, so a snapshot
+        # could not repair a view.
         if topic.kind in SOME_SESSIONS:
             self._publish_changed(topic, keys)
         elif (changed := self._changed.get(topic)) is None:
@@ -275,6 +285,7 @@ class Publications:
         if access is not None:
             self._publish(ACCESS_TOPIC, max(access.values()), ())
             self.on_access_change(max(access.values()), access.keys())
+        # Merging old tombstones may have raised the index of these prefixes, and of the topic names below, without a real change.
         if prefixes := store.keys.deletions.forgotten.take_raised():
             self._advance_keys(prefixes)
         if names := tuple(self._state.topics.forgotten.take_raised()):

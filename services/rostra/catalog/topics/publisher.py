@@ -7,7 +7,8 @@ watchers, and a slow watcher delays no other.
 
 Watchers whose token may see only part of the topic pull through an ``Audience``.
 
-Each entry is encoded once for all watchers, by the caller's function ``encode``. The list methods of gRPC reuse these bytes (``listing``).
+Each entry is encoded once for all watchers, by the caller's function ``encode``. The list methods of gRPC reuse these bytes in a *listing*:
+the topic's records in the order and form (``ListForm``) of one such method.
 """
 
 from __future__ import annotations
@@ -262,7 +263,7 @@ class Publisher(_Observable):
         self._drop_ring()
 
     def drop_history(self) -> None:
-        """Frees everything but the entries. Watchers that are behind get a snapshot."""
+        """Frees everything but the entries, including the record of their last changes. Watchers that are behind get a snapshot."""
         self.drop_encoded()
         self._latest: OrderedDict[str, tuple[int, Entry, int]] = OrderedDict()
         """The entries that changed after ``_latest_floor``, the oldest first: index, entry, and its size when it is encoded."""
@@ -287,6 +288,7 @@ class Publisher(_Observable):
             self._latest_size -= len(key)
 
     def _drop_ring(self) -> None:
+        # The latest deltas, the oldest first. It has all deltas after the index ``_ring_floor``.
         self._ring: list[EncodedDelta] = []
         self._ring_floor = self.index
         self._ring_size = 0

@@ -1,7 +1,7 @@
 """Manages the publishers of one topic: one for the whole topic, and one for each *part* of it that restricted tokens may see.
 
-Tokens with the same read permissions have the same *visible set*, and their watchers form one ``Audience``. Audiences from which the same
-entries are hidden share a part (docs/design/access-control.md). When a change adds an entry that only some of them may see, the part is
+Tokens with the same read permissions have the same *visible set*, and their watchers form one ``Audience``. Audiences that may see the same
+entries of this topic share a part (docs/design/access-control.md). When a change adds an entry that only some of them may see, the part is
 split before the change is published. Their watchers do not notice the split.
 
 A *feed* is an audience or the publisher of the whole topic. The feeds of a large topic are loaded in steps, one feed after the other. Each
@@ -228,6 +228,7 @@ class TopicParts:
             if is_incomplete:
                 for audience in part.members:
                     audience.since = index
+            # The topics of one session or of one node's sessions get no empty delta, which would reveal a hidden session.
             if visible or self.topic.kind not in SOME_SESSIONS:
                 part.publisher.publish(index, visible)
 

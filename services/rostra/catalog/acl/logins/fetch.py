@@ -75,8 +75,8 @@ async def fetch(
     """Sends a GET, or a POST with ``body``, follows redirects, and returns the response. Raises ``Unavailable``.
 
     ``authorities`` has the trusted CAs in PEM; if it is empty, the system's are used. ``check_target`` is called before each request, and
-    raises ``BadRequest`` to prevent it. ``token`` and ``body`` are sent only to the origin of ``target``. If the proxy cannot reach the
-    host, the request is sent directly.
+    raises ``BadRequest`` to prevent it; the default refuses plain HTTP to another machine. ``token`` and ``body`` are sent only to the
+    origin of ``target``. If the proxy cannot reach the host, the request is sent directly.
     """
     through = ""
 

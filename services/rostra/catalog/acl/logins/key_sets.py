@@ -39,7 +39,9 @@ class FetchedKeys:
         self._discovery_document: dict[str, Any] = {}
         self._fetched_at = self._tried_at = float("-inf")
         self._problem = ""
+        """Why the last fetch failed."""
         self._renewal: asyncio.Task[None] | None = None
+        """The fetch in progress, if any."""
         self._exposed = ""
         """The first origin that was contacted without encryption."""
 
@@ -58,7 +60,8 @@ class FetchedKeys:
         return self._with_id(key_id)
 
     def unreadable(self, key_id: str) -> str:
-        """Returns why the key with this ID cannot be read, or an empty string. In a set without a usable key, any other key counts too."""
+        """Returns why the key with this ID cannot be read, or an empty string. If the set has no usable key at all, the reason for any
+        other key is returned instead."""
         reasons = self._key_set.unreadable
         if not self._key_set.keys and key_id not in reasons:
             key_id = next(iter(reasons), "")
@@ -76,7 +79,7 @@ class FetchedKeys:
             await self._fetch_again()
 
     async def _fetch_again(self, *, immediately: bool = False) -> None:
-        # the clock can be set back
+        # abs, because the clock can be set back
         if self._renewal is None and (immediately or abs(self._clock() - self._tried_at) > MIN_FETCH_INTERVAL_S):
             # A separate task, bounded by its request timeouts. Otherwise a client could prevent every fetch by disconnecting.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")

@@ -1,4 +1,6 @@
-"""The login of a person in a browser: the authorization code flow of OpenID Connect Core 1.0, section 3.1, with PKCE (RFC 7636)."""
+"""The login of a person in a browser: the authorization code flow of OpenID Connect Core 1.0, section 3.1, with PKCE (RFC 7636). The server
+stores nothing between the two steps. The signed ``state`` parameter carries the login's data, including a random value from which the nonce
+and the PKCE verifier are derived. An ``Unreadable`` claim counts neither as present nor as absent in binding rules."""
 
 from __future__ import annotations
 

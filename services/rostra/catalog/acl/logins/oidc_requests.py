@@ -72,8 +72,8 @@ class ProviderRequests:
     async def tokens(self, form: Mapping[str, str], deadline: float) -> dict[str, Any]:
         """Exchanges an authorization code for tokens (RFC 6749, section 4.1.3).
 
-        Tries both ways to send the client secret (section 2.3.1), because a provider lists those of all its clients, but accepts only one
-        from each.
+        Tries both ways to send the client secret (section 2.3.1), because a provider lists every way that it supports, but accepts only one
+        from each client.
         """
         listed = (await self.discovery_document(deadline)).get("token_endpoint_auth_methods_supported")
         first = self._last_auth_method or (POST if isinstance(listed, list) and BASIC not in listed else BASIC)

@@ -16,8 +16,8 @@ from rostra.common.text.durations import parse_duration
 from rostra.errors import BadRequest
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
-"""The values allowed in ``JWTSupportedAlgs``. If it is unset, EdDSA is accepted too. Unlike in Consul 1.8.7, it also applies to static
-keys."""
+"""The values allowed in ``JWTSupportedAlgs``. If it is unset, EdDSA is accepted too. Unlike in Consul 1.8.7, the setting also applies to
+static keys."""
 EDDSA: Final = "EdDSA"
 MAX_KEYS: Final = 256
 """The most public keys that one login tries: the configured ones, or those of a fetched set that match the token's key ID."""
@@ -94,7 +94,8 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
     """Parses the configuration of an ``oidc`` method."""
     id_tokens, client_id, redirect_uris = read_jwt_settings(config), _text(config, "OIDCClientID"), _texts(config, "AllowedRedirectURIs")
     _check(id_tokens.discovery_url, "OIDCDiscoveryURL", has_secrets=True)
-    if not config.get("OIDCClientSecret"):  # a restored method was never checked, and anybody could sign its states
+    # A method restored from a backup was never validated. Without a secret, anybody could sign the OIDC ``state`` parameter.
+    if not config.get("OIDCClientSecret"):
         raise _invalid("OIDCClientSecret", "Config.OIDCClientSecret is required")
     for uri in redirect_uris:
         _check(uri, "AllowedRedirectURIs")
@@ -187,6 +188,7 @@ def _url(config: Mapping[str, Any], name: str) -> str:
 
 
 def _check(url: str, name: str, *, has_secrets: bool = False) -> None:
+    """Validates a URL. With ``has_secrets``, also refuses plain HTTP to another machine."""
     try:
         target = check_url(url)
         if has_secrets:

@@ -33,7 +33,7 @@ Claims = dict[str, Any]
 
 
 class Unreadable(Struct, frozen=True):
-    """The value of a claim that counts neither as present nor as absent."""
+    """The value of a claim that could not be read. For binding rules, it counts neither as present nor as absent."""
 
     reason: str
 
@@ -74,7 +74,8 @@ def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_e
 
 
 def identity_from_claims(claims: Claims, settings: JwtSettings) -> Identity:
-    """Returns the mapped claims as an identity, in the form that ``rostra.common.filters.logins`` describes."""
+    """Returns the identity that binding rules see: the claims of ``ClaimMappings`` under "value", and those of ``ListClaimMappings`` under
+    "list" (``rostra.common.filters.logins``)."""
     return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
