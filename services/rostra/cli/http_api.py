@@ -92,6 +92,7 @@ class Api:
         address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
         gossip = environ.get("ROSTRA_UPSTREAMS_GOSSIP", "")
         self._may_be_elsewhere = not address and bool(gossip) and not gossip.startswith("unix:")
+        """Whether the gateway may be in another container: no address was given, and this one reaches gossip over the network."""
         self._data_dir = environ.get("ROSTRA_DATA_DIR", "")
         if "@" in address:  # a user and a password are ignored
             address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
@@ -109,9 +110,11 @@ class Api:
             raise BadRequest(f"{_CONNECTING}: the token has a line end or another control character in it", field="token")
         self._headers = self._settings.headers(token)
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
+        """The flag or variable that gave the token, or empty if there is none."""
         self._prints_lists = prints_lists
         self._has_shown_filter_hint = False
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
+        """The query parameters that are added to every request."""
         if given.get("stale"):
             self._scope["stale"] = ""
 

@@ -253,6 +253,7 @@ def dispatch(arguments: Sequence[str]) -> int:
     for count in range(len(words), 0, -1):
         if (command := " ".join(words[:count])) in COMMANDS:
             return _run_command(command, arguments[count:])
+    # ``group`` has the commands that start with this word. ``catalog`` is both a group and a role; see the module docstring.
     group = [command for command in COMMANDS if command.startswith(f"{first} ")]
     is_role = not group or (len(words) == 1 and (rest or any(name.startswith("ROSTRA_") and value for name, value in os.environ.items())))
     if first in SERVERS and is_role:

@@ -74,6 +74,7 @@ def _send_callback(api: Api, body: Mapping[str, str], response: Mapping[str, str
     try:
         return send(Iss=response.get("iss", ""), Error=error)
     except Refused as refusal:
+        # The provider's error is reported, unless the server has rejected the issuer (``Iss``, RFC 9207).
         if error and not refusal.reason.startswith("Iss "):
             raise PermissionDenied(
                 f"Error logging in: the provider answered {error} {response.get('error_description', '')}".rstrip()

@@ -1,5 +1,6 @@
 """What the ``acl`` commands have in common: the flags that name an object, how it is printed, and the commands that are the same for
-every kind of object (``read``, ``delete``, ``list``)."""
+every kind of object (``read``, ``delete``, ``list``). A ``Kind`` describes one kind of ACL object: token, policy, role, auth method or
+binding rule. An object's *key* is its ID, or the name of an auth method."""
 
 from __future__ import annotations
 

@@ -110,6 +110,7 @@ def _rule_fields(rule: Object) -> dict[str, str]:
 
 
 def _meta(item: Object, is_detailed: bool) -> dict[str, str]:
+    """Returns the rows that ``-meta`` adds: the content hash and the Raft indexes."""
     if not is_detailed:
         return {}
     digest = {"Hash": b64decode(item["Hash"]).hex()} if item.get("Hash") else {}

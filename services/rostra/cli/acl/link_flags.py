@@ -82,6 +82,7 @@ def merge(current: Sequence[Object], given: Sequence[Object]) -> list[Object]:
 
 
 def _is_same(old: Object, new: Object) -> bool:
+    """Whether two links agree in all fields that both have, apart from their datacenters."""
     names = old.keys() & new.keys() - {"Datacenters"}
     return bool(names) and all(old[name] == new[name] for name in names)
 

@@ -67,6 +67,7 @@ _SERVICES: Final = 'service_prefix ""'
 _NODES: Final = 'node_prefix ""'
 _AGENTS: Final = 'agent_prefix ""'
 _RUNNERS: Final = 'service "rostra-external-checks"'
+"""The service under which the agents that run external checks register themselves."""
 _RELEASE_LOCKS: Final = "destroy any session, which releases other programs' locks"
 _READ_AGENTS: Final = "read every agent's settings, metrics and log"
 
@@ -226,7 +227,8 @@ with them."""
 
 
 def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wide: bool = False) -> Recipe:
-    """Returns an application's rules and settings. ``flags`` holds those of ``FLAGS`` that were given. Raises ``BadRequest``."""
+    """Returns an application's rules and settings. ``flags`` holds those of ``FLAGS`` that were given. ``is_wide`` selects the wider
+    permissions of version 0.5. Raises ``BadRequest``."""
     program = _WIDE[name] if is_wide and name in _WIDE else PROGRAMS[name]
     for flag in flags:
         program = _WITH_FLAG.get((name, flag), program)

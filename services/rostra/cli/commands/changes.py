@@ -1,4 +1,9 @@
-"""``rostra changes``: shows what happened to nodes, services, checks and keys."""
+"""``rostra changes``: shows what happened to nodes, services, checks and keys.
+
+The web console's API returns the changes in pages, the newest first, with one *row* for each change or group of similar changes. A page
+also has the server's time (``now_ms``), and the time back to which the server remembers changes (``reaches_ms``). Its *caveats* are
+warnings that it may be incomplete or outdated.
+"""
 
 from __future__ import annotations
 

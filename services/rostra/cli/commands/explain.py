@@ -1,7 +1,10 @@
 """``rostra explain``: shows which instances of a service are in DNS answers, and why the others are left out.
 
 The instances and the reasons come from the web console's API, as one row for each instance. The command then has the agent resolve the DNS
-name, to confirm the result.
+name, to confirm the result. A row's ``dns`` says whether the instance is in answers (``answered``), with a ``reason`` code and a
+``detail``; it is None if that is unknown. A ``Lookup`` is the agent's analysis of a DNS name: its ``kind`` (such as a service, or outside
+the agent's domains), its ``subject`` (such as the service name), and the result of a real query. ``as_resolved`` marks all rows as not in
+DNS if that query returned no record. *Caveats* are warnings that a response may be incomplete or outdated.
 """
 
 from __future__ import annotations
@@ -207,8 +210,8 @@ def _reason(row: Row) -> str:
 
 
 def _runner_notes(row: Row, shown: str = "") -> list[str]:
-    """Returns notes on which agent runs the checks that are defined in the catalog, or why none does. Omits a reason that is already in
-    ``shown``."""
+    """Returns notes on the checks that are defined in the catalog instead of on an agent: which agent runs each (its *runner*), or why none
+    does. Omits a reason that is already in ``shown``."""
     names: dict[tuple[str, str], list[str]] = {}
     for check in row["checks"]:
         if runner := "no agent" if check.get("not_run") else check.get("runner"):

@@ -1,5 +1,5 @@
-"""``rostra grant``: creates a token for a user or an application, and writes it to a file with the agent's address and the CA
-certificate."""
+"""``rostra grant``: creates a token for a user or an application, and writes it to a file with the agent's address and the CA certificate.
+For an application (``-program``), a ``Recipe`` supplies its ACL rules and the lines for its configuration file."""
 
 from __future__ import annotations
 
@@ -161,6 +161,7 @@ def _grant_to_application(name: str, options: Namespace) -> None:
             created = policies.create({"Name": policy, "Description": "Created by rostra grant -program", "Rules": recipe.rules})
             rollback.callback(policies.delete, created["ID"])
         elif rules != recipe.rules:
+            # The policy exists with other rules. It is still accepted if these are the wider rules of version 0.5.
             recipe = recipe_of(options.program, _parameters(options), agent, is_wide=True)
             if rules != recipe.rules:
                 raise Conflict(
@@ -298,6 +299,7 @@ def _candidates(api: Api, agent_info: Object) -> Iterator[str]:
             elif not _is_loopback(listener.host):
                 yield listener.url
     for member in api.get("/v1/agent/members", "listing the servers", list):
+        # a server (Consul's role tag) that is alive (status 1)
         if member["Tags"].get("role") == "consul" and member["Status"] == 1:
             yield _url(member["Addr"], HTTPS_PORT)
 

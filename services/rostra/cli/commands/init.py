@@ -60,7 +60,9 @@ def run(arguments: Sequence[str]) -> None:
     from rostra.agent.admission.startup import new_cluster_secrets
     from rostra.common.backup.seal import new_key
 
+    # The key pair for backups: ``identity`` decrypts them, and the servers encrypt ("seal") them with the public key ``seal_to``.
     identity, seal_to = ("", "") if options.no_seal else new_key()
+    # the secrets of the management token, and of the invitations for servers and for clients
     tokens = FirstTokens(str(uuid.uuid4()), str(uuid.uuid4()), str(uuid.uuid4()))
     cluster = ClusterFile(datacenter, servers, replace(new_cluster_secrets(domain), seal_to=seal_to), tokens)
     files = {

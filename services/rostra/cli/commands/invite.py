@@ -1,4 +1,6 @@
-"""``rostra invite``: creates, lists and revokes the invitations with which new machines join a secure cluster."""
+"""``rostra invite``: creates, lists and revokes the invitations with which new machines join a secure cluster. ``-edge`` invites only
+*replicas*: DNS or gateway processes that belong to no node. An invitation is *outdated* once the CA has been rotated too often since its
+creation."""
 
 from __future__ import annotations
 

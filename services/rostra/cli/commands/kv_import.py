@@ -100,6 +100,7 @@ def _entry(number: int, item: Any) -> Write:
 def _write(api: Api, batch: Batch) -> None:
     first = batch.writes[0]
     doing = f"Error! Failed writing data for key {first.key}"
+    # A value that is too large for a transaction is alone in its batch, and is written with a plain PUT.
     if len(batch.body) > BODY_SIZE_MAX:
         KeyStore(api).put(first.key, first.value, {"flags": str(first.flags)}, doing)
         return

@@ -1,4 +1,6 @@
-"""``rostra maint``: enables, disables or shows maintenance mode, which hides a node or one of its services from discovery."""
+"""``rostra maint``: enables, disables or shows maintenance mode, which hides a node or one of its services from discovery. A restore from a
+backup also puts the instances that have no agent into maintenance, until a heartbeat, a registration or ``-restored -disable`` *confirms*
+that they still exist."""
 
 from __future__ import annotations
 

@@ -24,7 +24,11 @@ MAX_LISTED = 10_000
 
 
 class Report(msgspec.Struct, rename="pascal"):
-    """``counts`` has the number of findings of each kind; ``differences`` has the first ``MAX_LISTED`` of them."""
+    """The result of a comparison.
+
+    ``records`` has the number of compared records of each side. ``counts`` has the number of differences of each kind, and ``differences``
+    the first ``MAX_LISTED`` of them. A difference that expiry explains does not affect ``is_equal``.
+    """
 
     is_equal: bool = True
     records: dict[str, int] = {}
@@ -105,7 +109,11 @@ def _are_copies(first: Source, second: Source) -> bool:
 
 
 def _unreadable_records(side: str, source: Source) -> Iterator[Difference]:
-    """Yields a finding for each record that rostra can read only in part, because the unread parts may differ."""
+    """Yields a difference for each record that rostra can read only in part, because the unread parts may differ.
+
+    The reader's *findings* name these records, and ``unlisted`` counts further ones. Records for Consul's own use (``is_internal``) are
+    ignored.
+    """
     for finding in source.reader.findings:
         if not finding.is_internal:
             yield Difference(finding.kind, finding.name, DifferenceKind.UNKNOWN, f"in the {side}: {finding.problem}")

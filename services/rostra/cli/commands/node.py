@@ -1,7 +1,7 @@
 """``rostra node``: lists, removes and grants policies to the nodes that a secure cluster has admitted.
 
 Besides servers and clients, the list includes replicas (DNS or gateway processes outside gossip) and links (other clusters that read this
-one).
+one). The API marks both as ``Edge``.
 """
 
 from __future__ import annotations
@@ -128,7 +128,8 @@ def run_remove(arguments: Sequence[str]) -> None:
         print_line("It still has the gossip key. Rotate it with: rostra rotate gossip-key")
         return
     rotate.rotate_secret(api, "gossip-key")
-    # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
+    # Marks the node as left again. If it is still running, it refuted the server's own force-leave. It cannot refute this one, because it
+    # lacks the new gossip key.
     with suppress(RostraError):
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
 

@@ -1,6 +1,8 @@
 """``rostra rotate gossip-key``, ``authority`` and ``status``: rotate the gossip key or the CA (the "authority") of a secure cluster.
 
-The leader performs the steps of a rotation. These commands only start it and poll its progress.
+The leader performs the steps of a rotation. These commands only start it and poll its progress. For each secret, the status has the current
+``Step`` out of ``Steps``, and the nodes that the leader is ``Waiting`` for. A rotation is complete when it is at its last step and waits
+for no node.
 """
 
 from __future__ import annotations
@@ -184,7 +186,9 @@ def wait_for_backup(api: Api) -> bool:
 
 
 def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiting", "unsaved"], str]:
-    """Returns the state of the backups, and a sentence that describes it."""
+    """Returns the state of the backups, and a sentence that describes it. For each server, the status says whether it ``Saves`` backups,
+    whether its newest one has the ``Current`` members and secrets, whether its backups are ``Failing``, and whether it runs version 0.4
+    (``Older``)."""
     if "Backups" not in status:
         return "unsaved", "Servers of version 0.4 save only by the clock."
     saving = [each for each in status["Backups"]["Servers"] if each["Saves"]]
@@ -215,10 +219,12 @@ def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
     """Polls the status again after a pause. Retries during an election."""
     last_response_at = time.monotonic()
     while True:
+        # larger clusters are polled less often
         time.sleep(POLL_INTERVAL_S * (1 + status["Nodes"] // 250))
         try:
             return _status(api)
         except (Unavailable, Refused) as error:
+            # A status below 429 is a permanent refusal, so it is not retried.
             if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - last_response_at > UNREACHABLE_TIMEOUT_S:
                 raise
 

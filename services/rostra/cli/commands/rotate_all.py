@@ -1,8 +1,13 @@
 """``rostra rotate all``: locks out a compromised server, and replaces all secrets of the cluster.
 
-The servers list the *holders*: all nodes, invitations, tokens and auth methods with access to secrets. The user confirms which to keep, and
-``rostra.cli.operations.rotation`` decides the steps. The progress is saved in the secrets directory, so that an interrupted run can
-continue.
+The *inventory* is the servers' list of *holders*: all nodes, invitations, tokens and auth methods with access to secrets. The user confirms
+which to keep, and ``rostra.cli.operations.rotation`` decides the steps. Besides servers and clients, the nodes include *replicas* (DNS or
+gateway processes) and *links* (other clusters that read this one); both are marked ``Edge``, and have no gossip key. The inventory's
+``Engine`` is set if the log is stored in etcd.
+
+The ``Progress`` is saved in the secrets directory, so that an interrupted run can continue. Its ``kept`` maps each trusted holder to the
+index of its record, so that a replaced record is not trusted. Its ``backup_key`` is the new public key: empty until it is changed, and None
+if it is not to be changed. ``is_done`` means that only the files and the backup are left.
 """
 
 from __future__ import annotations
@@ -137,7 +142,8 @@ def _require_trusted_server(api: Api, progress: Progress) -> None:
 
 
 def _outgoing_links(api: Api) -> list[str]:
-    """Returns the names of the links whose keys the servers hold. Servers before version 0.7 have none."""
+    """Returns the names of the links through which this cluster reads others (their *providers*). The servers hold their keys. Servers
+    before version 0.7 have none."""
     try:
         links = _with_retries(lambda: api.get("/v1/links", "listing the links", list))
     except Refused as error:
@@ -232,13 +238,15 @@ def _perform_step(step: Step, directory: SecretsDirectory, progress: Progress, i
         case Step.GOSSIP_KEY:
             rotate.rotate_secret(api, "gossip-key")
             for name in progress.removed:
-                # a running node has refuted the server's force-leave, but cannot refute this one without the new gossip key
+                # Marks the node as left again. If it is still running, it refuted the server's own force-leave. It cannot refute this one,
+                # because it lacks the new gossip key.
                 with suppress(RostraError):
                     api.put(path_of("agent", "force-leave", name), "marking the member as left")
 
 
 def _remove(api: Api, holder: Holder) -> None:
-    """Deletes a node, auth method or token. A built-in token, which cannot be deleted, is reset to its original permissions."""
+    """Deletes a node, auth method or token. A holder of the kind ``rights`` is a built-in token, which cannot be deleted. It is reset to
+    its original permissions."""
     kind, name = holder["Kind"], holder["Name"]
     doing = f"removing the {kind} {name}"
     if kind != "rights":

@@ -71,6 +71,7 @@ def run(arguments: Sequence[str]) -> None:
 
 
 def _create(options: Namespace, file: TokenFile) -> None:
+    """Performs steps 1 to 3. Skips the first two if an interrupted run has already created the token."""
     secret = file.value(TO_CREATE)
     new = token_of(with_token(options, secret)) if secret else None
     old = token_of(with_token(options, file.value(TOKEN_LINE_PREFIX))) if new else _current_token(options, file)
@@ -105,6 +106,7 @@ def _current_token(options: Namespace, file: TokenFile) -> Object:
 
 
 def _delete(options: Namespace, file: TokenFile) -> None:
+    """Performs steps 4 and 5."""
     secret, old = file.value(TOKEN_LINE_PREFIX), file.value(TO_DELETE)
     if old and options.keep_old:
         print_line(f"The old token still works. When it is no longer in use, run: rostra acl token delete -id {old}")

@@ -1,7 +1,8 @@
 """Updates the directory of secrets that ``rostra init`` wrote, for ``rostra secrets export`` and ``rostra rotate all``.
 
 It contains ``cluster.json`` (the secrets for servers), ``invite`` (the invitation for clients), ``authority.pem`` (the CA certificate) and
-``admin.env`` (a management token).
+``admin.env`` (a management token). While that token is being replaced, a comment in ``admin.env`` holds the new secret (``TO_CREATE``), or
+the accessor ID of the old token (``TO_DELETE``).
 """
 
 from __future__ import annotations
@@ -157,10 +158,11 @@ class SecretsDirectory:
 
 
 def current_servers(written: Sequence[str], running: Sequence[str], peers: Sequence[str], forwarded: Sequence[str] = ()) -> tuple[str, ...]:
-    """Returns the admission addresses to write in place of ``written``.
+    """Returns the admission addresses (at which servers admit new nodes) to write in place of the old ones, ``written``.
 
-    Host names, addresses of existing servers and ``forwarded`` addresses are kept. If any address is dropped, those of all ``running``
-    servers are added. ``peers`` holds the Raft addresses of all servers, including stopped ones.
+    Host names, addresses of existing servers and ``forwarded`` addresses are kept. The latter are no server's own address, but lead to one,
+    as a load balancer does. If any address is dropped, those of all ``running`` servers are added. ``peers`` holds the Raft addresses of
+    all servers, including stopped ones.
     """
     ports = {_parsed(each) for each in running}
     stopped_hosts = {_parsed(each)[0] for each in peers} - {host for host, _ in ports}

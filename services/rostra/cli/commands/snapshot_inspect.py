@@ -1,6 +1,8 @@
 """``rostra snapshot inspect``: verifies a backup, and shows its contents and what a restore would skip. Needs no agent.
 
-In the metadata of a backup, "sealed" means encrypted, and the cluster secrets are the CA's key and the gossip keys.
+In the metadata of a backup, "sealed" means encrypted, and the cluster secrets are the CA's key and the gossip keys. The *lineage* lists the
+clusters from which this one descends through restores, and ends with its own ID. The reader's *findings* name the records that a restore
+would skip or change, and ``unlisted`` counts further ones.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""``rostra snapshot restore``: replaces the catalog by a backup of rostra or of Consul."""
+"""``rostra snapshot restore``: replaces the catalog by a backup of rostra or of Consul. A secure cluster keeps its current ACL records; to
+*revive* one is to take it from the backup instead. The result's *findings* name the records that were skipped or changed, and ``unlisted``
+counts further ones."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
 """``rostra status``: shows whether a node is healthy, and if not, what to do.
 
 The agent runs the checks (``/v1/console/status``). It returns one result for each subject, such as servers or backups, in the JSON field
-``verdicts``. This module prints them, and creates a result itself only if the agent returns none.
+``verdicts``. This module prints them, and creates a result itself only if the agent returns none. The field ``services`` lists the node's
+own processes, not registered services. ``hidden`` lists what the token may not read. *Replicas* are DNS or gateway processes that belong to
+no node.
 """
 
 from __future__ import annotations
@@ -40,8 +42,8 @@ PROCESS_HEADER: Final = ("Service", "State", "Version", "PID", "Address")
 LABELS: Final = {"services": "roles"}
 """The label in the table for each subject whose name would mislead: a reader would take "services" for the registered services.
 
-Scripts search for either name, so redirected output also gets a row under the original subject. That row repeats the details only if they
-name a process that is down, because scripts for version 0.7 read them there.
+Scripts search for either name, so redirected output has both rows. The extra row, under the original name, normally just points to the
+other. It repeats the details if they name a process that is down, because scripts written for version 0.7 read them there.
 """
 MAX_LISTED_REPLICAS: Final = 20
 HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"}

@@ -110,6 +110,7 @@ def _run_roles(arguments: Sequence[str]) -> int:
             raise BadRequest("rostra up: -dev: the processes communicate through a data directory, and with -dev there is none; omit it")
         if "roles" in loaded.given or not settings.server.enabled:
             raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent to run fewer roles")
+        # With ``full_gateway``, the gateway's process also runs the local role.
         roles = [role for role in STOP_ORDER if role != "local" or not loaded.values["full_gateway"]]
         with non_blocking_log():
             return asyncio.run(_RoleProcesses(flags, settings.server.data_dir, roles).run())
@@ -125,6 +126,7 @@ def _defaults(arguments: Sequence[str], stack: ExitStack) -> list[str]:
     if not values["data_dir"]:
         parent = socket_directory(room=len("/rostra-12345678/consensus.sock"))
         flags.append(f"-data-dir={stack.enter_context(tempfile.TemporaryDirectory(prefix='rostra-', dir=parent))}")
+    # for path in ("init"] A node of a secure cluster, or one that is joining such a cluster, gets no defaults for bootstrapping.
     if any(values[path] for path in ("init", "invite", "invite_file")) or AdmissionDirectory(values["data_dir"]).credentials.exists():
         return flags
     if not any(values[path] for path in ("bootstrap_expect", "retry_join", "start_join", "etcd.endpoints")):

@@ -1,7 +1,9 @@
 """``rostra watch``: prints nodes, services, checks, keys or events once, or passes them to a handler whenever they change.
 
 As in Consul (https://developer.hashicorp.com/consul/commands/watch and …/docs/dynamic-app-config/watches), the handler is a child process
-that gets the JSON on its standard input, and ``CONSUL_INDEX`` in its environment.
+that gets the JSON on its standard input, and ``CONSUL_INDEX`` in its environment. A ``Follower`` holds the state of the watch: its request,
+the index for the next blocking query, and the pause after a failure. Its method ``take`` turns a response into the handler's input, which
+is empty if nothing has changed.
 """
 
 from __future__ import annotations

@@ -44,6 +44,7 @@ def with_conventions(command: str, flags: Sequence[str], environ: Mapping[str, s
     found = Diagnostics()
     is_dev = read_sources(extended, environ, found)
     _report_overrides(found.values)
+    # With -dev, there is no data directory. If a file could not be read (``is_partial``), the agent reports that.
     if is_dev or found.is_partial:
         return extended
     return [*_data_flags(command, found.values, source_files(flags, environ), environ), *extended]
@@ -108,7 +109,9 @@ def _report_overrides(values: Sequence[RawValue]) -> None:
 
 
 def _data_flags(command: str, values: Sequence[RawValue], named_files: Sequence[Path], environ: Mapping[str, str]) -> list[str]:
-    """Returns the ``-data-dir`` flag if one is needed. Raises ``RostraError`` if the data directory is not usable."""
+    """Returns the ``-data-dir`` flag if one is needed. Raises ``RostraError`` if the data directory is not usable. ``named_files`` are the
+    configuration files that the user named. A ``data_dir`` from one of them, a flag or a variable is *explicit*; one from the image's
+    configuration directory is not."""
     merged = merge(values, is_dev=False)
     if merged.values["servers"]:  # A replica (a DNS or gateway process without a node) stores nothing.
         return []

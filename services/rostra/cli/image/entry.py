@@ -86,6 +86,7 @@ def _run_server(command: str, flags: Sequence[str]) -> int:
     if os.environ.pop("CONSUL_ALLOW_PRIVILEGED_PORTS", None) is not None:
         _restart_with_low_ports()
     if command != "up":
+        # installs the signal handlers for startup
         hold_signals()
         gc.set_threshold(entry.STARTUP_GC_THRESHOLD)
         importlib.import_module("rostra.agent.main")  # It configures libraries before their first import.

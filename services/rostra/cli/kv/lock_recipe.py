@@ -74,8 +74,10 @@ class Lock(ABC):
         self._session = session
         self._retries = retries
         self._claiming = threading.Lock()
+        """Held during each write of ``acquire``, and during the release."""
         self._is_released = False
         self.was_held = False
+        """Whether the session has held the lock at any time."""
 
     @abstractmethod
     def acquire(self, on_wait: Callable[[], None]) -> None:

@@ -1,4 +1,8 @@
-"""Predicts for ``rostra move check`` what a migration from Consul would lose, which settings it needs, and its downtime ("pause")."""
+"""Predicts for ``rostra move check`` what a migration from Consul would lose, which settings it needs, and its downtime ("pause").
+
+It reads a Consul agent's configuration (as a ``Review``), its data directory, and a snapshot. ``shown`` makes text from these files safe to
+print.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,11 @@ TRANSACTION_OVERHEAD_BYTES: Final = 4096
 
 
 class Forecast(Struct, rename="pascal"):
-    """The findings, as readable lines without secrets. Those in ``refused`` and ``lost`` need a decision before the migration."""
+    """The findings, as readable lines without secrets.
+
+    ``refused`` has what rostra would reject, and ``lost`` what would not be migrated; both need a decision before the migration.
+    ``no_effect`` has the settings that rostra ignores, and ``settings`` the recommended values.
+    """
 
     refused: list[str] = []
     lost: list[str] = []
@@ -60,6 +68,7 @@ class Forecast(Struct, rename="pascal"):
         if values["server"] and "skip_leave_on_interrupt" not in review.given:
             self.warnings.append("on SIGINT (Ctrl-C, or KillSignal=SIGINT in a unit), this server would leave the cluster, where Consul's "
                                  "only stops: set skip_leave_on_interrupt = true")  # fmt: skip
+        # Inside a data directory of Consul, rostra uses a subdirectory. Consul's own files are then in its parent.
         own = Path(values["data_dir"])
         if is_inside_consul_directory(own):
             self._add_directory(own.parent, values)
@@ -97,7 +106,8 @@ class Forecast(Struct, rename="pascal"):
     def _advise(self, index: int, largest: int, values: Mapping[str, Any]) -> None:
         """Recommends the first log index and the size limits.
 
-        An already configured first index is accepted only if it leaves room for Consul's writes until the migration.
+        The new cluster's log must start above Consul's last index, so that the records can keep their indexes. A configured first index is
+        accepted only if it leaves room for Consul's writes until the migration.
         """
         key = "etcd.first_index" if values.get("etcd.endpoints") else "raft_first_index"
         if values.get(key, 0) <= (index + advised_first_index(index)) // 2:

@@ -28,6 +28,7 @@ from rostra.common.model.access import Policy, Role, Token
 from rostra.errors import BadRequest
 
 ANY_NAME: Final = "~"
+"""Stands for a name that no rule has. Appended to a rule's name, it gives a longer name with that prefix."""
 MAX_EXAMPLES: Final = 3
 _RESOURCES: Final = frozenset({*NAMED, Resource.ACL, Resource.KEYRING, Resource.OPERATOR})
 

@@ -74,6 +74,7 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
 
     try:
         cluster = get("/v1/console/cluster")
+        # "hidden" lists the parts of the response that the token may not read.
         if "operator" in cluster["hidden"]:
             return HealthPollResult(_permission_advice(api), exits.FAILED)
         result = _evaluate_cluster(cluster)
@@ -99,7 +100,7 @@ def _permission_advice(api: Api) -> str:
 
 
 def _evaluate_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
-    """Evaluates a response of ``/v1/console/cluster``."""
+    """Evaluates a response of ``/v1/console/cluster``. Its ``can_lose`` says how many servers may fail without stopping writes."""
     if not cluster["from_leader"]:
         return HealthPollResult(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
     servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote

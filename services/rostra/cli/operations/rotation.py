@@ -1,11 +1,12 @@
-"""Decides the steps of ``rostra rotate all``, which locks out an attacker (docs/design/admission.md#compromised-servers). Pure.
+"""Decides the steps of ``rostra rotate all``, which locks out an attacker (docs/design/admission.md#compromised-servers). No I/O.
 
-A *holder* is a node, invitation, token or auth method with access to secrets. ``inventory`` is always a response of ``GET
-/v1/operator/secrets/holders``, which lists them.
+A *holder* is a node, invitation, token or auth method with access to secrets. The holders that the operator keeps are *trusted*. The
+attacker may still be active, so the procedure first repeats the *lockout*: it removes untrusted holders and changes the backup key and the
+management token, until the log shows that no other access was granted in between. Only then does it change the CA and the gossip key.
 
-The attacker may still be active. The procedure therefore first repeats the *lockout*: it removes untrusted holders and changes the backup
-key and the management token, until the log shows that no other access was granted in between. Only then does it change the CA and the
-gossip key.
+``inventory`` is always a response of ``GET /v1/operator/secrets/holders``. Besides ``Holders``, it has ``WriteIndexes`` (the log indexes of
+the last two ACL writes), ``TokenIndex`` (the last change of the caller's token), ``Fingerprints`` (of the current CA, then of former ones),
+``Engine`` (empty for Raft, set for etcd) and ``Open`` (whether a token without permissions may read the gossip key).
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from typing import Any, Final
 from rostra.errors import BadRequest, Conflict
 
 Holder = Mapping[str, Any]
+"""An entry of ``Holders``. ``Index`` is the log index at which a node was admitted or an auth method was changed, and otherwise 0. ``Edge``
+marks a holder without gossip: a replica (a stateless DNS or gateway process) or, with ``Link``, another cluster that reads this one."""
 Inventory = Mapping[str, Any]
 
 NODES: Final = ("server", "client")
@@ -26,6 +29,7 @@ MAX_ROUNDS: Final = 5
 MAX_SWEEPS: Final = 3
 """The number of removal passes after which the token is replaced regardless, because the attacker may be using that very token."""
 _REMOVAL_ORDER: Final = ("token", "rights", "auth method", "invitation", "server", "client")
+"""The kinds of holders. "rights" means the permissions of a token that cannot be deleted: the anonymous token, or a node's."""
 
 
 class Step(enum.Enum):
@@ -69,8 +73,9 @@ def key_of(holder: Holder) -> str:
 def plan(inventory: Inventory, stolen: Collection[str], keep: Collection[str] | None, earlier: Progress | None = None) -> Progress:
     """Decides which holders to keep, and returns the progress to start from.
 
-    Without ``keep``, it keeps all nodes that are not compromised, limited to those that an unfinished ``earlier`` run kept. The earlier run
-    is continued, unless it kept different holders or a further node is now named as compromised: that node may know the run's new secrets.
+    ``stolen`` names the compromised nodes, and ``keep`` the trusted ones. Without ``keep``, it keeps all nodes that are not compromised,
+    limited to those that an unfinished ``earlier`` run kept. The earlier run is continued, unless it kept different holders or a further
+    node is now named as compromised: that node may know the run's new secrets.
     """
     nodes = [each for each in inventory["Holders"] if each["Kind"] in NODES and each["Index"]]
     names = {each["Name"].lower() for each in nodes}
@@ -112,6 +117,7 @@ def steps(progress: Progress, inventory: Inventory) -> Generator[Step, Inventory
     rounds = 0
     while not progress.is_done:
         _require_servers(progress, inventory)
+        # The lockout holds only while the token's change is still the last ACL write.
         if not (_is_clean(progress, inventory) and inventory["WriteIndexes"][-1] == progress.closed_index):
             if (rounds := rounds + 1) > MAX_ROUNDS:
                 raise Conflict(
@@ -147,10 +153,12 @@ def _lock_out(progress: Progress, inventory: Inventory) -> Generator[Step, Inven
 
 
 def _is_clean(progress: Progress, inventory: Inventory) -> bool:
+    """Whether no untrusted holder is left, and the backup key needs no further change."""
     return not unwanted(progress, inventory) and _has_backup_key(progress, inventory)
 
 
 def _has_backup_key(progress: Progress, inventory: Inventory) -> bool:
+    """Whether the cluster uses the new backup key, or no new one is needed."""
     return progress.backup_key is None or "" != progress.backup_key == inventory["BackupKey"]
 
 

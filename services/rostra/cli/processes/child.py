@@ -38,6 +38,7 @@ class Child:
 
     def __init__(self, command: Sequence[str], variables: Mapping[str, str], *, stdin: int | None) -> None:
         self._group = os.getpgrp() if _is_in_foreground() else 0
+        """The process group that the child joins, or 0 if it gets its own."""
         self._code: int | None = None
         self._waiting = threading.Lock()
         self._socket, guard_socket = socket.socketpair()
@@ -52,6 +53,7 @@ class Child:
                     pass_fds=[guard_socket.fileno()],
                     process_group=0,  # a signal to the group of this process must not kill the guard too
                 )
+            # The guard sends the child's process ID, or a negative errno. Its next line is the child's exit code.
             self.pid = int(self._lines.readline() or -errno.ECHILD)
             if self.pid < 0:
                 self._guard.communicate()
@@ -66,6 +68,7 @@ class Child:
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if kind is None:
             with suppress(ConnectionError):  # the guard has exited
+                # A byte makes the guard exit, and leave the remaining processes running.
                 self._socket.send(b".")
         self.terminate()
         self._close()
@@ -96,6 +99,7 @@ class Child:
         """Terminates the child and all its descendants, and waits for them. Returns whether they exited within ``GRACE_S``, without
         SIGKILL."""
         with suppress(OSError):  # the guard has exited
+            # The end of the stream makes the guard terminate all descendants.
             self._socket.shutdown(socket.SHUT_WR)
         return self._guard.wait() == 0
 

@@ -83,6 +83,7 @@ class Guard:
     def _send(self, number: int) -> None:
         """Signals each descendant once. Parents come first, so that a script does not continue with its next line."""
         found = (self._search() if IS_MACOS else _descendants()) or [(self._child_pid, self._group or self._child_pid)]
+        # The child's own process group is signalled as a whole, and the processes outside it one by one.
         others = [process for process, group in found if group != self._child_pid]
         for target in (-self._child_pid, *others):
             with suppress(ProcessLookupError, PermissionError):

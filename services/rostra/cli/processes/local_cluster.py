@@ -74,6 +74,7 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
             raise BadRequest(f"rostra up: {flag}: {count} is not a number from {least} to {most}")
     names = [*(f"server-{each + 1}" for each in range(servers)), *(f"client-{each + 1}" for each in range(clients))]
     nodes = [Node(name, f"127.0.0.{index + 1}", is_server=index < servers) for index, name in enumerate(names)]
+    # Parses the flags as an agent would. ``given`` has the keys of the settings that the user has set.
     requested = review(arguments, os.environ)
     if taken := [flag for key, flag in RESERVED_SETTINGS.items() if key in requested.given]:
         raise BadRequest(f"rostra up: {', '.join(taken)}: with -servers or -clients, the command sets this for each node; omit the flag")
@@ -153,7 +154,9 @@ def _check_ports(node: Node, ports: Mapping[str, int]) -> None:
 
 
 class _Cluster(ProcessGroup):
-    """Runs the nodes until a signal arrives, or until one fails before the cluster is ready. A node that exits later is not restarted."""
+    """Runs the nodes until a signal arrives, or until one fails before the cluster is ready. A node that exits later is not restarted. The
+    base class provides ``_running`` (the live processes, by name), ``_stopping`` (set by a stop signal) and ``_code`` (this command's exit
+    code)."""
 
     def __init__(self, flags: Mapping[Node, Sequence[str]], logs: Mapping[Node, int], ports: Mapping[str, int], directory: Path) -> None:
         """``logs`` has the descriptor of each node's log file."""
