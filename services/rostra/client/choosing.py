@@ -1,6 +1,7 @@
 """Client-side load balancing: chooses a healthy instance of a service, for ``client.health.choose`` and the httpx transports.
 
-The instances of each service are cached, and a watch keeps the cache up to date (see ``watched_cache``).
+The instances of each service are cached, and a watch keeps the cache up to date (see ``watched_cache``). A watch is a background loop of
+blocking queries.
 """
 
 from __future__ import annotations
@@ -61,6 +62,7 @@ class Chooser:
         return self._pick(found, ())
 
     async def known(self, service: str, tag: str, timeout: float | None) -> Known:
+        """Returns the healthy instances, and whether the list may be stale because the agent or its servers are unreachable."""
         found, is_old = await self._list(service, tag, timeout)
         return Known(found.instances, is_old)
 

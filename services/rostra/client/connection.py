@@ -71,6 +71,7 @@ class Connection:
         self._is_keep_alive = True
         self.loop = asyncio.get_running_loop()
         self.idle_since = 0.0
+        """For the connection pool: when this connection last became idle."""
         name = writer.get_extra_info("sockname")
         self.local_address: str = name[0].partition("%")[0] if isinstance(name, tuple) else ""
         """The IP address of this end; empty for a unix socket."""

@@ -2,6 +2,10 @@
 
 This module does no I/O. Each operation is a generator (``Dialogue``) that yields HTTP requests and is sent their responses, so that both
 synchronous and asynchronous callers can run it. A ``Moment`` is a log index or a time.
+
+In a history response, ``CompleteFrom`` is the log index from which no version is missing, and ``Keep`` is the number of versions that are
+kept of each key. A version with ``Restored`` came from a backup. It has its index from the old log, so the current log may use the same
+index again.
 """
 
 from __future__ import annotations
@@ -52,6 +56,7 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
         pages.append(json.loads(response.body))
         if not pages[-1]["Enabled"]:
             raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)
+    # The merged history is complete only from the latest of the pages' starting points.
     shortest = max(pages, key=lambda page: page["CompleteFrom"])
     return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, response.headers
 
@@ -96,6 +101,7 @@ def _exact_matches(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dic
         is_in_log = known["CompleteFrom"] <= moment <= int(headers["x-consul-index"])
         if len(matches) > 1 or (is_in_log and any(each["Restored"] for each in matches)):
             raise Conflict(f'the index {moment} was used again after "{key}" came from a backup: give the time of the version', 409)
+        # Within the complete history, the caller can query the index directly and needs no match.
         return [] if is_in_log else matches
     time = moment.astimezone(UTC)
     matches = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
@@ -193,6 +199,7 @@ def _write(change: Difference) -> Write:
 def apply(steps: Sequence[Batch], number: int) -> Dialogue[None]:
     """Runs the transaction ``steps[number]`` of a rollback. It writes all of its keys, or writes none and raises ``Conflict``."""
     writes, body = steps[number]
+    # A value that is too large for a transaction is alone in its batch, and is written with a plain check-and-set.
     if len(body) > BODY_SIZE_MAX:
         (write,) = writes
         response = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value

@@ -58,6 +58,7 @@ class _Call:
     target: str
     body: bytes
     may_be_applied: bool = False
+    """Whether any attempt so far may have taken effect."""
     failure: str = "no connection in time"
     last_error: str = ""
     """The last error that the agent returned. It is kept because a later attempt may get no response at all."""
@@ -73,8 +74,8 @@ class Http:
     def __init__(self, settings: Settings) -> None:
         self.timeout = settings.timeout
         self.local_address = ""
-        """The local IP address of the last connection that received status 400. ``Agent.register`` uses it if a gateway replica demands the
-        service's address."""
+        """The local IP address of the last connection that received status 400. ``Agent.register`` uses it if a gateway replica (a gateway
+        without an agent, and so without a node address) demands the service's address."""
         self._settings = settings
         self._agent = settings.agent
         self._tls = settings.tls()
@@ -167,6 +168,7 @@ class Http:
         return None
 
     def _connections(self) -> Pool:
+        # In a newly forked child, this first discards the connections of the parent.
         forks.detect()
         if self._is_closed:
             raise ClientError("the client is closed")

@@ -5,8 +5,8 @@
     http = httpx.AsyncClient(transport=AsyncTransport())
     response = await http.get("http://shop/colour")
 
-``retry_policy`` decides which instance gets a request, and what is retried. The request keeps its ``Host``, so that cookies, redirects and
-certificates belong to the service, not to an instance.
+A ``Call`` (from ``retry_policy``) is the retry state of one request. It decides which instance gets a request, and what is retried. The
+request keeps its ``Host``, so that cookies, redirects and certificates belong to the service, not to an instance.
 
 ``rostra.client.httpx2`` runs this same source. Each of the two modules needs only its own library.
 """
@@ -64,6 +64,7 @@ class _BaseTransport(Generic[Pool]):
         pool_class(**self._options)  # an unknown option fails here, not at the first request
         self._pools: dict[tuple[str, str], Pool] = {}
         self._owner: object = None
+        """The process ID and the event loop in which the pools were created."""
         self._calls: WeakSet[Call] = WeakSet()
         self._lock = forks.ThreadLock()
 
@@ -157,7 +158,7 @@ class Transport(_BaseTransport[httpx.HTTPTransport], httpx.BaseTransport):
         if own is not None:
             portal.run(own.close())
 
-    @portal.in_use()  # keeps the watch running, because a failover needs the list of instances
+    @portal.in_use()  # keeps the background event loop running, so that the cached list of instances stays current for a failover
     def _send(self, call: Call, request: httpx.Request) -> httpx.Response:
         while True:
             attempt = _Attempt(call, request, call.next_instance() or _wait_for_instance(call, request))
@@ -206,6 +207,7 @@ class AsyncTransport(_BaseTransport[httpx.AsyncHTTPTransport], httpx.AsyncBaseTr
 
 
 def _wait_for_instance(call: Call, request: httpx.Request) -> Instance:
+    """Blocks on ``_await_instance``, which runs in the background event loop (``portal``) of the synchronous clients."""
     try:
         return portal.run(_await_instance(call, request))
     except portal.Forked as error:
@@ -280,6 +282,7 @@ class _Attempt(httpx.SyncByteStream, httpx.AsyncByteStream):
         return pause
 
     def should_retry_after(self, response: httpx.Response) -> bool:
+        """Whether the status is 503, and the retry policy allows another attempt."""
         is_unavailable = response.status_code == httpx.codes.SERVICE_UNAVAILABLE
         return is_unavailable and self._call.pause_after(self._instance, Failure.UNAVAILABLE) is not None
 

@@ -1,7 +1,8 @@
 """Distributed locks and leader elections. A lock is a key that only one session at a time can hold, compatible with ``consul lock`` and
 Consul's Go client.
 
-While a lock is held, one task renews its session and another watches its key. The holder considers the lock lost one ``ttl`` after it sent
+While a lock is held, one task renews its session and another watches its key. The *lease* is how long the holder trusts a renewal, counted
+from when it was sent: the ``ttl``, but by default at most 60 s. The holder considers the lock lost at the latest one ``ttl`` after it sent
 the last successful renewal; the cluster gives the lock to others only later.
 https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
 
@@ -72,12 +73,16 @@ class Lock:
         """How long the holder trusts a renewal. A caller that chose a shorter lock delay relies on the ``ttl`` alone."""
         self._wait = wait
         self._pid = 0
+        """The process that acquired the lock; 0 before that."""
         self._is_entering = False
         self._session = ""
         self._clock = time.monotonic
         self._renewed_at = 0.0
+        """When the last successful renewal, or the creation of the session, was sent."""
         self._index = 0
+        """The index for the next blocking read of the key; with 0, the read returns immediately."""
         self._entry: Entry | None = None
+        """The key as it was last read, or None if it did not exist."""
         self._is_released_or_lost = asyncio.Event()
         self._was_lost = False
         self._pending_write: asyncio.Task[None] | None = None
@@ -213,6 +218,7 @@ class Lock:
         sent_at = self._renewed_at
         while True:
             await asyncio.sleep(sent_at + self._lease / RENEWALS_PER_LEASE - self._clock())
+            # True unless the previous attempt failed.
             is_first_try = sent_at <= self._renewed_at
             sent_at = self._clock()
             if is_first_try:  # after a blocked event loop, this try may still find the session alive

@@ -1,7 +1,7 @@
 """Runs coroutines for synchronous code. All synchronous clients of a process share one event loop in a background thread (the "portal").
 
-A forked child starts its own loop at its first call. Where background threads must not outlive a call (see ``threads``), the loop stops
-when its last user is done.
+A forked child starts its own loop at its first call. Where background threads must not outlive a call (under uWSGI, except in a worker with
+threads enabled), the loop stops when its last user is done.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class _Portal:
 
     def __init__(self) -> None:
         self.users: set[object] = set()
-        """The calls in progress, the held locks and the registrations."""
+        """The objects that keep the loop running: the calls in progress, the held locks and the registrations."""
         self._pid = os.getpid()
         self._lock = forks.ThreadLock()
         self._loop: asyncio.AbstractEventLoop | None = None

@@ -66,7 +66,7 @@ def service_in(host: str, port: int | None) -> tuple[str, str] | None:
 
 class Call:
     """The attempts to send one request. ``is_repeatable`` means that the request does no harm if it arrives twice, and that its body can be
-    sent again."""
+    sent again. ``chooser`` has the cached lists of healthy instances, and picks one by weight."""
 
     def __init__(self, chooser: Chooser, service: str, tag: str, limits: Limits, *, is_repeatable: bool) -> None:
         self.chooser = chooser

@@ -94,10 +94,12 @@ def registered(
 
 
 class Registration:
-    """An application registered in the catalog. Returned by ``registered``."""
+    """An application registered in the catalog. Returned by ``registered``. A ``Program`` is the application's whole state: its node, its
+    service and the results of its checks."""
 
     def __init__(self, program: Program, server_settings: Sequence[Settings]) -> None:
         self._desired = self._confirmed = program
+        """The state that the application wants in the catalog, and the last one that a server has confirmed."""
         self._server_settings = server_settings
         self._timeout = server_settings[0].timeout
         self._changed = asyncio.Event()
@@ -180,6 +182,7 @@ class Registration:
             task.cancel()
 
     async def _run(self, servers: Sequence[Server]) -> None:
+        """Tries the servers in turn, and stays registered through one until its connection fails."""
         clock, grace = asyncio.get_running_loop().time, self._desired.grace
         pause, retry_fast_until = PAUSE_MIN_S, 0.0
         for server in cycle(servers):
@@ -187,6 +190,7 @@ class Registration:
                 await self._stay_registered(server)
                 return
             except ClientError as error:
+                # The first failure of an outage: retry quickly while the application may still be in the catalog.
                 if self._failure is None:
                     pause, retry_fast_until = PAUSE_MIN_S, clock() + 2 * grace
                 if str(error) != str(self._failure):

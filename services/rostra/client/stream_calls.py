@@ -1,5 +1,9 @@
 """The gRPC calls with which ``rostra.client.stream`` registers an application that has no agent. They are in a separate module because they
-need grpcio and protobuf."""
+need grpcio and protobuf.
+
+A ``Program`` is the application's whole state: its node, its service, the results of its checks, and ``grace``, the seconds for which it
+stays registered without a connection.
+"""
 
 from __future__ import annotations
 

@@ -34,14 +34,15 @@ log = logging.getLogger("rostra.client")
 
 
 class Watcher:
-    """Repeats one read, and returns each changed response. No connection is in use between two calls of ``next``. ``warns`` is as in
-    ``Http.request``."""
+    """Repeats one read, and returns each changed response. No connection is in use between two calls of ``next``. With ``warns``, a result
+    that ACLs have filtered is logged, once per path."""
 
     def __init__(self, http: Http, path: str, query: Query | None = None, *, warns: bool = True) -> None:
         self._get = partial(http.request, "GET", path, is_blocking=True, warns=warns, accepted=(200, 404))
         self._query = query or {}
         self._index = 0
         self._last: tuple[int, int, bool] | None = None
+        """The status, the hash of the body and the ACL filter flag of the last response that ``next`` returned."""
         self.is_current = False
         """Whether the agent responded to the last query."""
         self.failure = ""

@@ -35,7 +35,8 @@ Application: TypeAlias = Callable[[Message, Receive, Send], Awaitable[None]]
 
 def registered(app: App, service: str | Service, *, wait: float = WAIT_S, ttl: float = TTL_S, client: AnyClient | None = None) -> App:
     """Returns the same application, with its class and attributes. Each of its processes is registered as an instance of ``service`` while
-    it serves. A test client registers nothing. ``client`` selects the agent; by default its address comes from the environment."""
+    it serves. A test client registers nothing. ``wait`` is how long a process keeps serving after it has deregistered, and ``ttl`` how long
+    it stays discoverable without a heartbeat. ``client`` selects the agent; by default its address comes from the environment."""
     return transparent_wrapper(_Registered(app, Registration.of(service, wait, ttl, client)), app)
 
 
@@ -119,6 +120,7 @@ def _deregister_before_shutdown(server: Any, presence: Presence) -> None:
 
     async def shutdown(*arguments: Any, **options: Any) -> None:
         reached_request_limit = not server.should_exit  # the only reason why uvicorn stops without a signal
+        # ``is_replaced`` means that a new worker will serve the same port.
         await presence.stop_async(is_replaced=reached_request_limit and (is_gunicorn() or server.config.workers > 1))
         await original_shutdown(*arguments, **options)
 

@@ -30,7 +30,9 @@ URGENT_SIGNALS: Final = (signal.SIGINT, getattr(signal, "SIGQUIT", signal.SIGINT
 
 
 class SigtermDelay:
-    """Intercepts SIGTERM from its creation on, and re-raises it once ``presence`` has deregistered the instance.
+    """Intercepts SIGTERM from its creation on, and re-raises it once ``presence`` has deregistered the instance. A ``Presence`` keeps this
+    process registered from its own thread: its ``leave`` starts to deregister, and its future ``finished`` completes when the process may
+    stop.
 
     The server must already have installed its handlers. If it has none for SIGTERM, ``stop`` is called in the main thread instead of
     terminating the process.

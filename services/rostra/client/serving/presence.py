@@ -2,6 +2,10 @@
 
 ``Presence`` registers the instance once the server listens, sends heartbeats to a TTL check, registers again if the agent has lost the
 instance, and deregisters at shutdown. An unreachable agent never blocks the application: the problem is logged, and the request is retried.
+
+When a server replaces its workers, the service must stay discoverable. A stopping worker therefore waits for a *successor*: another worker
+at the same port. If the successor can start only after this worker has exited, the instance is left registered, and the successor removes
+it as its *predecessor*.
 """
 
 from __future__ import annotations
@@ -44,9 +48,9 @@ class Presence:
     """Manages the registration in a thread with its own event loop, so that it behaves the same under every server. The thread starts
     immediately.
 
-    The future ``finished`` completes when nothing is left to do or wait for. ``application`` is the application's event loop: heartbeats
-    are sent only while it runs, and ``close`` is called in it to stop accepting connections. The instance is deregistered when that loop is
-    closed, or at process exit at the latest.
+    ``listening`` returns the sockets on which the server listens. The future ``finished`` completes when nothing is left to do or wait for.
+    ``application`` is the application's event loop: heartbeats are sent only while it runs, and ``close`` is called in it to stop accepting
+    connections. The instance is deregistered when that loop is closed, or at process exit at the latest.
     """
 
     def __init__(
@@ -68,6 +72,7 @@ class Presence:
         self._skip_wait = asyncio.Event()
         self._registered = asyncio.Event()
         self._should_skip_wait = self._is_replaced = False
+        """Whether to skip the wait for clients, and whether another process will serve the port after this one has exited."""
         self._stop_deadline: float | None = None
         self._last_warning = ""
         self._pid = os.getpid()
@@ -149,6 +154,7 @@ class Presence:
                 if await is_set_within(self._leaving, pause):
                     return None
                 pause = min(2 * pause, POLL_MAX_S)
+        # The server's sockets cannot be determined on this system, so the user must have given the port.
         except NotImplementedError:
             return self._registration.instance_at(None)
         return self._registration.instance_at(tcp_addresses(names))

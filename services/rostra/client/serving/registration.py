@@ -91,8 +91,8 @@ def tcp_addresses(names: Iterable[Any]) -> set[SocketAddress]:
 def _needs_copy(check: Check) -> bool:
     """Whether the check also needs a copy with an ID that is unique to this process.
 
-    The next registration on the node takes over a check with a fixed ID. That ID must stay, because sessions and alerts may refer to it. A
-    TTL check is not copied, because the copy would get no reports.
+    If a check has a fixed ID, the next process that registers it on this node moves it to its own instance, and this instance loses it.
+    That ID must stay, because sessions and alerts may refer to it. A TTL check is not copied, because the copy would get no reports.
     """
     has_ttl = any(value for name, value in check.to_json().items() if name.upper() == "TTL")
     return bool(check.id) and not has_ttl

@@ -56,8 +56,8 @@ async def leave_behind(agent: Agent, service: Service, within: float) -> bool:
 
 
 async def remove_predecessors(agent: Agent, service: Service) -> None:
-    """Deregisters the instances that ``leave_behind`` left at this port. While they are the only ones there that clients can discover, it
-    waits, at most for their TTL."""
+    """Deregisters the instances that exited workers left registered at this port. It first waits while this instance is still critical and
+    they are the only healthy ones there, at most for their TTL."""
     with suppress(ClientError):
         while True:
             heartbeats = await _heartbeats_at_port(agent, service)
@@ -92,7 +92,7 @@ async def _heartbeats_at_port(agent: Agent, service: Service) -> list[CheckResul
     apply if all instances are unhealthy.
     """
     services = await agent.services()
-    own = services.get(service.id, service)  # registration at a gateway replica may have added an address
+    own = services.get(service.id, service)  # a gateway without an agent (a replica) may have added an address
     endpoint = own.name, own.address, own.port
     ids_at_port = {other.id for other in services.values() if (other.name, other.address, other.port) == endpoint}
     checks = [check for check in (await agent.checks()).values() if check.service_id in ids_at_port]
