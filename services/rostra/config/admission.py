@@ -1,8 +1,15 @@
 """Derives the configuration of a node that gets its certificate from the cluster (*admission*): with ``-init``, ``-init-from``, ``-invite``
 or ``auto_encrypt`` (docs/design/admission.md).
 
+``-init`` creates a secure cluster. ``-init-from`` starts a server from a backup, or from ``cluster.json``, the file with the cluster's
+secrets that ``rostra init`` writes. ``-invite`` joins with an *invitation*: a join token that also names the servers and the CA
+("authority").
+
 These rules run before all others, and set the TLS and ACL values that a configuration file would otherwise set. Once a node is admitted,
-the credentials in its data directory apply with or without those flags, so a restart never falls back to plaintext.
+the *credentials* (its stored identity) in its data directory apply with or without those flags, so a restart never falls back to plaintext.
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
 from __future__ import annotations
@@ -86,6 +93,8 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
     fixed = _fixed_settings(credentials, invite, directory)
     if on_etcd:
         del fixed["bootstrap"], fixed["bootstrap_expect"]  # with etcd, there is no first election to wait for
+    # A server that starts from ``cluster.json``, now or at its admission (which gave it ``first_tokens``), waits for the others. So
+    # ``bootstrap_expect`` stays configurable.
     elif (requested[:1] == ["init_from"] and not values["init"]) or (credentials is not None and credentials.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
@@ -107,6 +116,7 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
     extra["join.retry_join"] = (*credentials.servers, *(_hosts_to_join(invite) if invite is not None else ()))
     if invite is not None and not credentials.knows(invite.fingerprint):
         extra["admission.unknown_authority"] = invite.fingerprint
+    # This node has bootstrapped the cluster alone.
     if credentials.is_first:
         extra["admission.backup"] = BackupPoint(credentials.backup_index, credentials.backup_time_s)
         return AdmissionResult(
@@ -121,7 +131,8 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
 
 
 def _hosts_to_join(invite: Invite) -> list[str]:
-    """Returns the hosts from ``rostra init -servers``. Their names still resolve to the cluster after all servers have new addresses."""
+    """Returns the hosts from ``rostra init -servers``. An invitation that expires yields no hosts. The hosts' names still resolve to the
+    cluster after all servers have new addresses."""
     return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
@@ -195,8 +206,8 @@ def _cluster_file(
 ) -> ClusterFile | None:
     """Reads the ``cluster.json`` that ``init_from`` names, or returns None if it names a backup.
 
-    A backup implies ``init``, and only for a backup does the setting keep its value. An admitted node needs no file, so it only rejects one
-    that is certainly from another cluster.
+    A backup implies ``init``. For a ``cluster.json``, ``init_from`` is cleared, so that afterwards it can only name a backup. An admitted
+    node needs no file, so it only rejects one that is certainly from another cluster.
     """
     path, origin = merged.values["init_from"], merged.origin("init_from")
     if not path:
@@ -231,7 +242,8 @@ def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authoriti
     """Whether an invitation or ``cluster.json`` is certainly from another cluster than the node's credentials.
 
     An unknown CA proves nothing, because it may have been created while the node was off. But two complete lists of a cluster's CAs always
-    share the first one. ``authorities`` are the CA fingerprints in ``cluster.json``.
+    share the first one, and a list with at most ``MAX_FORMER`` entries has dropped none. ``authorities`` are the CA fingerprints in
+    ``cluster.json``.
     """
     if credentials.knows(invite.fingerprint) or any(map(credentials.knows, authorities)):
         return False

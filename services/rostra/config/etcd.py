@@ -1,4 +1,9 @@
-"""Validates ``consensus_engine`` and the ``etcd`` block, for servers that keep the replicated log in etcd instead of the built-in Raft."""
+"""Validates ``consensus_engine`` and the ``etcd`` block, for servers that keep the replicated log in etcd instead of the built-in Raft.
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. Its ``bad_paths`` are the settings already reported as
+invalid, and ``is_partial`` means that a file could not be read; both suppress follow-up messages.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +31,8 @@ def is_on_etcd(merged: Merged) -> bool:
 
 
 def resolve_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) -> None:
-    """Checks the settings in the processes that use them: the one with consensus, and on an admitted server the one with gossip, which
-    reads the secrets from the log."""
+    """Checks the settings in the processes that use them: the one with consensus, and on an admitted server (one with a certificate from a
+    secure cluster) the one with gossip, which reads the secrets from the log."""
     given = [path for path in merged.values if path.startswith("etcd.") and merged.values[path]]
     roles = merged.values["roles"]
     if not ("consensus" in roles or (is_admitted and merged.values["server"] and "gossip" in roles)):

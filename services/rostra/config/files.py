@@ -54,7 +54,8 @@ def read_fragments(fragments: Sequence[str], diagnostics: Diagnostics) -> None:
 
 
 def read_text(text: str, file: str, config_format: str, diagnostics: Diagnostics, *, is_typed: bool = False) -> None:
-    """Reads one document. ``file`` is its name in messages."""
+    """Reads one document. ``file`` is its name in messages. ``is_typed`` means that the text comes from the command line; its strings are
+    then recorded, so that programs can get the bytes that were typed."""
     try:
         table = READERS[config_format](text)
     except SyntaxProblem as error:

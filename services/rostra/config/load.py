@@ -1,4 +1,9 @@
-"""Builds ``Settings``: reads arguments, variables and files, merges them with the defaults, derives the rest, reports all problems."""
+"""Builds ``Settings``: reads arguments, variables and files, merges them with the defaults, derives the rest, and reports all problems.
+
+A setting's *path* is its dotted key, such as ``ports.dns``. ``Merged`` holds the merged settings by path: ``given`` has the paths that a
+file, variable or flag has set, and ``derive`` sets a computed value. ``Diagnostics`` collects warnings, and *problems*, which prevent the
+start.
+"""
 
 from __future__ import annotations
 
@@ -217,8 +222,9 @@ def _apply_rules(merged: Merged, role: str | None, machine: Machine, diagnostics
 
 
 def _optional_ports(merged: Merged, role: str | None) -> tuple[str, ...]:
-    """Returns the default ports that the process may start without if they are taken. A standalone service requires its port, unless it was
-    given another listener."""
+    """Returns the default ports that the process may start without if they are taken. A process that runs only dns or the gateway requires
+    its DNS or HTTP port, unless it was given another listener. A replica (a process with ``-servers``, which belongs to no node) always
+    requires it."""
     names: tuple[str, ...] = ("dns", "http", "grpc")
     if merged.values["servers"] or (role in ("dns", "gateway") and not _has_other_listener(merged, role)):
         names = ("grpc",)

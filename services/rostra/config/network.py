@@ -1,5 +1,10 @@
 """Validates and completes the address and port settings: expands templates, derives defaults and advertised addresses, and reports
-conflicts between listeners."""
+conflicts between listeners.
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. Its ``bad_paths`` are the settings already reported as
+invalid, and ``is_partial`` means that a file could not be read; both suppress follow-up messages.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +53,8 @@ it had."""
 
 
 def resolve_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics, *, spans_hosts: bool = False) -> dict[str, str]:
-    """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
+    """Applies all rules for addresses, in the order in which they depend on each other. Returns the advertised addresses that are set for
+    one IP version, by tags such as ``lan_ipv4``. ``spans_hosts`` is whether each role of the node runs on its own host."""
     _fill_templates(merged, machine, diagnostics)
     values = merged.values
     needs_bind = "consensus" in values["roles"] or ("gossip" in values["roles"] and not values["serf_lan"])
@@ -79,8 +85,8 @@ def resolve_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics
 def announced_host(settings: Settings, identity: Identity) -> str:
     """Returns the address at which other nodes reach this process's ports: its ``-advertise``, or else its node's address.
 
-    Services other than gossip detect their own address only with ``Roles.spans_hosts``, because otherwise their ports may be forwarded from
-    gossip's host.
+    Roles other than gossip detect their own address only if each role runs on its own host (``Roles.spans_hosts``), because otherwise their
+    ports may be forwarded from gossip's host.
     """
     own = reachable_ip(settings.addresses.advertise)
     return own if own and not same_host(own, identity.address) else identity.address

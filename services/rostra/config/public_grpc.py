@@ -1,6 +1,9 @@
 """Restricts the public gRPC port to be no more open than the HTTP API, if no setting mentions that port (docs/design/configuration.md).
 
 Consul opens its gRPC port only on request. So a file that was written for Consul restricts HTTP, but has no reason to mention gRPC.
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
 from __future__ import annotations

@@ -81,8 +81,9 @@ class Diagnostics(Struct):
         return key.minimum
 
     def check_support(self, key: Key, value: Value, origin: str, *, subject: str = "") -> bool:
-        """Returns whether this version accepts the value. Reports a problem or a warning if it does not support the setting, except for the
-        default and for a value that switches the setting off."""
+        """Returns whether this version accepts the value. A ``REFUSED`` setting is a problem, unless ``key.restricts`` says that this value
+        is safe to ignore. Any other unsupported setting causes a warning. Nothing is reported for a value that switches a refused setting
+        off, or for the default of a setting that is not ``obsolete``."""
         if not self.checks_support:
             return True
         if key.deprecated:

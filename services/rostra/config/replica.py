@@ -1,5 +1,9 @@
 """Validates and completes the configuration of a replica: a process that runs only dns or the gateway, belongs to no node, and connects to
-the servers that ``-servers`` names (docs/design/processes.md)."""
+the servers that ``-servers`` names (docs/design/processes.md).
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ REFUSED_WITH_SERVERS: Final = {
 
 def resolve_replica(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> None:
     """Reports settings that contradict ``-servers``, and decides the name and the directory of a replica. Must run before the rules of
-    admission."""
+    admission (getting a certificate from the cluster), which keep their files in that directory."""
     values, origin = merged.values, merged.origin("servers")
     if not values["servers"]:
         return

@@ -1,5 +1,11 @@
 """Decides which roles a process runs, and the addresses of the roles that they depend on, their *upstreams*
-(docs/guides/operate/processes.md)."""
+(docs/guides/operate/processes.md).
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. Its ``bad_paths`` are the settings already reported as
+invalid. ``role`` is the role of a single-role process (``rostra ROLE``), or None for the agent. A *replica* runs only dns or the gateway,
+belongs to no node, and connects to the servers in ``-servers``.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +26,7 @@ NEEDS: Mapping[str, tuple[str, ...]] = {
 """The roles that each role requires. A gateway that belongs to no node requires only a catalog."""
 
 WANTS: Mapping[str, tuple[str, ...]] = {"dns": ("gossip",), "consensus": ("catalog",), "local": ("consensus",), "gateway": ("local",)}
-"""Roles that a role uses if they are available. dns gets the node identity from gossip; on an edge host without gossip, the configuration
+"""Roles that a role uses if they are available. dns gets the node identity from gossip; on a host without gossip, the configuration
 has it. consensus forwards client agents from its port 8300 to the catalog. local uses consensus so that a server can leave Raft.
 The gateway passes services and checks to local."""
 
@@ -105,7 +111,8 @@ def _resolve_wants(merged: Merged, own_roles: set[str], directory: str) -> None:
 
 
 def check_listeners(merged: Merged, role: str | None, diagnostics: Diagnostics, *, is_dev: bool) -> None:
-    """Reports a single role that other roles cannot reach, and an observer that is not a catalog."""
+    """Reports a single role that other roles cannot reach, and ``-observer`` in a process without a catalog. An observer is a catalog that
+    only follows the log."""
     if merged.values["observer"] and "catalog" not in merged.values["roles"]:
         diagnostics.problem(merged.origin("observer"), "only the role catalog can be an observer")
     if role is None or role in WITHOUT_LISTENER or is_dev or merged.values["data_dir"]:

@@ -1,6 +1,10 @@
 """Cross-checks the merged settings and derives values from them: node identity, domains, HTTP, server, data directory, backups and watches.
 
-``load`` calls each function here. They update ``Merged``, the values by path, and report errors and warnings to ``Diagnostics``.
+``load`` calls each function here. ``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has
+set, and ``derive`` sets a computed value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. Its ``bad_paths`` are
+the settings already reported as invalid, and ``is_partial`` means that a file could not be read; both suppress follow-up messages.
+
+The setting ``servers`` makes the process a *replica*: it runs only dns or the gateway, and belongs to no node.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """The typed settings of an agent. ``load`` returns them, and ``rostra.agent.compose`` builds the roles from them.
 
-Only ``load`` creates settings, so the defaults, their reasons and the description of each setting are all in the table in ``keys``.
-Durations are in seconds; their names end with ``_s``. Settings that the table marks as harmless or refused have their default here.
+Only ``load`` creates settings, so the defaults, their reasons and the description of each setting are all in the table in ``keys``. A
+*replica* is a process that runs only dns or the gateway, and belongs to no node. *Admission* is how a node gets its certificate from a
+secure cluster. "Authority" in a name means CA. Durations are in seconds; their names end with ``_s``. Settings that this version does not
+support have their default here.
 """
 
 from __future__ import annotations
@@ -203,7 +205,8 @@ class Discovery(Group, frozen=True):
 
 
 class Containers(Group, frozen=True):
-    """Which containers of this machine are registered, and how."""
+    """Which containers of this machine are registered, and how. With ``all``, containers without labels are registered too if they publish
+    a port. ``meta_variables`` names the container environment variables that become metadata."""
 
     enabled: bool
     all: bool
@@ -229,7 +232,8 @@ class Kubernetes(Group, frozen=True):
 
 
 class ExternalChecks(Group, frozen=True):
-    """Checks of nodes without an agent."""
+    """Checks of nodes without an agent. ``allow`` lists the networks that they may connect to. This agent checks only the nodes whose
+    metadata ``external-group`` equals ``group``."""
 
     enabled: bool
     allow: tuple[str, ...]
@@ -241,7 +245,8 @@ class ExternalChecks(Group, frozen=True):
 
 
 class Agentless(Group, frozen=True):
-    """Registration of applications without an agent, through gateway replicas. Replicas use ``client_address``; servers use the limits."""
+    """Registration of applications without an agent, through gateway replicas. ``client_address`` says where a replica finds a client's
+    address: ``peer``, or a header name. Servers use the limits."""
 
     client_address: str
     max_instances: int
@@ -257,7 +262,7 @@ class Queries(Group, frozen=True):
 
 
 class Limits(Group, frozen=True):
-    """Limits for one client, and rates for all together."""
+    """Limits for one client, and rates for all together. A *link* is a connection through which one cluster reads another."""
 
     http_max_conns_per_client: int
     http_max_watch_conns_per_client: int
@@ -294,6 +299,7 @@ class Http(Group, frozen=True):
     write_buffer_bytes: int
     max_blocked_queries: int
     max_answer_bytes: int
+    """The size of the cache of responses to repeated requests."""
 
     @property
     def blocked_paths(self) -> tuple[str, ...]:
@@ -396,6 +402,7 @@ class Tls(Group, frozen=True):
     internal_rpc: TlsSettings
     """In a process without these listeners, it may have CAs and no certificate."""
     for_checks: bool = False
+    """Whether TLS health checks present the agent's certificate and trust its CAs."""
     server_name: str = ""
 
     @property
@@ -423,7 +430,8 @@ class Admission(Group, frozen=True):
     is_on: bool = False
     """Whether the node has its identity from ``-init`` or ``-invite``, or will get it at the start."""
     cluster_file: ClusterFile | None = None
-    """The ``cluster.json`` that ``-init-from`` names, until the node is admitted. None for a backup."""
+    """The ``cluster.json`` (the file with the cluster's secrets) that ``-init-from`` names, until the node is admitted. None for a
+    backup."""
     first_tokens: FirstTokens | None = None
     """The cluster's initial tokens. None unless the node is admitted."""
     backup: BackupPoint = NO_BACKUP
@@ -431,7 +439,7 @@ class Admission(Group, frozen=True):
     unknown_authority: bytes = b""
     """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""
     node_key: bytes = b""
-    """The private key of ``node_key_file``, in PEM."""
+    """The private key of ``node_key_file``, in PEM. All processes of a server that runs on several hosts share it."""
     is_apart: bool = False
     """Whether this process has ``node_key``, and keeps its own admission files because gossip uses another directory."""
     known_ports: tuple[str, ...] = ()
@@ -488,13 +496,15 @@ class Roles(Group, frozen=True):
     grpc_addr: str
     """The TCP address of the listener for other roles. If empty, there is only the socket in the data directory, if any."""
     full_gateway: bool
+    """Whether the gateway's process also runs the local role."""
     observer: bool
+    """Whether this catalog only follows the log: it takes no snapshots, and never does the leader's work."""
     servers: tuple[str, ...]
     """The servers of a replica: addresses or names, each with or without the server port."""
     may_lack_local: bool
     """Whether the role local neither runs in this process nor has a configured address."""
     spans_hosts: bool
-    """Whether the services share this configuration, and each has its own host and data directory."""
+    """Whether the node's roles share this configuration, and each has its own host and data directory."""
     dev_dir: str
     """With ``rostra ROLE -dev``, the temporary directory that replaces the data directory. Otherwise empty."""
     dev_addr: str

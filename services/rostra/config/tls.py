@@ -2,6 +2,9 @@
 inherits from ``tls.defaults`` and from the top-level keys that Consul had before 1.12.
 
 This module opens no files: ``rostra.agent.tls`` checks the certificates at startup.
+
+``Merged`` holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed
+value. ``Diagnostics`` collects warnings, and *problems*, which prevent the start. "Authority" in a name means CA.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ def resolve_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool
         _inherit(merged, section)
         _check_files(merged, section, diagnostics)
         _resolve_protocol(merged, section, diagnostics)
-    # the error for these settings already says what is missing
+    # If one of these settings is invalid, its error message already says what is missing.
     if diagnostics.bad_paths.isdisjoint(("auto_encrypt.tls", "auto_config.enabled")):
         _resolve_agents(merged, diagnostics)
     _resolve_older_keys(merged, diagnostics)
@@ -135,7 +138,8 @@ def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
     has_listener = _has_listener_for_agents(merged)
     if has_authority and not has_certificate and not has_listener:
         merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
-        if not _source(merged, INTERNAL_RPC, "verify_outgoing").startswith("tls."):  # so that the effective configuration means the same
+        # so that the printed configuration has the same effect when it is loaded again
+        if not _source(merged, INTERNAL_RPC, "verify_outgoing").startswith("tls."):
             merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
             merged.given.add("tls.internal_rpc.verify_outgoing")
     elif has_authority and has_certificate:

@@ -2,6 +2,9 @@
 
 Documents are strict, as in Consul: ``"3"`` is not a number there. All functions raise ``ValueError`` with the error and the correct form;
 the caller adds the source of the value.
+
+A ``Key`` is the setting's row in the settings table. Its ``kind`` is the type of the value, and ``zero``, if set, is the value that 0 and
+negative values stand for. ``Kind.TARGETS`` are addresses of other roles: ``host[:port]`` or ``unix:PATH``.
 """
 
 from __future__ import annotations
@@ -113,8 +116,8 @@ def list_from_text(key: Key, text: str) -> Value:
 
 
 def marked_as_typed(value: Value) -> Value:
-    """Marks the ``exec=`` and ``provider=`` entries of a list as typed, so that their commands get the original bytes of the flag or the
-    variable."""
+    """Marks the ``exec=`` and ``provider=`` entries of a list as typed by the user (not read from a file), so that their commands get the
+    original bytes of the flag or the variable."""
     for item in value if isinstance(value, tuple) else ():
         if isinstance(item, LookUp):
             item.is_typed = True

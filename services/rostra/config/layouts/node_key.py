@@ -1,6 +1,10 @@
 """Validates ``-node-key-file``, and derives the node's identity from that key (docs/design/admission.md#a-server-on-several-hosts).
 
 The key lets the roles of one secure server run on several hosts. Every process gets the same key, so they need no shared data directory.
+
+*Admission* is how a node gets its certificate from a secure cluster; its *credentials* are the identity that it then stores. ``Merged``
+holds the merged settings by path: ``given`` has the paths that a file, variable or flag has set, and ``derive`` sets a computed value.
+``Diagnostics`` collects warnings, and *problems*, which prevent the start.
 """
 
 from __future__ import annotations
@@ -30,7 +34,7 @@ def tcp_addresses(addresses: Sequence[str]) -> list[str]:
 
 def resolve_node_key(merged: Merged, admitted: AdmissionResult, diagnostics: Diagnostics, *, spans_hosts: bool) -> AdmissionResult:
     """Reads the key, and derives the node ID. Must run after ``resolve_roles``. The file is not needed if the data directory already has
-    the key."""
+    the key. ``spans_hosts`` is whether each role has its own host and data directory."""
     values, credentials = merged.values, admitted.credentials
     if not (values[PATH] or (credentials is not None and credentials.shares_key)):
         return admitted
@@ -45,6 +49,7 @@ def resolve_node_key(merged: Merged, admitted: AdmissionResult, diagnostics: Dia
         return admitted
     merged.derive("node_id", node_id_of(key, values["node_name"]), PATH)
     merged.given.add("node_id")
+    # Whether this process keeps its own admission files, because gossip uses another data directory.
     is_apart = bool(tcp_addresses(values["upstreams.gossip"])) and (spans_hosts or not WITHOUT_LISTENER.issuperset(values["roles"]))
     extra: dict[str, Value] = {
         "admission.node_key": key,

@@ -1,5 +1,9 @@
 """The fields of services and checks in configuration files. Each is a ``Key`` row, like a setting. The local role gets them as plain
-dictionaries with these names."""
+dictionaries with these names.
+
+The positional arguments of a ``Key`` are its support, path, type, default and help text. ``REFUSED`` marks a Consul field that prevents the
+start.
+"""
 
 from __future__ import annotations
 

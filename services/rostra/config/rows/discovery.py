@@ -1,6 +1,7 @@
 """The settings for service discovery (services, checks, containers, pods), DNS and blocking queries, as rows of the settings table.
 
-``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
+The positional arguments of a ``Key`` are its support, path, type, default and help text. ``field`` is its path in ``Settings``, and
+``zero`` the value that 0 and negative values stand for. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The settings for the node's identity, addresses and ports, as rows of the settings table.
 
-``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect.
+The positional arguments of a ``Key`` are its support, path, type, default and help text. ``field`` is its path in ``Settings``, ``dev`` the
+default with ``-dev``, and ``why`` the reason for a default that differs from Consul's. ``HARMLESS`` marks a Consul setting that is accepted
+but has no effect.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """The settings for limits, HTTP, the web console and Consul's service mesh (which rostra lacks), as rows of the settings table.
 
-``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one
-that prevents the start.
+The positional arguments of a ``Key`` are its support, path, type, default and help text. ``field`` is its path in ``Settings``, ``zero``
+the value that 0 and negative values stand for, ``dev`` the default with ``-dev``, and ``why`` the reason for a default that differs from
+Consul's. With ``restricts``, only the values for which that function returns True are refused. With ``obsolete``, even the default causes a
+warning. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one that prevents the start.
 """
 
 from __future__ import annotations

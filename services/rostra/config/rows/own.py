@@ -1,7 +1,8 @@
 """The settings that only rostra has (roles, admission to a secure cluster, the etcd backend), and the flags that select configuration
 sources.
 
-Each is a row of the settings table; ``rostra.config.key.Key`` explains the columns.
+Each is a row of the settings table. The positional arguments of a ``Key`` are its support, path, type, default and help text. ``field`` is
+its path in ``Settings``, and ``why`` the reason for the default. The path is empty for a flag that is not a setting.
 """
 
 from __future__ import annotations

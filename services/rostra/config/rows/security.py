@@ -1,4 +1,5 @@
-"""The settings for access control and TLS, as rows of the settings table. ``rostra.config.key.Key`` explains the columns.
+"""The settings for access control and TLS, as rows of the settings table. The positional arguments of a ``Key`` are its support, path,
+type, default and help text. ``field`` is its path in ``Settings``, and ``why`` the reason for a default that differs from Consul's.
 
 An unsupported setting is ``REFUSED`` only if ignoring it would weaken security. Otherwise it is ``HARMLESS``: accepted without effect.
 """

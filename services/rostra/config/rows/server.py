@@ -1,7 +1,8 @@
 """The settings for joining and leaving, servers and their Raft log, and gossip, as rows of the settings table.
 
-``rostra.config.key.Key`` explains the columns. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one
-that prevents the start.
+The positional arguments of a ``Key`` are its support, path, type, default and help text. ``field`` is its path in ``Settings``, ``zero``
+the value that 0 and negative values stand for, ``dev`` the default with ``-dev``, and ``why`` the reason for a default that differs from
+Consul's. ``HARMLESS`` marks a Consul setting that is accepted but has no effect, and ``REFUSED`` one that prevents the start.
 """
 
 from __future__ import annotations
