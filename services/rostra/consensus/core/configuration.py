@@ -1,4 +1,8 @@
-"""The cluster membership (thesis chapter 4): a configuration, its single-server changes, and their history in the log."""
+"""The cluster membership (thesis chapter 4): a configuration, its single-server changes, and their history in the log.
+
+"Thesis" is Ongaro's Raft thesis (2014). A member is one *store* (Raft log on disk) on one node, so a node with a wiped disk is a new
+member.
+"""
 
 from __future__ import annotations
 

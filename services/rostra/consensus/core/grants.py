@@ -1,10 +1,11 @@
-"""Read grants: short leases with which a follower serves default reads locally (after quorum leases, Moraru et al., 2014).
+"""Read grants: short leases with which a follower serves reads of the default consistency mode locally (after quorum leases, Moraru et al.,
+2014).
 
 While a grant may be in force, the leader commits nothing that the follower has not acknowledged. So the follower's disk has every entry
 that any client or reader has seen, and the follower can serve a read without a message. Four rules make this safe:
 
 - *The follower stops first.* It counts the grant from the time of its own request, by its own clock. The leader counts from the later time
-  at which the request arrived, and longer by ``CLOCK_RATE_MARGIN``.
+  at which the request arrived, and divides the length by ``CLOCK_RATE_MARGIN`` (0.9), because the two clocks may run at different rates.
 - *No grant outlasts the leader's lease* as it was known when the grant was given. So no other server can be elected before the grant
   expires. A leader that steps down grants no vote before that time either.
 - *Each append states the grant in full.* An append without a grant revokes it, and the response confirms the revocation.
@@ -41,7 +42,9 @@ class _FollowerGrant(Struct):
     """The leader's record of one follower's grant. Times with ``_at`` are by the leader's clock; ``requested`` is by the follower's."""
 
     requested: float = 0.0
+    """The time of the follower's latest request for a grant, or 0 if it wants none."""
     requested_at: float = -math.inf
+    """When that request arrived."""
     grant: ReadGrant | None = None
     expires_at: float = -math.inf
     revoked_in_round: float = math.inf
@@ -50,6 +53,7 @@ class _FollowerGrant(Struct):
     blocked_since: float = math.inf
     """The entry whose commit waits only because this follower does not have it, and since when."""
     refused_until: float = -math.inf
+    """The end of the penalty for delaying a commit."""
 
 
 class GivenGrants:
@@ -135,12 +139,13 @@ class GivenGrants:
 class HeldGrant:
     """The grant that this server holds as a follower, and whether its read rate makes one worthwhile.
 
-    It requests a grant from ``min_read_rate`` reads per second.
+    It requests a grant when it serves at least ``min_read_rate`` reads per second.
     """
 
     def __init__(self, now: float, min_read_rate: float) -> None:
         self._started_at = now
         self._stated_in = (0, 0)
+        """The term and the round of the newest append, which granted or revoked the grant."""
         self._until = -math.inf
         self._min_read_rate = min_read_rate
         self._is_wanted = False

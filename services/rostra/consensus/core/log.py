@@ -1,6 +1,6 @@
 """The core's view of the log. The newest entries are in memory, older ones are read from the store, and the oldest are compacted.
 
-Four marks move through the log::
+These indexes move through the log::
 
     base_index   < first_index ... deliverable ... stable_index ... written_index ... last_index
     (compacted)                                    (on disk)        (handed off)      (in memory)
@@ -39,7 +39,8 @@ class LogReader(Protocol):
 
 
 class Log:
-    """Consecutive entries. The core decides which entries may be truncated; this class keeps the marks consistent."""
+    """Consecutive entries. The core decides which entries may be truncated; this class keeps the indexes consistent. The *base* is the last
+    compacted entry."""
 
     def __init__(self, reader: LogReader, recovered: Recovered, *, cached_bytes: int) -> None:
         self._reader = reader
@@ -61,6 +62,7 @@ class Log:
         self._written_index = self.last_index
         self._truncations = 0
         self._writes: deque[tuple[int, int, int]] = deque()
+        """The disk writes in progress: the number of each, the count of truncations when it was made, and its last index."""
 
     @property
     def first_index(self) -> int:

@@ -36,7 +36,7 @@ class Header(msgspec.Struct, frozen=True):
 class VoteRequest(Header, frozen=True, tag=True):
     """Requests a vote. With ``pre_vote``, it only checks whether the receiver would grant one.
 
-    ``command_level`` is as in ``AppendResponse``, or 0 if the sender does not report it.
+    ``command_level`` is the newest version of the command set that the sender understands, or 0 if the sender does not report it.
     """
 
     last_index: int
@@ -69,7 +69,8 @@ class AppendRequest(Header, frozen=True, tag=True):
     - ``grant`` is the peer's read grant; None revokes it.
     - ``common_level`` is the highest command level (version of the command set) that every member has reported to understand.
     - ``clock_ms`` is the median of the servers' wall clocks (``WallClocks``).
-    - ``needed_index`` is the leader's ``Core.needed_index``.
+    - ``needed_index`` is an upper bound of the cluster's commit index, even if the peer does not have that entry yet
+      (``Core.needed_index``).
 
     Each of the last three is 0 if the leader does not know or send it.
     """
@@ -120,7 +121,8 @@ class TimeoutNow(Header, frozen=True, tag=True):
 
 
 class ReadIndexQuery(Header, frozen=True, tag=True):
-    """A follower's request for a read index, shared by all reads of one iteration of its driver."""
+    """A follower's request for a read index, shared by all reads of one iteration of its driver (the loop that does the I/O). The reply
+    repeats ``context``. With ``quorum``, the leader must confirm its leadership with a quorum, and may not rely on its lease."""
 
     context: int
     quorum: bool

@@ -3,6 +3,9 @@
 - *Probe*: the match index is unknown. The leader sends one append at a time until one succeeds.
 - *Replicate*: appends are pipelined. The next index is ahead of the acknowledgements, within a window.
 - *Snapshot*: the entries that the peer needs are compacted. The leader sends only heartbeats until the peer has installed a snapshot.
+
+A *round* is a number that the leader increments each time it sends appends; responses echo it. A *read round* is a heartbeat that confirms
+leadership for waiting reads.
 """
 
 from __future__ import annotations
@@ -58,6 +61,7 @@ class Progress:
         self.match_index = 0
         self.next_index = next_index
         self.sent_commit = 0
+        """The highest commit index that was announced to the peer."""
         self.awaited_index = 0
         """The highest index whose commit a request at the peer is waiting for."""
         self.delayed_since = math.inf
@@ -65,12 +69,14 @@ class Progress:
         self.snapshot_index = 0
         """The end of the snapshot that the peer is receiving, or has received. 0 if there was none, or if the connection broke since."""
         self.acked_round = 0
+        """The highest round to which the peer has responded."""
         self.contact_at = now
         self.cannot_write = False
         """Whether the peer's last response said that its disk is full."""
         self.response_s = math.inf
         """Smoothed response time. Infinity until the first response, and after a read round that the peer did not respond to."""
         self.promised_until = -math.inf
+        """Until when the peer has promised not to vote. The leader's lease consists of such promises."""
         self.last_append_round = 0
         self.verify = False
         """Whether an empty append at the end of the pipeline is due. Its response shows whether the entries have arrived."""
@@ -87,6 +93,7 @@ class Progress:
         self._max_inflight_bytes = max_inflight_bytes
         self._probe_outstanding = False
         self._since_round = 0
+        """The last round that was sent before the last change of ``state``."""
         self._took_s: float | None = None
 
     @property

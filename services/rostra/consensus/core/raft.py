@@ -13,9 +13,11 @@ Three rules make the protocol safe, and each is enforced in one place here:
 - *A lease consists of the promises of a quorum not to vote* (section 6.4.1): ``_is_bound_by_promise`` keeps the promise, ``lease_holds``
   relies on it.
 
-Three terms are not in the thesis. A *round* numbers the appends of one turn, so that a response identifies their send time. A *read grant*
-is a short lease with which a follower serves reads locally (``grants``). A *command level* is a version of the command set, which all
-members must understand before it is used.
+These terms are not in the thesis. A *store* is a server's log on disk; a wiped disk makes a new store, and so a new member. *Pacing* delays
+the messages that no request waits for, in order to batch them. An entry's *time* advances with a monotonic clock; the *date* is the
+leader's wall clock, which no-op entries record. A *round* numbers the appends of one turn, so that a response identifies their send time. A
+*read grant* is a short lease with which a follower serves reads locally (``grants``). A *command level* is a version of the command set,
+which all members must understand before it is used.
 """
 
 from __future__ import annotations
@@ -70,7 +72,7 @@ class Role(enum.Enum):
 
 
 class _Transfer(Struct):
-    """A leadership transfer in progress. ``expected_role`` is whether the target was sent ``TimeoutNow``."""
+    """A leadership transfer in progress. It is given up at the time ``until``."""
 
     target: PeerId
     until: float
@@ -106,6 +108,7 @@ class Core:
         covered = self.log.base_index if self.snapshot is None else self.snapshot.index
         self.commit_index = max(min(state.commit_index, self.log.last_index), covered)
         self.history = ConfigurationHistory()
+        """The membership configurations in the log."""
         self._recover_configurations(recovered)
         self.configuration.require_level(self.options.command_level)
 
@@ -126,10 +129,15 @@ class Core:
         # A restarted server does not remember when it last promised not to vote, so it keeps the longest promise that it may have made. It
         # makes no longer promise before the length of that promise is on disk.
         self._durable_promise_s = state.promise_s
+        """The length of a promise not to vote, as it is on disk. No longer promise is reported to a leader."""
         self._promise_goal_s = max(timing.heartbeat_timeout_s, state.promise_s)
+        """The length that the next write stores. It falls to the heartbeat timeout once the promise from before the restart has expired."""
         self._no_vote_until = now + self._promise_goal_s
+        """When the promise from before the restart expires."""
         self._promised_until = self._no_vote_until
+        """When this server's current promise not to vote expires."""
         self._promise_write: int | None = None
+        """The number of the write in progress that stores a new length, if there is one."""
 
         self._votes: dict[PeerId, bool] = {}
         self._election_at = self._election_time(now, timing.heartbeat_timeout_s)
@@ -143,9 +151,10 @@ class Core:
         """The lowest command level of all members, as the leader knows them, or 0 if one is unknown. Every server stores it for the next
         leader."""
         self._term_start_index = 0
+        """The index of the no-op with which this server started its term as leader."""
         self._round = 0
         self._read_peers: Collection[PeerId] = ()
-        """The peers that got the last read round."""
+        """The peers that got the last read round: a heartbeat that confirms leadership for waiting reads."""
         self._read_round = 0
         self._read_fallback_at = math.inf
         """When an unconfirmed read round is sent to all peers."""
@@ -161,26 +170,31 @@ class Core:
         self._held_grant = HeldGrant(now, self.options.grants_from)
         self._grants = self._no_grants()
         self._uncommitted: deque[tuple[int, int]] = deque()
+        """The last index and the size of each group of entries that this leader has appended but not committed."""
         self._uncommitted_bytes = 0
         self._transfer: _Transfer | None = None
         self._lease_given_up = False
+        """Whether ``TimeoutNow`` was sent in this term, after which the promises no longer exclude an election."""
 
         self._writes_made = 0
         self.writes_completed = 0
         """The number of the last write that is on disk."""
         self._state_write = 0
+        """The number of the last write that changed ``_written_state``."""
         self._written_state = (state.term, state.vote, state.cluster_id, state.promise_s)
         self._pending_restore: SnapshotMeta | None = None
         self._pending_snapshot: SnapshotMeta | None = None
         self._pending_compaction = 0
         self._pending_shrink = False
         self._acknowledgement: messages.AppendResponse | None = None
+        """The highest acknowledgement of this turn that must wait for the disk. It makes the lower ones unnecessary."""
         self._to_hold: list[Message] = []
         """The messages of this turn that must wait for the disk."""
         self._held: deque[tuple[int, Message]] = deque()
         """The messages that wait for the disk, each with the number of the write that releases it."""
         self._outbox: list[Message] = []
         self._stepped_own_message = False
+        """Whether ``ready`` has handled this server's vote for itself, so that the driver must call it again."""
         self._snapshots: list[tuple[PeerId, SnapshotMeta]] = []
         self._restored: SnapshotMeta | None = None
         self._delivered_index = -1
@@ -257,7 +271,8 @@ class Core:
     # -- input: time -------------------------------------------------------------------------------------------------
 
     def read_wall(self, wall_ns: int, now: float) -> None:
-        """Records the wall clock, before the other input of a turn. A leader whose clock was set appends the new date."""
+        """Records the wall clock, before the other input of a turn. If a leader's wall clock has jumped, it appends a no-op with the new
+        date."""
         leads = self.role is Role.LEADER
         self.wall.read(wall_ns, now, self.leader, leads=leads)
         if leads and self._transfer is None and self.clock.needs_date(wall_ns, now):
@@ -346,8 +361,8 @@ class Core:
 
     def read_index(self, context: int, mode: ReadMode, now: float) -> None:
         """Requests an index that is not lower than that of any write acknowledged before this call (section 6.4). The response is a
-        ``ReadResult`` in a later ``Ready``. A follower without a read grant queries its leader, and gets no response if a message is
-        lost."""
+        ``ReadResult`` with the same ``context`` in a later ``Ready``; its index is 0 on failure. A follower without a read grant queries
+        its leader, and gets no response if a message is lost."""
         if self.role is Role.LEADER:
             self._read((None, context), mode, now)
         elif index := self.read_immediately(mode, now):
@@ -364,8 +379,8 @@ class Core:
         """Returns the result of ``read_index`` if it needs no message: on a leader whose lease holds, or which is the only voter, and on a
         follower with a read grant. Otherwise 0.
 
-        It changes no state of the protocol, so it may be called between turns. Messages that were not stepped yet cannot have committed an
-        entry. While the lease holds, they cannot have elected another leader either.
+        It changes no state of the protocol, so it may be called between turns. Messages that were not passed to ``step`` yet cannot have
+        committed an entry. While the lease holds, they cannot have elected another leader either.
         """
         if self.role is not Role.LEADER:
             return self._granted_index(now) if mode is ReadMode.LEASE else 0
@@ -376,9 +391,11 @@ class Core:
         return self.commit_index if self.configuration.voters == {self.id} else 0
 
     def read_hint(self, reads: int) -> tuple[int, float]:
-        """Returns the result of ``read_immediately`` for default reads, and the time until which it is valid if the core gets no input.
+        """Returns a *hint*: the result of ``read_immediately`` for default reads, and the time until which it is valid if the core gets no
+        input. Readers can use it without calling the core.
 
-        ``reads`` is the number of reads that have relied on earlier hints.
+        ``reads`` is the number of reads that have relied on earlier hints. They count towards the read rate at which a follower requests a
+        grant.
         """
         if self.role is Role.LEADER:
             return self.commit_index if self.term_confirmed else 0, self._lease_until()
@@ -455,7 +472,8 @@ class Core:
                 assert_never(action)
 
     def is_removal_undecided(self, member: PeerId, now: float) -> bool:
-        """Whether the quorum without ``member`` depends on voters whose first acknowledgement to this leader is not overdue yet."""
+        """Whether it is too early to determine if the other voters form a quorum without ``member``. That is so if the quorum needs voters
+        that have not acknowledged anything to this leader yet, but are not overdue either."""
         if self.role is not Role.LEADER or member not in self.configuration.voters:
             return False
         others = [voter for voter in self.configuration.voters if voter != member]
@@ -943,6 +961,7 @@ class Core:
         self.wall.on_peer_clock(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
+        # The append overlaps the committed part of the log. Those entries are only compared, and never replaced.
         if previous <= self.commit_index:
             skipped = min(self.commit_index - previous, len(entries))
             previous += skipped
@@ -952,6 +971,7 @@ class Core:
             if request.round != NO_RESPONSE:
                 self._reject_append(request, promise_s)
             return
+        # An append that matches at or after the commit index shows that the leader has all entries that are committed here.
         self.has_diverged &= previous < self.commit_index
         last_new = previous + len(entries)
         if entries and (last_new > self.log.last_index or self.log.term(last_new) != entries[-1].term):
@@ -979,7 +999,7 @@ class Core:
 
     def _require_same_history(self, index: int, term: int) -> None:
         """Raises ``Contradiction`` unless the leader's entry can be the one that is committed here. A leader has all committed entries
-        (section 3.6), except after a recovery with ``peers.json`` or a storage rollback."""
+        (section 3.6), except after a storage rollback, or after an operator has replaced the membership with a ``peers.json`` file."""
         own = self.log.term(index)
         is_possible = term <= self.log.base_term if own is None else term == own
         if not is_possible:
@@ -1133,7 +1153,8 @@ class Core:
         self._drop_removed_peers(now)
 
     def _due_at(self, progress: Progress, now: float) -> float:
-        """Returns when a peer is due the messages that no commit needs (``pacing``).
+        """Returns the time at which a peer must be sent the messages that pacing may delay: the commit index, and entries that can be
+        committed without this peer.
 
         Entries wait for their commit, so that one message carries both. Nothing is delayed while a request at the peer waits, while the
         peer is not pipelining or does not know that the term's first entry and the latest configuration are committed, or during a
@@ -1197,6 +1218,7 @@ class Core:
                     next_index, self.log.last_index + 1, max_bytes=options.max_append_bytes, max_count=options.max_append_entries
                 )
             shared[next_index] = entries
+        # An append that is not full waits while several are in flight, so that entries that arrive one by one are sent in batches.
         is_partial = next_index + len(entries) > self.log.last_index and len(entries) < self.options.max_append_entries
         if is_partial and progress.inflight >= self.options.max_inflight_partial:
             return False
@@ -1351,6 +1373,7 @@ class Core:
         return math.inf if voter == self.id else self._progress[voter].promised_until
 
     def quorum_contact_at(self) -> float:
+        """Returns the latest time at or after which a quorum of the voters has responded. This server always counts."""
         return quorum_value([math.inf if voter == self.id else self._progress[voter].contact_at for voter in self.configuration.voters])
 
     def _update_step_down_time(self) -> float:

@@ -3,7 +3,12 @@
 A command is forwarded to the leader while a stream to the leader is open, because concurrent appends from two servers make each other's
 transactions fail. Otherwise this server appends the command itself. So writes continue when the leader dies.
 
-A server may use the log only after it is *admitted*, that is, once it has checked that the log does not belong to another cluster.
+A server may use the log only after it is *admitted*, that is, once it has checked that the log does not belong to another cluster. The
+proof is that it has *met* one of the log's servers, that is, seen it in gossip.
+
+A *state machine* is a catalog that applies the log; a server's *primary* one takes snapshots and does the leader's work. A *command level*
+is a version of the command set. etcd is *stuck* if requests for keys time out, although it may still renew leases. ``HOLD_S`` is how long a
+request waits by default.
 """
 
 from __future__ import annotations
@@ -67,6 +72,7 @@ class EtcdConsensus:
         rng: random.Random,
     ) -> None:
         self.view = state
+        """This server's copy of the state in etcd: the log, the leader and the servers."""
         state.is_admitted = False
         self.command_level = own.level
         self._own = own
@@ -80,14 +86,17 @@ class EtcdConsensus:
         self._reads = Reads(self._follower)
         self.state_machines = StateMachines(state, Snapshots(state, access, trailing=trailing, compact=compact), limits)
         self.contacts = Contacts(state, pool, peers.get_status_of)
+        """Polls the other servers, and tracks which of them this one can reach."""
         self._cluster_guard = ClusterGuard(own, pool, self.contacts)
         self._lease_holder = LeaseHolder(own, self._follower, self._writer, access, self._cluster_guard, self._is_fit_to_lead, rng)
         self._admitted = asyncio.Event()
         self._started_at = math.inf
         self._end_known_at = -math.inf
+        """When a periodic check last found that this server knew the end of the log."""
         self._leadership = Watched(NO_LEADER)
         self._leaderless_since = -math.inf
         self._seen_history = ("", 0)
+        """Identifies the log that the state machines have applied: the cluster ID, and how often the local log was reset with a gap."""
 
     async def run(self) -> None:
         """Serves until cancelled. Raises a group with ``Unsupported`` or ``Conflict`` if this server must stop."""
@@ -189,7 +198,7 @@ class EtcdConsensus:
         return found
 
     async def _record_date_changes(self) -> None:
-        """On the leader, records the date in the log again whenever the wall clock has been changed."""
+        """On the leader, records the date (the wall clock) in a no-op entry again whenever the wall clock has jumped."""
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
             leadership = self._leadership.value
@@ -223,7 +232,12 @@ class EtcdConsensus:
         forwarded_by: str = "",
         timeout_s: float = HOLD_S,
     ) -> list[Outcome]:
-        """As ``Engine.propose``."""
+        """Commits commands in order, through the leader if it can be reached. Returns for each command its log position, a definite error,
+        or ``UnknownOutcome``.
+
+        ``only_in_term``, unless it is 0, refuses the commands in any other term. ``level`` is their command level. ``forwarded_by`` is set
+        if another server has forwarded them.
+        """
         self._require_log()
         await self._wait_until_admitted(timeout_s)
         size = self._writer.check(commands)
@@ -243,8 +257,11 @@ class EtcdConsensus:
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
     ) -> asyncio.Future[list[Outcome]] | None:
-        """As ``Engine.propose_if_leader``. Also appends the commands if this server does not lead, but has no stream to the leader.
-        Commands with ``only_in_term`` need ``propose``, which first confirms that this server can reach the others."""
+        """Non-blocking ``propose``. Returns None if another server must be contacted or the command level must be raised; the caller then
+        awaits ``propose``. Also appends the commands if this server does not lead, but has no stream to the leader.
+
+        Commands with ``only_in_term`` need ``propose``, which first confirms that this server can reach the others.
+        """
         self._require_log()
         if not self.view.cluster_id:
             raise NoLeader
@@ -286,23 +303,25 @@ class EtcdConsensus:
         return 0
 
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
-        """As ``Engine.read_index``. Both modes are the same here."""
+        """Returns an index that is not lower than that of any write acknowledged before this call. Raises ``NoLeader`` after ``timeout_s``.
+        Both modes are the same here."""
         self._require_log()
         await self._wait_until_admitted(timeout_s)
         return await self._reads.read_index(timeout_s)
 
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
-        """As ``Engine.join_read``."""
+        """Starts one non-blocking attempt of ``read_index``, whose future other callers share. Its result is 0 if the caller must try
+        again."""
         self._require_log()
         return self._reads.join()
 
     def forget_read(self, batch: asyncio.Future[int]) -> None:
-        """As ``Engine.forget_read``."""
+        """Abandons an attempt of ``join_read`` whose response may be lost. All its callers get 0."""
         self._reads.forget(batch)
 
     @property
     def read_attempt_s(self) -> float:
-        """As ``Engine.read_attempt_s``."""
+        """The time after which an attempt of ``join_read`` without a response counts as lost."""
         return ATTEMPT_S
 
     # -- leadership --------------------------------------------------------------------------------------------------
@@ -313,7 +332,7 @@ class EtcdConsensus:
         return self._leadership.value
 
     def watch_leadership(self) -> AsyncIterator[Leadership]:
-        """As ``Engine.watch_leadership``."""
+        """Yields the current leader, then each new one."""
         return self._leadership.changes()
 
     async def transfer_leadership(self) -> Leadership:
@@ -357,13 +376,13 @@ class EtcdConsensus:
 
     @property
     def state(self) -> str:
-        """As ``Engine.state``."""
+        """The state in one word: leader, follower or unconfigured."""
         if not self.view.cluster_id:
             return "unconfigured"
         return "leader" if self._leadership.value.is_leader else "follower"
 
     def stats(self) -> Mapping[str, str]:
-        """Returns the values of ``Engine.stats``, plus the key ``engine``."""
+        """Returns the Raft statistics for ``rostra info`` under Consul's names, plus the key ``engine``."""
         state, local_log, newest = self.view, self.view.log, self.view.newest
         applied, contact_s = self.state_machines.applied_index, self.last_contact_s
         return {

@@ -2,6 +2,10 @@
 
 Batches also arrive in the responses to writes and reads, often before the watch reports them. ``add_batches`` adds each batch exactly once,
 whichever way it arrives.
+
+A *batch* is a run of entries under one etcd key. ``state.is_current`` is whether the local copy has been read to the end. ``Behind`` means
+that it must be read again, ``Unproven`` that an older version wrote a batch without naming its predecessor, and ``Restored`` that etcd has
+lost entries that this server has. A *command level* is a version of the command set.
 """
 
 from __future__ import annotations
@@ -60,7 +64,8 @@ class Follower:
             await self._caught_up.wait()
 
     async def add_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
-        """Adds batches from a response of etcd, as ``State.add_batches``. If that fails, this server catches up again."""
+        """Adds the new batches from a response of etcd. ``is_proven`` means that the same response proves that they continue the local log.
+        If they cannot be added, this server catches up again."""
         try:
             try:
                 self.state.add_batches(kvs, is_proven=is_proven)
@@ -119,6 +124,8 @@ class Follower:
             await asyncio.sleep(self._back_off.next_delay_s())
 
     async def _catch_up(self) -> None:
+        """Reads the log to its end. Creates the cluster if etcd has none, and gives the log a new cluster ID if an administrator has
+        deleted the old one."""
         state = self.state
         while (found := state.apply_page(await self._read_page())) is not PageResult.ALL:
             if found is PageResult.MORE:

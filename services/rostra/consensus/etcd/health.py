@@ -63,6 +63,7 @@ class Health:
         self._interval_s = interval_s
         self._statuses: Mapping[str, StatusResponse] = {}
         self._refusing: Mapping[str, Declined] = {}
+        """The members that responded to the last poll, but refused to report their status."""
         self._reported: set[tuple[str, str]] = set()
         self._warned_at_share = 0.0
         self._missed: set[str] = set()

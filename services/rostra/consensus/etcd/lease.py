@@ -6,6 +6,9 @@ depend on there being only one leader: its commands name their term, and the log
 ``leader`` key is gone.
 
 etcd renews a lease even without a valid login. So a server that cannot write must give up its lease itself.
+
+A server is *admitted* (may use the log) once it knows that the log is not another cluster's: it is the first server, or it has *met* one of
+the log's servers in gossip. ``own.process`` is a random ID that differs after each start.
 """
 
 from __future__ import annotations
@@ -68,6 +71,7 @@ class LeaseHolder:
         self._back_off = BackOff(rng)
         self._lease = 0
         self._held_until = -math.inf
+        """The earliest time at which the lease can expire, given its last renewal."""
         self._is_removed = False
         self._problem = ""
         self._abstains_until = -math.inf

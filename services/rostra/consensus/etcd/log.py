@@ -1,13 +1,14 @@
 """This server's in-memory copy of the log, and the transaction that appends a batch of entries to the log in etcd.
 
-**The append rule.** A batch is stored under the index of its first entry, in one transaction with two conditions: the last batch that this
-server knows is still there, and the key after it is free. As a result:
+**The append rule.** A batch (a run of entries) is stored under the index of its first entry, in one transaction with two conditions: the
+last batch that this server knows is still there, and the key after it is free. As a result:
 
 - Two servers cannot append at the same index. The slower one finds the key taken, and receives the batch that is stored there.
 - A delayed attempt can never succeed later. Either its key is taken or, once that key is trimmed, the batch before it is gone too.
 - No clock, lease or leader is needed.
 
-A batch is identified by its nonce, never by its index or its revision, because both repeat after etcd is restored from a backup.
+A batch is identified by its nonce, a random ID, never by its index or its revision, because both repeat after etcd is restored from a
+backup.
 
 Terms increase along the log. A new leader appends an entry of its term together with the ``leader`` key. Every other batch has the term of
 the preceding entry, which the appending server has seen. So a command that is restricted to one term is refused once another leader is
@@ -81,7 +82,8 @@ class Log:
         return self._entries[index - self.base_index - 1].term if self.base_index < index <= self.last_index else None
 
     def has_entry(self, index: int, term: int, time_ns: int) -> bool:
-        """Whether the log has this entry. Another history may have the same index and term, but not at the same nanosecond."""
+        """Whether the log has this entry. A different log, as after a restore of etcd, may have the same index and term, but not at the
+        same nanosecond."""
         if not self.base_index < index <= self.last_index:
             return False
         entry = self._entries[index - self.base_index - 1]

@@ -54,9 +54,10 @@ class StateMachines(Attachments):
     def check(self, now: float, *, leads: bool) -> None:
         """On the leader, requests a snapshot if one is due.
 
-        A snapshot is due immediately if the entries since the last one exceed the size that ``allowance`` returns. At each snapshot
-        interval, it is also due if the primary advises one, or if those entries reach the threshold count and are larger than the last
-        snapshot. So small changes do not cause a large snapshot to be rewritten repeatedly.
+        A snapshot is due immediately if the entries since the last one exceed ``allowance``: four times the size of that snapshot, within 4
+        to 64 MiB, but never less than the snapshot itself. At each snapshot interval, it is also due if the primary advises one, or if
+        those entries reach the threshold count and are larger than the last snapshot. So small changes do not cause a large snapshot to be
+        rewritten repeatedly.
         """
         local_log, newest, primary = self._state.log, self._state.newest, self._primary
         if not leads or primary is None or self._is_saving:
@@ -77,15 +78,16 @@ class StateMachines(Attachments):
             primary.want_snapshot(primary.applied_index)
 
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
-        """As ``Attachments.read_snapshot``. Raises ``Unavailable`` if newer ones have replaced it: the state machine must attach again."""
+        """Returns the data of a snapshot, in chunks. Raises ``Unavailable`` if newer ones have replaced it: the state machine must attach
+        again."""
         for snapshot in (self._state.newest, self._state.previous):
             if snapshot is not None and snapshot.id == meta.snapshot_id:
                 return self._snapshots.read(snapshot)
         raise Unavailable(f"newer snapshots have replaced that of entry {meta.index}")
 
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
-        """As ``Attachments.save_snapshot``. If etcd is full, drains the remaining chunks and raises ``StorageFull``; another snapshot is
-        requested later."""
+        """Stores a snapshot of the state after ``index`` in etcd. If etcd is full, drains the remaining chunks and raises ``StorageFull``;
+        another snapshot is requested later."""
         started, self._is_saving = time.perf_counter(), True
         try:
             snapshot = await self._snapshots.save(index, chunks)

@@ -63,9 +63,10 @@ class Members:
         self.responded_at = -math.inf
         """When etcd last responded, by the clock of the event loop."""
         self.refusal = ""
-        """As ``Access.refusal``."""
+        """The reason why etcd rejected this server's user, or an empty string. It stays set until a caller clears it."""
         self.is_stuck = False
-        """As ``Access.is_stuck``."""
+        """Whether a key request timed out after the full default timeout (``HOLD_S``), and etcd has responded to no key request since. Such
+        an etcd may still renew leases."""
         self._key_responses = 0
         """The number of key requests (range, put, txn) to which etcd has responded."""
         self.is_full = False
@@ -162,7 +163,8 @@ class Members:
         return response
 
     async def _send_with_retries(self, send: Send[Response], within_s: float, *, changes: bool, failover_s: float = FAILOVER_S) -> Response:
-        """Returns the first successful response. The next attempt starts when one fails, or has no response for ``failover_s``."""
+        """Returns the first successful response. The next attempt starts when one fails, or has no response for ``failover_s``. ``changes``
+        is whether the request modifies etcd."""
         clock = asyncio.get_running_loop().time
         deadline = clock() + within_s
         running: set[asyncio.Task[Response]] = set()
@@ -181,6 +183,7 @@ class Members:
                 may_be_applied |= changes and any(failure.kind is FailureKind.MAYBE_PENDING for failure in found)
                 for failure in found:
                     failures, reason = failures + 1, str(failure)
+                    # A final failure is one that a retry would repeat. It says nothing about another attempt, which may have been applied.
                     if failure.is_final and (may_be_applied or (changes and running)):
                         raise UnknownOutcome(f"etcd refused a repetition: {reason}")
                     if failure.is_final:

@@ -27,6 +27,7 @@ class EtcdMembership:
     """Any server can list and remove members, because all of them follow the same keys in etcd."""
 
     knows_progress = False
+    """False, because ``get_configuration`` must query the other servers for their progress."""
 
     def __init__(self, consensus: EtcdConsensus, access: Access, peers: Peers) -> None:
         self._consensus = consensus
@@ -34,7 +35,8 @@ class EtcdMembership:
         self._peers = peers
 
     async def get_configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
-        """As ``Membership.get_configuration``."""
+        """Returns the members and, on the leader, their progress. With ``from_leader``, queries the leader, and raises ``NoLeader`` if
+        there is none."""
         leadership, view = self._consensus.leadership, self._consensus.view
         leader = leadership.leader
         if request.from_leader and leader is None:

@@ -43,7 +43,9 @@ class EtcdSettings(Struct, frozen=True):
     - ``has_join_addresses``: whether gossip has addresses to join.
     - ``first_index``: the first index of the log, if there is no log yet. A log that replaces another one continues its indexes.
     - ``compact``: after each snapshot, compact etcd's history up to the previous snapshot. This affects every user of the etcd cluster.
-    - The other fields are the same as in ``ConsensusSettings``.
+    - ``primary_grace_s``: how long a server without a working catalog leaves an election to the others.
+    - ``check_command``: validates a command before it is proposed.
+    - The other fields are Consul's Raft settings for snapshots, as in ``ConsensusSettings``.
     """
 
     prefix: str
@@ -93,10 +95,12 @@ class EtcdRole:
         self._succession = Succession(
             self.consensus, self._peers.get_status_of, lambda _: self.consensus.transfer_leadership(), elects=False
         )
+        """Transfers leadership away from this server while it makes no progress."""
         membership = EtcdMembership(self.consensus, members, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.servicer.contacts = self.consensus.contacts.describe
         self.ticket_check = self._peers.ticket_check
+        """Verifies tickets: the credentials with which servers prove to each other that they are servers."""
 
     def build_fitness(self, gossip: GossipClient) -> Fitness:
         """Returns the component that finds this server's faults by comparing it with the other servers. The caller must run it."""
@@ -136,6 +140,7 @@ class EtcdRole:
         """Does nothing: ``run`` revokes the lease when it exits."""
 
     def _troubles(self) -> Mapping[str, str]:
+        """Returns the persistent problems that ``rostra status`` shows, as a map from kind to details."""
         return self._health.troubles() | self.consensus.troubles()
 
     async def _report_leaders(self) -> None:

@@ -55,7 +55,11 @@ class _Parts(Struct):
 
 
 class Snapshots:
-    """Writes and reads snapshots, and deletes the part of the log that they cover."""
+    """Writes and reads snapshots, and deletes the part of the log that they cover.
+
+    Up to about ``trailing`` entries before a snapshot are kept. With ``compact``, etcd's own revision history is compacted after each
+    snapshot.
+    """
 
     def __init__(self, state: State, access: Access, *, trailing: int, compact: bool) -> None:
         self._state = state
@@ -125,6 +129,7 @@ class Snapshots:
         if not local_log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
             raise Conflict("the log in etcd has been replaced")
         first = keys.part(snapshot.id, 0)  # a delayed write may create it again after all parts were deleted
+        # ``has_last`` requires that etcd still has this server's last batch of entries, so that the snapshot belongs to the log in etcd.
         conditions = [is_unchanged(keys.snapshot, previous_revision), *has_last(keys, local_log), exists(first)]
         conditions.append(is_created_by(first, parts_revision))
         writes = [put(keys.snapshot, encode_record(snapshot)), delete(keys.log_start, keys.log(snapshot.log_from))]

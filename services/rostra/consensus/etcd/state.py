@@ -2,6 +2,10 @@
 
 It does no I/O. ``Follower`` feeds it with the pages of a catch-up and with watch events, and this module verifies that they continue the
 local log. The *metadata keys* are all keys except the log batches and the snapshot data.
+
+A *batch* is a run of entries under one key. It has a random ID (``nonce``), and names that of its predecessor (``after``) unless a version
+before 0.5 wrote it. A *catch-up* reads the log to its end, in pages of batches. The log is *trimmed* when the entries that a snapshot
+covers are deleted. ``Behind`` is raised when a new catch-up is needed.
 """
 
 from __future__ import annotations
@@ -78,7 +82,7 @@ class State:
 
     @property
     def cluster_id(self) -> str:
-        """As ``View.cluster_id``. Empty until the first catch-up is complete, and this server is admitted."""
+        """The ID of the cluster. Empty until the first catch-up is complete, and this server is admitted."""
         return self.cluster.id if self.cluster is not None and self.log.last is not None and self.is_admitted else ""
 
     @property
@@ -101,12 +105,12 @@ class State:
 
     @property
     def deliverable_index(self) -> int:
-        """As ``commit_index``."""
+        """The last index that the state machines may get. It equals ``commit_index``."""
         return self.log.last_index
 
     @property
     def snapshot(self) -> SnapshotMeta | None:
-        """As ``View.snapshot``."""
+        """The description of the newest snapshot, or None if there is none."""
         return None if self.newest is None else self.describe(self.newest)
 
     def describe(self, snapshot: Snapshot) -> SnapshotMeta:
@@ -180,6 +184,7 @@ class State:
         last, first = self.log.last, self.keys.first_index(found.key)
         if last is None:
             return False
+        # ``head`` is the start of the last known batch, which includes its nonce.
         if first == last.first and found.value.startswith(last.head):
             return True
         is_trimmed = oldest.key == found.key and first > self.log.last_index

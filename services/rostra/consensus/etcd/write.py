@@ -1,8 +1,9 @@
 """Appends commands to the log in etcd with group commit: all waiting commands go into one batch, and one transaction is in flight at a
 time.
 
-A batch keeps its nonce across all attempts, and every batch that this server receives is compared with that nonce. So an attempt that
-succeeded but whose response was lost is recognised, and no command is appended twice.
+A batch keeps its nonce (a random ID) across all attempts, and the local log *tracks* it: every batch that this server receives is compared
+with that nonce. So an attempt that succeeded but whose response was lost is recognised, and no command is appended twice. The log's
+``tracked_position`` is set once the batch has arrived; ``has_skipped`` means that the log has skipped entries, which may have included it.
 """
 
 from __future__ import annotations
@@ -81,7 +82,8 @@ class Writer:
         return size
 
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int = 0) -> asyncio.Future[list[Outcome]]:
-        """Adds the commands to the next batch. They are dropped if the future is cancelled before that."""
+        """Adds the commands to the next batch. They are dropped if the future is cancelled before that. ``only_in_term``, unless it is 0,
+        makes them fail with ``NotLeader`` in any other term."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
         self._waiting.append(_PendingWrite(commands, size, only_in_term, future))
         self._count += len(commands)
@@ -190,7 +192,10 @@ class Writer:
         election: Callable[[Batch], Election] | None = None,
     ) -> tuple[int, int] | None:
         """Retries until the batch is in the log, and returns its first index and term. Returns None if another server is already the
-        leader, or if no caller is waiting any more. Any error except ``UnknownOutcome`` means that the batch will never be appended."""
+        leader, or if no caller is waiting any more. Any error except ``UnknownOutcome`` means that the batch will never be appended.
+
+        ``make`` builds the batch for each attempt. ``election``, if given, builds the ``leader`` key that is written with it.
+        """
         local_log, state = self._log, self._follower.state
         undecided_index = 0  # the index at which an earlier attempt may have succeeded, or still may
         while True:

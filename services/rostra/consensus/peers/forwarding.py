@@ -1,4 +1,8 @@
-"""Forwards the proposals of this server's clients to the leader, over one stream with many proposals in flight."""
+"""Forwards the proposals of this server's clients to the leader, over one stream with many proposals in flight.
+
+The stream opens with a Hello message, in which this server identifies itself. Two values pass through to the leader unchanged:
+``only_in_term``, if not 0, is the only term in which the commands may be appended, and ``level`` is their format version.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,8 @@ class ForwardStream(PeerStream[consensus_pb2.ProposeRequest, consensus_pb2.Propo
     """A stream of proposals to the leader, marked as forwarded."""
 
     async def send(self, first: int, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> None:
-        """Sends the commands, numbered from ``first``, in messages of at most ``MAX_BATCH_BYTES``. Their traces are in ``TRACES``."""
+        """Sends the commands, numbered from ``first``, in messages of at most ``MAX_BATCH_BYTES``. The context variable ``TRACES`` supplies
+        the trace context of each command."""
         timeout_ms, size = milliseconds(timeout_s), 0
         proposals: list[consensus_pb2.Proposal] = []
         traces = TRACES.get() or [""] * len(commands)
@@ -63,11 +68,14 @@ class Forwarder:
         self._stream: ForwardStream | None = None
         self._opened = asyncio.Event()
         self._wanted = asyncio.Event()
+        """Set when a caller needs the stream, so that ``run`` opens it."""
         self._callers_waiting = 0
         self._sending = asyncio.Lock()
         self._senders: set[asyncio.Task[None]] = set()
         self._next = 1
+        """The sequence number of the next proposal."""
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
+        """The future of each pending proposal, by sequence number."""
 
     async def propose(self, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
         """Returns the outcomes. Raises an error only if nothing was sent. A proposal that was sent but got no response has the outcome

@@ -1,5 +1,5 @@
-"""Carries Raft messages to one peer, with a queue and a stream that is reopened after a failure. Messages may be lost when the stream
-breaks; Raft resends them."""
+"""Carries Raft messages to one peer over a *link*: a queue, and a stream that is reopened after a failure. A stream opens with an exchange
+of Hello messages, in which each side identifies its node and cluster. Messages may be lost when the stream breaks; Raft resends them."""
 
 from __future__ import annotations
 
@@ -34,6 +34,7 @@ class PeerAccess(Protocol):
     """The part of ``Peers`` that is needed to connect and reconnect to a peer."""
 
     lost: Callable[[PeerId], None]
+    """Reports to Raft that messages to this peer may have been lost."""
 
     def channel(self, peer: PeerId) -> aio.Channel | None: ...
 
@@ -58,7 +59,7 @@ class PeerStream(BidiStream[Request, Response]):
 
 
 class ExchangeStream(PeerStream[raft_pb2.ExchangeRequest, raft_pb2.ExchangeResponse]):
-    """Sends messages and receives refusals."""
+    """Sends Raft messages, and receives an error (a *refusal*) for each one that the peer rejects."""
 
     async def send(self, batch: Sequence[Message]) -> None:
         """Sends the messages in order."""
@@ -80,6 +81,7 @@ class Link:
         self._peer = peer
         self._waiting: deque[Message] = deque()
         self._arrived = asyncio.Event()
+        """Wakes the sender: set when a message is queued, and when the stream ends."""
         self._connected = False
 
     def put(self, message: Message) -> None:

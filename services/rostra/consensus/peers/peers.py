@@ -1,8 +1,10 @@
-"""The connections to the other servers: one message stream to each, forwarded proposals, and snapshots (implements ``Transport``).
+"""The connections to the other servers: a *link* to each (a queue and a stream for Raft messages), forwarded proposals, and snapshots
+(implements ``Transport``).
 
 Delivery does not need to be reliable: Raft repeats the messages that a broken stream loses. Gossip gives the address for each node ID, and
 the last known one is kept. Until gossip shows one, the address from the configuration is used. When the address of a peer changes, the
-channel to the old one is closed, which cancels every stream and call on it.
+channel to the old one is closed, which cancels every stream and call on it. Calls carry a *ticket*, a secret that proves to the receiver
+that the caller is a server.
 """
 
 from __future__ import annotations
@@ -40,11 +42,13 @@ if TYPE_CHECKING:
     from rostra.v1.consensus_pb2_grpc import ConsensusServiceAsyncStub
 
 RECONNECT_S: Final = (0.01, 0.5)
+"""The shortest and the longest back-off before a reconnect."""
 CALL_TIMEOUT_S: Final = 2.0
 
 MAX_LINKS: Final = 64
-"""Once there are this many links, new ones are opened only to members, and up to as many again to servers that gossip shows. Messages also
-arrive from former or future members, and with made-up IDs. This limits how many such senders get a response."""
+"""Limits the number of links. Raft responds to every message, also from former or future members and from made-up IDs, and each such sender
+needs a link. Once there are this many, new links are opened only to members of the Raft configuration, and to at most this many servers
+that gossip shows."""
 
 T = TypeVar("T")
 
@@ -91,6 +95,7 @@ class Peers:
         self.identity = identity
         self.book = book
         self.own = own
+        """Returns this server's own Raft ID."""
         self.rng = rng
         self.cluster_id: Callable[[], str] = lambda: ""
         self.lost: Callable[[PeerId], None] = lambda _: None
@@ -133,8 +138,11 @@ class Peers:
         link.put(message)
 
     def _may_link_to(self, peer: PeerId) -> bool:
-        """Whether ``MAX_LINKS`` allows a new link. Links are never removed, so those to former servers must not keep a server that
-        lags from responding to a new leader, which only gossip shows."""
+        """Whether ``MAX_LINKS`` allows a new link.
+
+        Links are never removed, so those to former servers can use up the limit. A lagging server must still respond to a new leader that
+        is not in its configuration yet. So the servers that gossip shows have a separate allowance.
+        """
         if len(self._links) < MAX_LINKS or self.book.is_member(peer):
             return True
         shown = set(self.by_gossip())
@@ -158,7 +166,7 @@ class Peers:
         return forwarder
 
     def leader_changed(self, leader: PeerId) -> None:
-        """As ``Transport.leader_changed``."""
+        """Completes the proposals that were forwarded to any former leader with ``UnknownOutcome``."""
         for former, forwarder in self._forwarders.items():
             if former != leader:
                 forwarder.give_up("another server has become leader")

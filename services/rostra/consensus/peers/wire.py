@@ -1,4 +1,5 @@
-"""Converts Raft messages to protobuf messages and back (proto/rostra/v1/raft.proto)."""
+"""Converts Raft messages to protobuf messages and back (proto/rostra/v1/raft.proto). A *level* is a version of the command format. A *read
+grant* is a lease that the leader gives to a follower for serving reads."""
 
 from __future__ import annotations
 
@@ -92,6 +93,7 @@ def size_of(message: Message) -> int:
 _KIND: Final = {int(kind): raft_pb2.EntryKind.ValueType(kind) for kind in EntryKind}
 
 Head: TypeAlias = tuple[str, PeerId, PeerId, int]
+"""The fields that every message starts with: cluster ID, sender, receiver and term."""
 
 
 def _append_request(head: Head, message: raft_pb2.RaftMessage) -> Message:

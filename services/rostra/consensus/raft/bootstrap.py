@@ -1,6 +1,6 @@
 """Bootstraps a new Raft cluster: with ``-bootstrap-expect N``, the servers agree on the first configuration before any of them has a log.
 
-1. The servers wait until gossip shows N servers that expect N or have no expectation, and none that belongs to a cluster.
+1. The servers wait until gossip shows N servers that expect N or have no ``-bootstrap-expect``, and none that belongs to a cluster.
 2. Of those that expect N, the server with the lowest node ID proposes a configuration and the first index of the log. The configuration
    names every *store*, that is, every server together with the ID of its log on disk. The proposer collects a durable promise from each
    server, in order of node ID.
@@ -11,7 +11,8 @@
 So two halves of a fleet that find each other late cannot start two clusters that share a server. If a proposer dies half-way, the next one
 completes its proposal instead of contradicting it. docs/design/bootstrap.md states the assumptions.
 
-A server's *command level* is the version of the command format that it understands, and so shows which bootstrap features it has.
+A server's *command level* is the version of the command format that it understands, and so shows which bootstrap features it has;
+``common_level`` is the lowest one among the new members. A *joining dev agent* is a ``-dev`` server that was started with join addresses.
 """
 
 from __future__ import annotations
@@ -52,12 +53,13 @@ CALL_TIMEOUT_S: Final = 2.0
 CLUSTER_SEARCH_S: Final = 2.0
 """How long a server that may start a single-server cluster first searches gossip for an existing cluster."""
 JUMP_LEVEL: Final = 7
-"""From this command level on, a restore can raise the indexes of a running cluster."""
+"""From this command level on, restoring a backup can raise (*jump*) the log indexes of a running cluster."""
 ANY_EXPECT_LEVEL: Final = 7
 """From this command level on, servers without ``-bootstrap-expect`` take part in a bootstrap."""
 FIRST_INDEX_LEVEL: Final = 6
 """From this command level on, a log can start at an index above 1. An older server starts at 1, whatever it has promised."""
 WAS_ADMITTED: Final = "this server was admitted to an existing cluster, and starts no other"
+"""The refusal of a server that has been a member of a secure cluster."""
 
 
 class _StoredPromise(Configuration, frozen=True):
@@ -116,6 +118,7 @@ class Promises:
         self.require_new_server()
         if self._was_admitted:
             return None, WAS_ADMITTED
+        # A server without ``-bootstrap-expect`` accepts any bootstrap of two or more servers.
         if expect != self._expect and (self._expect or expect < 2):
             return None, f"this server expects {self._expect} servers, not {expect}"
         if configuration is None:
@@ -177,6 +180,7 @@ class Bootstrapper:
         self._expect = expect
         self._first_index = first_index
         self._first_index_without_jumps = max(first_index, first_index_without_jumps)
+        """Used instead of ``_first_index`` if a server is below ``JUMP_LEVEL``, because a later restore then cannot raise the indexes."""
         self._own_address = own_address
         self._rng = rng
         self._servers = servers
@@ -246,7 +250,8 @@ class Bootstrapper:
             log.info("cluster bootstrapped", extra={"cluster": configuration.cluster_id, "first_index": self._first_index})
 
     async def _defer_to_lower_id(self, empty: Sequence[Server]) -> None:
-        """Raises ``Conflict`` if one of these servers may also start a cluster alone, and has a lower node ID."""
+        """Raises ``Conflict`` if one of the servers in ``empty``, which have no cluster, may also start a cluster alone, and has a lower
+        node ID."""
         for server in empty:
             if server.node_id < self._consensus.core.id.node_id:
                 refusal = (await self._request_promise(server.address, server.node_id, None)).reason
@@ -296,12 +301,13 @@ class Bootstrapper:
         servers = sorted([own, *others])
         founders = _choose_founders(own, servers)
         if all(each.expect for each in founders):
-            _check_proposer(own, founders)  # needs no calls
+            _check_proposer(own, founders)  # checked before the status calls, since gossip alone decides it
         statuses = await self._statuses(others)
         _refuse_second_cluster(statuses)
         await self._check_dev_agents()
         stores = {server: PeerId(server.node_id, status.id.store_id) for server, status in statuses.items()} | {own: store}
         levels = {stores[server]: status.command_level for server, status in statuses.items()} | {store: self._consensus.command_level}
+        # Only the statuses show whether the servers without ``-bootstrap-expect`` are new enough to take part.
         old = [each for each in servers if levels[stores[each]] < ANY_EXPECT_LEVEL]
         eligible = [each for each in servers if each.expect == self._expect or not (each.expect or each in old)]
         if not all(each.expect for each in founders):
@@ -325,8 +331,11 @@ class Bootstrapper:
         return True
 
     async def _propose(self, configuration: Configuration, servers: Mapping[PeerId, Server], levels: Mapping[PeerId, int]) -> None:
-        """Completes an earlier proposal, even one without this server, or else ``configuration``. All proposers collect promises in the
-        same order, so one of several concurrent proposals can always be completed."""
+        """Collects the promises for a configuration, and has its servers write it.
+
+        An earlier, interrupted proposal takes precedence over ``configuration``, even one without this server. All proposers collect
+        promises in the same order, so one of several concurrent proposals can always be completed.
+        """
         configuration, first_index = await self._find_earlier_promise(servers, configuration) or (configuration, 0)
         if missing := [member.node_name for member in configuration.members if member.id not in servers]:
             raise Conflict(
@@ -418,8 +427,8 @@ class Bootstrapper:
 
 
 def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]:
-    """Returns the servers of a first configuration, according to gossip. Those without an expectation are included only if they are needed,
-    and if the others agree on the number. Raises ``Conflict`` if ``own`` cannot propose."""
+    """Returns the servers of a first configuration, according to gossip. Servers without ``-bootstrap-expect`` are included only if they
+    are needed, and if the others agree on the number. Raises ``Conflict`` if ``own`` cannot propose."""
     numbers = {each.expect for each in servers if each.expect}
     if own.expect > 1:
         expecting = [each for each in servers if each.expect == own.expect]
@@ -444,6 +453,7 @@ def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]
 
 
 def _check_proposer(own: Server, servers: Sequence[Server]) -> None:
+    """Raises ``Conflict`` unless ``own`` is the proposer: the server with the lowest node ID among those with ``-bootstrap-expect``."""
     proposer = min((each for each in servers if each.expect), default=own)
     if proposer != own:
         member = next((each for each in servers if each.cluster), None)

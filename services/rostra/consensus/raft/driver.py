@@ -7,7 +7,9 @@ append for each peer, one write, one fsync and one read round.
 Nothing else runs between two awaits, so the core needs no lock. Only the store works in another thread; it reports the number of the last
 completed write to the event loop.
 
-The *hint* is the current read index, published in shared memory so that other processes on this host can skip a gRPC call.
+The *hint* is the current read index, published in shared memory so that other processes on this host can skip a gRPC call. A server has
+*diverged* if the leader lacks entries that are committed here, as after a manual recovery. It then reports no leader, refuses reads and
+forwards no writes. A *trouble* is a persistent problem that ``rostra status`` shows.
 """
 
 from __future__ import annotations
@@ -85,6 +87,7 @@ class Consensus:
         self._clock = clock
         self._wall_ns = wall_ns
         self._clock_check = ClockCheck(SERVER_GRACE_S)
+        """Reports a trouble if this server's wall clock differs from that of the other servers."""
         self.core = Core(
             recovered=store.recover(),
             node_id=node_id,
@@ -98,6 +101,7 @@ class Consensus:
         self._tasks: asyncio.TaskGroup | None = None
         self._waiter: asyncio.Future[None] | None = None
         self._woken = True
+        """Whether there is input for another turn."""
         self._timer: asyncio.TimerHandle | None = None
         self._failure: BaseException | None = None
         self._stopped = False
@@ -105,6 +109,7 @@ class Consensus:
         self._inbox: list[Message] = []
         self.last_submitted_write = 0
         self._last_completed_write = 0
+        """The number of the newest completed write that the core does not know of yet, or 0."""
         self._disk_full: StorageFull | None = None
         self._proposer = Proposer(self.core, self._limits)
         self._reads = ReadBatches(self._limits.max_pending_reads)
@@ -113,6 +118,7 @@ class Consensus:
         self._elections = Elections()
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
+        """The core's values at the last ``_update_leadership``, to detect a change."""
         self._last_contradiction = ""
         self._hint = hint
 
@@ -218,6 +224,7 @@ class Consensus:
             self._timer = loop.call_at(now + wait_s, self._on_timer)
 
     def _batch_deadline(self) -> float:
+        """Returns the time at which to append the waiting proposals. The leader waits briefly for more, so that they share an fsync."""
         return self._proposer.batch_deadline(0.0 if self._thread is None else self._thread.sync_s)
 
     def _on_timer(self) -> None:
@@ -271,7 +278,8 @@ class Consensus:
         self._leadership.set(self._leadership_now())
 
     def publish_hint(self) -> None:
-        """Publishes the read index. Call it after the core has changed, and before a message or a delivery can reveal that."""
+        """Publishes the hint. Call it after the core has changed, and before a message or a delivered entry reveals the change. Otherwise
+        another process could read at an index from before an acknowledged write."""
         if self._hint is not None:
             index, deadline = self.core.read_hint(self._hint.take_reads())
             scope = read_scope(self.core.cluster_id, self._hint.process_id)
@@ -367,7 +375,7 @@ class Consensus:
         if self._disk_full is not None:
             raise Busy(str(self._disk_full), retry_after_s=1.0)
         stalls = self.state_machines.stalls
-        if stalls.stalled is LOG_WRITE and stalls.stalled_s > HOLD_S:  # this server would not apply the write in time
+        if stalls.stalled is LOG_WRITE and stalls.stalled_s > HOLD_S:  # the disk hangs, so this server would not apply the write in time
             raise Busy(LOG_WRITE.text, retry_after_s=1.0)
 
     async def _forward(
@@ -464,17 +472,17 @@ class Consensus:
 
     @property
     def view(self) -> View:
-        """As ``Engine.view``."""
+        """What this server knows of the cluster and its log. It is the Raft core itself, not a view of the catalog."""
         return self.core
 
     @property
     def command_level(self) -> int:
-        """As ``Engine.command_level``."""
+        """The newest version of the command format that this server understands."""
         return self.core.options.command_level
 
     @property
     def state(self) -> str:
-        """As ``Engine.state``."""
+        """The state in one word: leader, follower, candidate, learner or unconfigured."""
         return report.state_of(self.core)
 
     @property
@@ -493,7 +501,8 @@ class Consensus:
 
     @property
     def needed_index(self) -> int:
-        """As ``Engine.needed_index``."""
+        """The index that a state machine must have applied to be at most ``last_contact_s`` old. This server may not have that entry
+        yet."""
         return self.core.needed_index
 
     def contact_ages_s(self) -> dict[PeerId, float]:
@@ -529,7 +538,7 @@ class Consensus:
         """Writes an agreed first configuration (see ``Core.bootstrap``), and returns the cluster ID.
 
         The configuration and ``first_index`` must be the same on every server in it. If ``first_index`` is above 1, call
-        ``prepare_bootstrap`` first.
+        ``prepare_bootstrap`` first. ``common_level`` is the newest command format that all those servers understand, or 0 if unknown.
         """
         self.core.bootstrap(configuration, common_level, after=empty_snapshot(configuration, first_index) if first_index > 1 else None)
         self.wake()
@@ -538,6 +547,7 @@ class Consensus:
     async def change_membership(self, action: ChangeAction, member: Member, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
         """Makes one single-server change, and returns its index when it is committed. Raises ``UnknownOutcome`` after ``timeout_s``."""
         until = self._clock() + timeout_s / 2  # the caller must still get the reason for a refusal
+        # A new leader may not have heard from all voters yet, so it cannot know whether a quorum remains after the removal.
         while action is ChangeAction.REMOVE and self.core.is_removal_undecided(member.id, self._clock()) and self._clock() < until:
             await self._leadership.wait_for_change(self.core.timing.heartbeat_interval_s)
         if self.core.role is Role.LEADER and not self.core.term_confirmed:

@@ -27,6 +27,7 @@ class RaftMembership:
     """Serves reads from the Raft configuration, and forwards to the leader the requests that only the leader can handle."""
 
     knows_progress = True
+    """``get_configuration`` can report the members' replication progress without querying other servers."""
 
     def __init__(self, consensus: Consensus, peers: Peers) -> None:
         self._consensus = consensus
@@ -99,6 +100,7 @@ class RaftMembership:
         return consensus_pb2.BootstrapResponse(cluster_id=self._consensus.bootstrap(members=members, node_name=self._peers.identity.name))
 
     def _member_of(self, node_id: str) -> PeerId:
+        """Returns the only member with this node ID. Raises ``NotFound`` if there is none, and ``BadRequest`` if there are several."""
         stores = [member.id for member in self._consensus.core.configuration.members if member.id.node_id == node_id]
         if not stores:
             raise NotFound(f"node {node_id} is not a member")

@@ -23,6 +23,12 @@ MAX_BATCH_WAIT_S: Final = 0.002
 
 
 class _QueuedProposal(Struct):
+    """The commands of one caller, before they are appended.
+
+    ``only_in_term``, if not 0, is the only term in which they may be appended. ``level`` is their format version. ``forwarded_by`` is the
+    node ID of the follower that forwarded them, or empty.
+    """
+
     commands: Sequence[bytes]
     size: int
     only_in_term: int
@@ -42,8 +48,10 @@ class Proposer:
         self._waiting_count = 0
         self._waiting_size = 0
         self._completed_count = 0
+        """The number of commands completed since the last append. ``batch_deadline`` waits for as many new ones."""
         self._completed_at = -math.inf
         self._pending = PendingProposals()
+        """The proposals that are in the log, and whose outcome is not known yet."""
         self._seen_commit = core.commit_index
         self._seen_term = 0
 
@@ -107,7 +115,7 @@ class Proposer:
         for proposal in accepted:
             self._pending.add(Batch(first, len(proposal.commands), core.term, proposal.size, proposal.future, now))
             first += len(proposal.commands)
-            if proposal.forwarded_by:  # that server responds to its client only when its own log shows the commit
+            if proposal.forwarded_by:  # that server responds only once it knows of the commit, so notify it without delay
                 core.expedite(proposal.forwarded_by, first - 1)
         RAFT.count("raft.apply", len(commands))
         RAFT.set("raft.leader.dispatchNumLogs", len(commands))

@@ -1,4 +1,5 @@
-"""Assembles the consensus role for the Raft backend: the log store, the Raft driver, bootstrap, and the gRPC services."""
+"""Assembles the consensus role for the Raft backend: the log store, the Raft driver, bootstrap, and the gRPC services. A *dev agent* is a
+server started with ``-dev``. The *hint* is the read index, published in shared memory for the other processes on this host."""
 
 from __future__ import annotations
 
@@ -105,6 +106,7 @@ class ConsensusRole:
         self._identity = identity
         self._settings = settings
         self._check = StoreCheck(settings.directory) if settings.directory is not None else None
+        """Checks the log on disk for corruption, in a child process."""
         if self._check is not None:
             self._check.before_start()
         store, snapshots = _open(settings.directory, identity.id)
@@ -130,6 +132,7 @@ class ConsensusRole:
         self._servers = Servers(gossip, identity, book, rng)
         self._peers.by_gossip = self._servers.node_ids
         self.ticket_check = self._peers.ticket_check
+        """Verifies that a caller is a server, by the secret (ticket) that its call carries."""
         promises = Promises(
             self.consensus,
             settings.directory,
@@ -150,6 +153,7 @@ class ConsensusRole:
         )
         hand_over = partial(self.consensus.transfer_leadership, timeout_s=2 * settings.timing.election_timeout_s)
         self._succession = Succession(self.consensus, self._peers.get_status_of, hand_over, elects=True)
+        """Hands leadership to a healthier server when this one stops making progress."""
         membership = RaftMembership(self.consensus, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.servicer.process_id = hint.process_id if hint else ""
@@ -240,7 +244,7 @@ class ConsensusRole:
                 )
 
     async def _report_leaders(self) -> None:
-        """Logs each new leader, except this server: its own catalog logs that, when it has taken over the leader's work."""
+        """Logs each new leader, except this server: its own catalog logs that, once it has started the leader's duties."""
         elected = ""
         async for leadership in self.consensus.watch_leadership():
             if leadership.leader_name and leadership.leader_name != elected:

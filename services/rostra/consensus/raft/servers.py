@@ -20,7 +20,11 @@ RETRY_S: Final = (0.05, 0.5)
 
 
 class Server(Struct, frozen=True, order=True):
-    """A server according to its gossip tags. ``expect`` is 0 if it announces no number, and ``cluster`` is empty if it announces none."""
+    """A server according to its gossip tags.
+
+    ``expect`` is its ``-bootstrap-expect``, or 0. ``cluster`` is the ID of its cluster, or empty. ``is_joining_dev`` is true for a ``-dev``
+    server that was started with join addresses.
+    """
 
     node_id: str
     name: str

@@ -1,6 +1,8 @@
 """Implements the gRPC RaftService, which receives Raft messages, snapshots and bootstrap proposals from the other servers.
 
-A Raft member is a *store*: a node ID together with the ID of that node's log on disk.
+A Raft member is a *store*: a node ID together with the ID of that node's log on disk. Each stream and each bootstrap request starts with a
+Hello message, which names the sender's node, datacenter, cluster and protocol versions. In a bootstrap, every server first *promises* to
+use one initial configuration and no other; then all write it.
 """
 
 from __future__ import annotations
@@ -132,8 +134,11 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         return raft_pb2.CommitBootstrapResponse(written=True)
 
     def _check_commands(self, entries: Sequence[Entry]) -> None:
-        """Checks the commands up to the next configuration entry. Commands after it may be newer than this version; the core then refuses
-        the configuration."""
+        """Raises ``BadRequest`` for a command that the state machine could not apply.
+
+        The check stops at the first configuration entry, which may raise the format version of the commands after it. If this server is too
+        old for them, the core refuses that configuration.
+        """
         for entry in entries:
             if entry.kind == EntryKind.CONFIGURATION:
                 return

@@ -1,9 +1,11 @@
 """Manages the state machines (catalogs) that are attached to the Raft log, their snapshots, and the size of the log.
 
-At most one state machine is the *primary*, which takes the snapshots. The Raft driver calls ``run_maintenance`` in each iteration of its
-loop (a
-*turn*). That method requests a snapshot from the primary when the log has too many entries or bytes, and frees space when the disk is
+At most one state machine is the *primary*, which takes the snapshots. The Raft driver calls ``run_maintenance`` in each *turn* (iteration
+of its loop). That method requests a snapshot from the primary when the log has too many entries or bytes, and frees space when the disk is
 nearly full.
+
+A server is *stalled* when work that it waits for, such as a log write, has not advanced for several seconds. This module reports the
+pending disk work to that detection.
 """
 
 from __future__ import annotations
@@ -73,10 +75,12 @@ class StateMachines(Attachments):
         self._clock = clock
         self._next_check_at = 0.0
         self._snapshot_wanted_at: float | None = None
+        """When the outstanding snapshot was requested from the primary, or None if there is no request."""
         self._is_saving = False
         self._paused_until: float | None = None
         """Until this time, no snapshot is requested or removed."""
         self._space_freed_after: SnapshotMeta | None = None
+        """The latest snapshot at the time when the log was last compacted for lack of space. That is done once per snapshot."""
         self._discarded_before = store.latest_snapshot, False
         """The latest snapshot at the time when older ones were last removed, and whether disk space was low then."""
         self._snapshot_bytes = 0
@@ -98,9 +102,11 @@ class StateMachines(Attachments):
     # -- progress ----------------------------------------------------------------------------------------------------
 
     def update_stalls(self, now: float) -> None:
-        """Updates the stall detection, as in the base class. A stalled server delays its next election, so that another server wins."""
+        """Updates ``stalls`` from the work that this server is waiting for. A stalled server delays its next election, so that another
+        server wins."""
         super().update_stalls(now)
-        if self.deadline <= self._clock():  # a sole voter has no timer for a primary that attached after its last turn
+        # a primary may have attached since the last turn, and a sole voter has no timer that would start another
+        if self.deadline <= self._clock():
             self._driver.wake()
         core = self.core
         holds_back_s = core.timing.heartbeat_timeout_s if self.stalls.stalled is not None and len(core.configuration.voters) > 1 else 0.0
@@ -109,6 +115,7 @@ class StateMachines(Attachments):
             self._driver.wake()
 
     def _awaited(self) -> stalls.Awaited:
+        """Returns each kind of pending work, with a value that changes whenever that work advances."""
         found: dict[stalls.StallKind, object] = {}
         if self.core.cannot_write:
             found[stalls.FULL_DISK] = None
@@ -132,7 +139,7 @@ class StateMachines(Attachments):
         self._next_check_at, self._space_freed_after = 0.0, None
 
     def run_maintenance(self, now: float) -> None:
-        """Requests a snapshot if the log has too many entries or bytes, or if the primary advises one. Also frees disk space."""
+        """Requests a snapshot if the log has too many entries or bytes, or if the primary recommends one. Also frees disk space."""
         core = self.core
         self._limit_log(now)
         if now >= self._next_check_at and self._primary is not None:

@@ -62,6 +62,8 @@ class Host(Protocol):
     """The part of ``Attachments`` that an attachment needs."""
 
     view: View
+    """What this server knows of the cluster and its log (not a view of the catalog). Its ``deliverable_index`` is the last committed entry
+    that this server has."""
 
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
         """The data of a snapshot, in chunks."""
@@ -87,15 +89,21 @@ class Attachment:
         self._sent_index = self.applied_index
         self._restore_due = restore
         self._snapshot_wanted = 0
+        """The minimum index of a snapshot request that has yet to be delivered, or 0."""
         self._window_bytes = window_bytes
         self._unapplied: deque[tuple[int, int]] = deque()
+        """The last index and the size of each delivery that has not been applied yet."""
         self._unapplied_bytes = 0
         self._changed = asyncio.Event()
         self._detached = False
         self._is_loading = False
+        """Whether the state machine is loading a snapshot."""
         self._pulses = 0
+        """The number of heartbeats received from the state machine."""
         self._lacks_gossip = False
+        """Whether the last heartbeat said that the gossip role does not respond to the state machine."""
         self.unreached_servers: Sequence[str] = ()
+        """The node IDs of the servers that the state machine cannot reach, according to its last heartbeat."""
         self.advised_snapshot_index = 0
         """The state machine recommends a snapshot, unless one already covers this index."""
         self._catch_up_target = 0
@@ -169,7 +177,8 @@ class Attachment:
         self.advised_snapshot_index = min(advised_snapshot_index, self.applied_index)
 
     def awaited(self) -> dict[stalls.StallKind, object]:
-        """Returns the work that the server is waiting for from this state machine, as input for stall detection (``stalls.Awaited``)."""
+        """Returns the work that the server is waiting for from this state machine, each kind with a value that changes when it advances. A
+        value that stays the same for too long counts as a stall."""
         end, found = self._host.view.deliverable_index, dict[stalls.StallKind, object]()
         if self._pulses:
             found[stalls.SILENT_CATALOG] = self._pulses, self.applied_index

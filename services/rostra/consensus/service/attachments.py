@@ -1,6 +1,8 @@
 """The base class that tracks the state machines (catalogs) attached to one server's log, and whether they make progress.
 
-The Raft and etcd backends subclass it to store snapshots (``Attachments.read_snapshot`` and ``save_snapshot``).
+The Raft and etcd backends subclass it to store snapshots (``Attachments.read_snapshot`` and ``save_snapshot``). The server is *stalled*,
+and unfit to lead, when work that it waits for has not advanced for too long. ``Awaited`` maps each kind of such work to a value that
+changes when it advances.
 """
 
 from __future__ import annotations
@@ -23,10 +25,12 @@ class Attachments(ABC):
 
     def __init__(self, view: View, primary_grace_s: float) -> None:
         self.view = view
+        """What this server knows of the cluster and its log (not a view of the catalog)."""
         self.stalls = Stalls()
         self.link_faults: dict[str, Awaited] = {}
-        """The faults that checks outside the engine have found, by the name of the check."""
+        """The connectivity faults that checks outside Raft or etcd have found, by the name of the check."""
         self._no_primary: Awaited = {} if primary_grace_s == math.inf else {replace(NO_CATALOG, stall_s=primary_grace_s): None}
+        """What the server awaits while it has no primary. That becomes a stall after ``primary_grace_s``."""
         self._closed = False
         self._attachments: set[Attachment] = set()
         self._primary: Attachment | None = None
@@ -103,7 +107,7 @@ class Attachments(ABC):
     def _awaited(self) -> Awaited:
         if self._primary is not None:
             return self._primary.awaited()
-        return self._no_primary if self.view.cluster_id else {}  # nothing can attach before that
+        return self._no_primary if self.view.cluster_id else {}  # nothing can attach before the server has a cluster
 
     @property
     def applied_index(self) -> int:

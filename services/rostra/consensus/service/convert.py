@@ -134,7 +134,10 @@ def snapshot_meta_from_proto(header: raft_pb2.SnapshotHeader) -> SnapshotMeta:
 
 
 def progress_to_proto(stalls: Stalls) -> consensus_pb2.ServerProgress:
-    """Describes this server's progress, so that a stalled leader can decide whether it would be a good successor."""
+    """Describes this server's progress, so that a stalled leader can decide whether this server would be a good successor.
+
+    ``hindrance`` describes its current fault. ``unfit`` is set once the fault has lasted long enough to count as a stall.
+    """
     fault = stalls.fault
     return consensus_pb2.ServerProgress(
         hindrance="" if fault is None else fault.text,

@@ -20,7 +20,7 @@ class Engine(Protocol):
 
     @property
     def view(self) -> View:
-        """The state of this server."""
+        """What this server knows of the cluster and its log (not a view of the catalog)."""
         ...
 
     @property
@@ -113,7 +113,7 @@ class Engine(Protocol):
 
     @property
     def needed_index(self) -> int:
-        """The index that a state machine must have applied to be as fresh as ``last_contact_s`` says. This server may not have that entry
+        """The index that a state machine must have applied to be at most ``last_contact_s`` old. This server may not have that entry
         yet."""
         ...
 
@@ -122,7 +122,7 @@ class Membership(Protocol):
     """The membership operations of ``ConsensusService``. They use protobuf messages, because a server may forward them to the leader."""
 
     knows_progress: bool
-    """Whether ``get_configuration`` returns without querying other servers."""
+    """Whether ``get_configuration`` reports the members' replication progress without querying other servers."""
 
     async def get_configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
         """Returns the members, with the leader's view of their progress. If the request sets ``from_leader`` and there is no leader, raises

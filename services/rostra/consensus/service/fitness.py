@@ -2,6 +2,13 @@
 
 Each server polls the others for the state of their *links*: whom their gossip and their catalog can reach. The pure function
 ``link_faults`` compares the results. The faults feed the stall detection in ``stalls``, which decides whether a server is fit to lead.
+
+``ServerLinks`` has these fields:
+
+- ``lacks_gossip``: the server's gossip role does not respond to its consensus role.
+- ``gossip_isolated``: no member responds to its gossip probes.
+- ``failed_in_gossip``: the servers that its gossip lists as failed.
+- ``unreached_by_catalog``: the servers whose server port its catalog cannot reach.
 """
 
 from __future__ import annotations
@@ -83,6 +90,7 @@ class Fitness(part.Part):
         self._statuses: dict[PeerId, Status] = {}
         """The responses to the last poll."""
         self._all_isolated_at = -math.inf
+        """The last time when this server was partitioned in gossip, and no responding server had working gossip."""
 
     def links(self) -> ServerLinks:
         """Returns the state of this server's links, for the other servers."""
@@ -129,7 +137,7 @@ class Fitness(part.Part):
                 return set(names) if is_isolated else set()
             except RostraError:
                 return set()
-            if is_isolated:  # the other server's gossip runs, so the silence is a partition
+            if is_isolated:  # that server's gossip responds over gRPC but not to probes: a partition, so any member may be alive
                 return set(names)
             if peer in self._statuses and not self._statuses[peer].HasField("links"):
                 alive.discard(others[peer])  # version 0.6 lists itself as alive, and does not report a partition
@@ -138,7 +146,8 @@ class Fitness(part.Part):
         return set().union(*await asyncio.gather(*map(alive_according_to, witnesses)))
 
     def _witnesses(self, others: Collection[PeerId]) -> Sequence[PeerId]:
-        """Returns the servers whose member list is current. An isolated server lists dead members as alive for a long time."""
+        """Returns the servers whose member list can be trusted, because their gossip works. An isolated server lists dead members as alive
+        for a long time."""
         if not self._statuses:
             return list(others)
         return [peer for peer in others if peer in self._statuses and _has_working_gossip(self._statuses[peer].links)]
@@ -154,6 +163,7 @@ class Fitness(part.Part):
         return {peer.node_id: status.links for peer, status in self._statuses.items()} | {self._engine.view.id.node_id: self.links()}
 
     async def _examine_gossip(self, others: Mapping[PeerId, str]) -> ServerLinks:
+        """Returns the gossip fields of this server's links."""
         try:
             pool = (await self._gossip.get_status(STATUS_TIMEOUT_S)).pools.get(LAN)
             if pool is None:

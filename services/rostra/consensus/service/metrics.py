@@ -86,6 +86,7 @@ class Replication:
 
     def __init__(self) -> None:
         self._counted: dict[Progress, int] = {}
+        """Each peer's ``entries_sent`` at the last ``record``."""
 
     def record(self, peers: Mapping[PeerId, Progress]) -> None:
         """Records the current progress of the peers. ``peers`` is empty if this server does not lead."""

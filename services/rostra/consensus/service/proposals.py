@@ -30,7 +30,8 @@ Outcome = Committed | RostraError
 
 
 class Batch(Struct):
-    """Consecutive entries of one caller and one term. ``appended_at`` is when they were appended, and ``known`` has the outcomes so far."""
+    """``count`` consecutive entries of one caller and one term, from index ``first`` on. ``size`` is in bytes, ``appended_at`` is when they
+    were appended, and ``known`` has the outcomes so far."""
 
     first: int
     count: int
@@ -50,7 +51,9 @@ class PendingProposals:
 
     def __init__(self) -> None:
         self._current: deque[Batch] = deque()
+        """The batches of the term in which this server still leads, oldest first."""
         self._former: list[Batch] = []
+        """The batches of terms in which it led before. Another leader may have replaced their entries."""
         self.count = 0
         self.size = 0
 

@@ -28,7 +28,7 @@ class StallKind(Struct, frozen=True):
     """One way in which a server can be stalled.
 
     - ``text``: describes the problem. Clients see it, so it contains no path.
-    - ``stall_s``: the time without progress after which the server is stalled, and a leader hands over.
+    - ``stall_s``: the time without progress after which the server is stalled, and a leader hands over its leadership.
     - ``trouble_s``: the time after which the server reports the trouble ``not_applying``.
     - ``is_immediate_fault``: it is a fault from the first moment, rather than work that normally takes some time.
     - ``stops_writes``: the server can store neither entries nor votes.
@@ -66,9 +66,10 @@ PARTITIONED_CATALOG: Final = StallKind(
     is_immediate_fault=True,
     hinders_leader=False,
 )
-"""Only a follower needs this link, so making the leader a follower would only cause failures."""
+"""Only a follower needs this connection, so a leader with this fault stays: as a follower it would fail requests."""
 ANNOUNCED_PORT: Final = StallKind("a read through its announced port fails", stall_s=15.0, trouble_s=math.inf)
-"""The trouble ``unreachable`` is reported after the same time."""
+"""A server periodically reads from its own catalog through the address that it announces to other nodes. If that fails for ``stall_s``, the
+separate trouble ``unreachable`` is reported too."""
 BACKLOG: Final = StallKind("the catalog of the server is behind the log", stall_s=math.inf, trouble_s=math.inf)
 """The catalog is advancing, so this is not a stall. It only makes the server a worse successor to the leader."""
 
@@ -79,15 +80,17 @@ Awaited: TypeAlias = Mapping[StallKind, object]
 class Stalls:
     """How long each kind of work on one server has been without progress, as of the last ``update``.
 
-    ``stalled`` is the first kind that has waited for its ``stall_s``. ``fault`` is that kind, or else one that is a fault from the
-    first moment. A server with a fault is not fit to lead.
+    ``stalled`` is the first kind that has waited for its ``stall_s``; kinds that hinder a leader take precedence. ``fault`` is that kind,
+    or else one that is a fault from the first moment. A server with a fault is not fit to lead.
     """
 
     def __init__(self) -> None:
         self.stalled: StallKind | None = None
         self.fault: StallKind | None = None
         self._waits: dict[StallKind, tuple[object, float]] = {}
+        """For each kind of pending work, its progress marker and the seconds for which that has been unchanged."""
         self._longest: deque[float] = deque([0.0], maxlen=round(STALL_S / POLL_INTERVAL_S))
+        """The longest wait at each update during the last ``STALL_S``."""
         self._updated_at = math.inf
 
     def update(self, awaited: Awaited, now: float) -> None:

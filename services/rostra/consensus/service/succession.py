@@ -1,8 +1,8 @@
 """Makes a leader that has stopped making progress hand over to a healthier server, with Raft or etcd (docs/design/fitness.md).
 
-Every server monitors its own ``stalls``, and reports a lasting one as the persistent problem (trouble) ``not_applying``. A stalled leader
-polls the status of the other voters. It hands over to one that has no fault, and whose longest recent wait is at most half its own. So the
-leader stays if all servers are slow.
+A *stall* is work, such as a log write, that has not advanced for too long (usually ``STALL_S``). Every server monitors its own stalls, and
+reports a lasting one as the persistent problem (trouble) ``not_applying``. A stalled leader polls the status of the other voters. It hands
+over to one that has no fault, and whose longest recent wait is at most half its own. So the leader stays if all servers are slow.
 
 Writes pause until the successor has the whole log, so a server that has been behind for ``STALL_S`` is never chosen.
 """
@@ -100,6 +100,11 @@ class Succession:
             self._log_once("leadership was not handed over: trying again", str(error))
 
     async def _choose_successor(self, stall: StallKind) -> PeerId | None:
+        """Returns the best voter to hand over to, or None if none qualifies or too few servers can store a vote.
+
+        A voter qualifies if it has no fault (``hindrance``), has short waits, and knows the commit index of ``STALL_S`` ago. Those that
+        also know the commit index of the previous poll come first, then the one with the shortest waits.
+        """
         view = self._engine.view
         others = sorted(view.configuration.voters - {view.id})
         oldest_commit, recent_commit = self._committed[0], self._committed[max(0, len(self._committed) - 2)]

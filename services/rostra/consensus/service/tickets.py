@@ -1,8 +1,8 @@
 """Tickets are secrets that prove that a caller is a server, where certificates cannot (docs/design/listeners.md#tickets).
 
-The process that responds at the address of a server counts as that server. Each call to another server carries a ticket that is valid only
-for that receiver. To verify it, the receiver connects to the servers that it knows, requests the digests of their tickets, and compares
-them.
+Trust rests on addresses: the process that responds at the known address of a server counts as that server. Each call to another server
+carries a ticket that is valid only for that receiver. To verify it, the receiver connects to the servers that it knows, requests the
+digests of their tickets, and compares them.
 """
 
 from __future__ import annotations
@@ -69,10 +69,10 @@ class TicketCheck:
         self._warned_at = -math.inf
 
     async def standing(self, context: Any, *, needs_ticket: bool = False) -> PeerStatus:
-        """Returns whether the caller is a server. The result is ``FOR_NOW`` if the caller has no valid ticket, but may be a server of an
-        old version without tickets."""
+        """Returns whether the caller is a server: ``YES``, ``NO``, or ``FOR_NOW`` if it has no valid ticket but may be a server of an old
+        version without tickets. With ``needs_ticket``, a caller without any ticket gets ``NO`` immediately."""
         ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
-        if needs_ticket and not ticket:  # otherwise each call of a replica would wait for every dead server
+        if needs_ticket and not ticket:  # fetching the digests would make every such call wait for each dead server
             return PeerStatus.NO
         digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
         self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}

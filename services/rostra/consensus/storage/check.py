@@ -1,6 +1,7 @@
 """Checks a log store before it is used: ``python -m rostra.consensus.storage.check DIRECTORY``.
 
-The check runs in a child process, for the reasons in ``rostra.common.lmdb_check``.
+The check runs in a child process, because LMDB trusts its pages, so a corrupt file can crash the process that reads it
+(``rostra.common.lmdb_check``).
 
 The child first checks the length of the file and the data that a start reads, and reports that the log can be opened. Then it reads the
 snapshot that the log refers to, and every page and value of the log. For a small log, the server waits for all of this. For a large one
@@ -35,6 +36,7 @@ log = logging.getLogger("rostra.consensus")
 MAX_CHECK_BEFORE_START_BYTES: Final = 16 * 1024 * 1024
 """A log file up to this size is read completely before the server starts."""
 OPENED: Final = "opened"
+"""The line that the child prints once it knows that the log can be opened."""
 SNAPSHOTS: Final = "snapshots"
 """The directory of the snapshots, beside the log."""
 PROMISE: Final = "bootstrap-promise"
@@ -79,6 +81,7 @@ class StoreCheck:
             self._child.kill()
 
     def _conclude(self) -> None:
+        """Waits for the child to exit. Raises ``StorageDamaged`` if it found corruption."""
         if self._child is None or self._child.returncode is not None:
             return
         found = wait_for_result(self._child)

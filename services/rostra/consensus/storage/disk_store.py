@@ -4,6 +4,9 @@ transaction.
 Each flush starts a new *generation* of the journal. LMDB has the log as it was at the start of the current generation, and that
 generation's number. Newer writes are in the journal and in memory. They are flushed at startup, and also at a clean stop, so that older
 versions can open the directory.
+
+The *mark* is LMDB's record of the journal's generation and size. The *reserve* is free disk space that ordinary writes must leave. A
+*restore* is a write that replaces the whole log with a snapshot.
 """
 
 from __future__ import annotations
@@ -34,13 +37,16 @@ class DiskStore:
     """One log in one directory, which it creates with mode 0700. A second process is refused."""
 
     blocks = True
+    """``perform`` waits for the disk, so it must run in a thread."""
 
     def __init__(self, directory: Path, *, journal_bytes: int = JOURNAL_BYTES) -> None:
         self._path = directory / JOURNAL_FILE
         self._journal_bytes = journal_bytes
         self._failed = False
         self._pending: list[Write] = []
+        """The writes that are in the journal, but not yet in LMDB."""
         self._pending_room = 0
+        """The disk space that flushing them may need."""
         self._recent: tuple[int, list[Entry]] = 0, []
         """The entries that LMDB does not have yet, from this index on. Another thread reads them."""
         self._lmdb = LmdbStore(directory, has_journal=True)
@@ -94,7 +100,7 @@ class DiskStore:
         if any(write.shrink for write in writes):
             self._make_room(writes)
         room = room_for(writes)
-        restores = any(write.restore for write in writes)  # the older snapshot and the log occupy disk space until this write is done
+        restores = any(write.restore for write in writes)  # may use the reserve: only this write frees the old snapshot and log
         self._lmdb.require_room(self._pending_room + room, may_use_reserve=restores)
         data = _ENCODE(writes)
         if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
@@ -147,7 +153,8 @@ class DiskStore:
             raise
 
     def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None, state: HardState) -> None:
-        """As ``LmdbStore.replace_configurations``."""
+        """Replaces every Raft configuration in the log with ``data``, and stores ``snapshot`` and ``state``. Only for manual recovery,
+        before the server uses the store."""
         self._lmdb.replace_configurations(data, snapshot, state)
 
     def close(self) -> None:

@@ -31,7 +31,7 @@ from rostra.consensus.storage.storage import StorageDamaged
 log = logging.getLogger("rostra.consensus")
 
 _HEAD = struct.Struct(">QII")
-"""Generation, length of the data, and CRC-32 of the data and these two."""
+"""Generation, length of the data, and CRC-32 of the data, generation and length."""
 _SEAL: Final = struct.Struct(">QII")
 """Generation, position of its newest record, and CRC-32 of these two."""
 

@@ -4,8 +4,8 @@ There are three tables:
 
 - ``log``: index to entry.
 - ``configurations``: index to data, so that a start does not need to read the whole log for them.
-- ``meta``: format version, store ID, hard state, base (the entry after which the log starts), latest snapshot, and what the journal of
-  ``DiskStore`` needs.
+- ``meta``: format version, store ID, hard state, base (the entry after which the log starts), latest snapshot, and the journal *mark*. The
+  mark says that newer writes are in the journal file of ``DiskStore``, and must be replayed.
 
 Every value has a CRC-32 of key and value. LMDB does not check its pages, and the checksum also detects an entry under a wrong key.
 
@@ -67,8 +67,11 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 
 
 class JournalMark(msgspec.Struct, frozen=True, array_like=True):
-    """Records that the directory has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
-    ``sealed_before`` is for ``read_records``. Versions before 0.4 ignore it."""
+    """Records that the directory has a journal of ``size`` bytes, whose records of this ``generation`` are newer than the tables.
+
+    A generation is a random number that changes whenever the journal starts over. ``sealed_before`` is the generation in the journal's
+    trailer (its seal) when this one started; it reveals a journal that does not belong to this log. Versions before 0.4 ignore it.
+    """
 
     generation: int
     size: int
@@ -85,6 +88,7 @@ class LmdbStore:
     """
 
     blocks = True
+    """``perform`` waits for the disk, so it must run in a thread."""
 
     def __init__(
         self,
@@ -114,7 +118,9 @@ class LmdbStore:
         """Held by the thread that reads entries, so that ``shrink`` does not close the file under it."""
         self.latest_snapshot: SnapshotMeta | None = None
         self.room_bytes = math.inf
+        """The free disk space at the last ``require_room``."""
         self._deleted_to = 0
+        """Compacted entries up to this index are deleted from the file. Those up to ``_base_index`` are still to be deleted."""
         self._base_index = 0
         try:
             self._store_id = self._open_or_create(read_only)
@@ -291,6 +297,7 @@ class LmdbStore:
     def _perform(self, transaction: lmdb.Transaction, write: Write) -> None:
         if write.hard_state is not None:
             self._put(transaction, b"hard_state", _ENCODE(write.hard_state))
+        # A restore replaces the whole log with a snapshot.
         if write.restore:
             assert write.snapshot is not None
             transaction.drop(self._file.log, delete=False)
@@ -326,7 +333,7 @@ class LmdbStore:
 
     def _delete_compacted(self, transaction: lmdb.Transaction, count: int, size: int) -> None:
         """Removes up to ``count`` of the compacted entries, and about ``size`` bytes at most. LMDB reuses their pages, so the file stops
-        growing. Only large entries have overflow pages; ``count`` limits the bytes of the others."""
+        growing. Bytes are measured in overflow pages, which only large entries have. For small entries, ``count`` is limit enough."""
         file, end = self._file, min(self._base_index, self._deleted_to + count)
         min_pages = transaction.stat(file.log)["overflow_pages"] - size // file.page_size
         while self._deleted_to < end and transaction.stat(file.log)["overflow_pages"] >= min_pages:

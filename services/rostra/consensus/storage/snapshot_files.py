@@ -66,7 +66,7 @@ class SnapshotFiles:
         await self._write(writer.finish)
 
     async def discard_but(self, latest: SnapshotMeta, keeps_previous: bool) -> None:
-        """As ``SnapshotStore.discard_but``."""
+        """Removes the snapshots and partial files that are older than ``latest``, except the snapshot before it if ``keeps_previous``."""
         await self._write(self.store.discard_but, latest, keeps_previous)
 
     async def release(self, close: Callable[[], None]) -> None:

@@ -79,6 +79,7 @@ class MemoryStore:
         self._store_id = store_id or str(uuid.uuid4())
         self._hard_state = HardState()
         self._base = (0, 0, 0)
+        """Index, term and time of the entry after which the log starts."""
         self._entries: list[Entry] = []
         self.latest_snapshot: SnapshotMeta | None = None
 
@@ -103,6 +104,7 @@ class MemoryStore:
     def _perform(self, write: Write) -> None:
         if write.hard_state is not None:
             self._hard_state = write.hard_state
+        # A restore replaces the whole log with a snapshot.
         if write.restore:
             assert write.snapshot is not None
             self._base = (write.snapshot.index, write.snapshot.term, write.snapshot.time_ns)

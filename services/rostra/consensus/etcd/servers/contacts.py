@@ -1,8 +1,9 @@
 """Detects whether this server is partitioned from the other servers of the etcd backend (docs/design/etcd.md#partitioned-servers).
 
-A lease proves only that a server reaches etcd. So each server polls the status of the others, in rounds. Another server counts as *reached*
-if it responds, reports that it also gets responses from this one, and is alive in gossip. Only servers with a lease count: the others are
-dead, or cannot do any work.
+Each server holds an etcd lease while it runs, but that proves only that it reaches etcd. So each server polls the status of the others, in
+rounds. Another server counts as *reached* if it responds, reports that it also gets responses from this one, and is alive in gossip. Only
+servers with a lease count: the others are dead, or cannot do any work. A server that reaches too few of the others is *isolated*, and must
+not lead. If that lasts for ``DEBOUNCE_S``, it counts as *partitioned*.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ RETRY_S: Final = 0.1
 
 GetStatus: TypeAlias = Callable[[PeerId, float], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]]
 Responses: TypeAlias = Mapping[str, consensus_pb2.ServerContacts]
-"""The responses of one round, by process ID. Each says which servers the responder has met, and which it cannot reach."""
+"""The responses of one round, by process ID (with etcd, a server's ``store_id`` is the ID of its process). In each, ``silent`` lists the
+processes that did not respond to the responder's last poll, and ``met`` the servers that are or were in its gossip pool."""
 
 
 def isolation_reason(own: str, others: Sequence[Server], responses: Responses, pool_state: PoolState) -> str:
@@ -126,6 +128,7 @@ class Contacts:
             for process, lost in self._lost.items():
                 lost.update(started, clock(), observed=process not in responses)
             others = [server for server in self.others if server in polled]  # a server that has just registered was not polled
+            # ``is_admitted``: this server has verified that the log in etcd does not belong to another cluster.
             self.reason = self._isolation(others, responses) if self._state.is_admitted else ""
             self._isolated.update(started, clock(), observed=bool(self.reason))
             await asyncio.sleep(started + ROUND_S - clock())

@@ -101,6 +101,6 @@ class Pool:
         self.changed.set()
 
     def _is_gossiped_server(self, member: Member) -> bool:
-        """Whether the member is a server of this datacenter that gossip itself has seen. A member that is known only from the catalog may
-        belong to any cluster that has written to this log."""
+        """Whether the member is a server of this datacenter that gossip itself has seen. A member that is known only from the catalog
+        (``is_recalled``) may belong to any cluster that has written to this log."""
         return is_server(member.tags, self._datacenter) and not member.is_recalled
