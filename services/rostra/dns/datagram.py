@@ -39,7 +39,8 @@ class DatagramListener:
         self._socket = udp
         self._loop = asyncio.get_running_loop()
         self._is_busy = False
-        """Whether the last read found several messages. If so, responses reuse cached record orders instead of shuffling each time."""
+        """Whether the last read found several messages. If so, responses reuse cached record orders, because shuffling is too slow under
+        load."""
         self._responses: list[tuple[bytes, Address, Ancillary | None]] = []
         udp.setblocking(False)
         with contextlib.suppress(OSError):
@@ -82,6 +83,7 @@ class DatagramListener:
             and (ruling := responder.rate_limit.decide(client[0], self._loop.time())) is not RateLimitAction.ANSWER
         ):
             metrics.RATE_LIMITED.inc()
+            # ``SLIP``: send an empty response with TC, so that a real client retries over TCP.
             return responder.core.truncated(message) if ruling is RateLimitAction.SLIP else None
         outcome = responder.try_respond(message, Transport.UDP, client[0], reshuffle=not self._is_busy)
         if outcome is None or isinstance(outcome, bytes):

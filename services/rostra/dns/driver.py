@@ -1,4 +1,6 @@
-"""Opens and closes the sockets of the role: UDP and TCP on the same port of every address, and DNS over TLS if there are certificates."""
+"""Opens and closes the sockets of the role: UDP and TCP on the same port of every address, and DNS over TLS if there are certificates.
+``Ports`` opens the listening sockets, and may share them with another DNS process, so that one process can replace the other without losing
+queries."""
 
 from __future__ import annotations
 
@@ -42,8 +44,10 @@ class Driver:
         self._paths: list[str] = []
         self._ports = ports
         self._unserved: list[tuple[socket.socket, ssl.SSLContext | None]] = []
+        """The sockets that are open but not read yet, each with its TLS context."""
         self._is_serving = False
         self._taken_ports = TakenPorts()
+        """Waits for optional ports that another application uses, and opens them once they are free."""
 
     async def start(self) -> None:
         """Opens all sockets. If a required port is in use, raises ``RostraError`` with its address and port, and leaves no socket open.

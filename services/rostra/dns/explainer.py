@@ -1,7 +1,7 @@
 """Explains for each instance of a service whether DNS answers contain it, and if not, why.
 
-This module reads the views, and ``explanations`` decides. Two views are needed: the one that DNS uses, read with the agent's DNS token, and
-the one that the caller's token may see.
+This module reads the views, and the module ``explanations`` finds the reason for each instance. Two views are needed: the one that DNS
+uses, read with the agent's DNS token, and the one that the caller's token may see.
 """
 
 from __future__ import annotations
@@ -98,10 +98,12 @@ class Explainer:
             return _NOTHING
         try:
             (view,) = await _read(self._for_answers.of(datacenter), topic, settings=settings)
-        except PermissionDenied:  # the agent's token for DNS is unknown, not that of the caller
+        except PermissionDenied:  # the agent's DNS token is unknown, so DNS sees no instance; the caller is not at fault
             view = View(topic)
         async with self._lock:
+            # Converts the instances to DNS records in short slices, and caches them in the view.
             await render((view,), zone.instance)
+            # Called only to fill the view's cache before the pause below.
             count_resolvable(view, zone, visible)
             await asyncio.sleep(0)  # for thousands of instances, both this and the first explanation take some milliseconds
             if len(view) and not has_dns_name(service, settings.datacenter):

@@ -2,6 +2,9 @@
 
 It is off without ``recursors``, and for clients outside of ``allow_recursion``, so that an agent on a public address is not an open
 resolver. It is imported only if there are recursors, because dnspython takes 14 MiB.
+
+An ``OutsideName`` is the query to forward: the name (``labels``), the client's ``request``, the CNAMEs of ours that led to the name
+(``answer``), and the largest response that the client accepts (``size``).
 """
 
 from __future__ import annotations
@@ -77,7 +80,7 @@ class Recursor:
 
     async def complete(self, outside: OutsideName, shares: Shares) -> Answer:
         """Returns the records that are already known, then the answer of the first recursor that responds. A negative answer counts too.
-        Skips a recursor for which too many queries are already waiting."""
+        Skips a recursor that already holds its share of the slots for waiting queries (``shares``)."""
         for server in self._shuffled():
             with (
                 contextlib.suppress(Busy, dns.exception.DNSException, OSError, EOFError),

@@ -5,6 +5,14 @@ module fetches that and calls the core again.
 
 A query is served synchronously if this process has the records. If it needs only the records of one name, it is served from a callback when
 a server has sent them. All other queries wait in a task.
+
+``freshness`` tracks the state of the views. They have *caught up* once they have been as fresh as the leader; from then on,
+``can_serve_immediately`` is true if the settings allow their staleness. An *epoch* is a period in which no view changes, so that cached
+responses need no check.
+
+*Preloaded* views exist before their first query, and may lack a write that was just acknowledged. So the first few lookups of such a name
+wait for a read barrier (``first_lookups``); after them, the name is *popular*. To *render* an entry is to convert it to DNS records, and to
+*peek* is to get a view only if this process already has it.
 """
 
 from __future__ import annotations
@@ -92,12 +100,17 @@ class Responder:
         self.first_lookups = first_lookups
         self._home = home
         self._shares: Shares = Shares() if home is None else home._shares
+        """Divides the slots for waiting queries among the recursors, other datacenters and prepared queries, so that one that hangs cannot
+        take all."""
         self._queries = queries
         self._responder_for = responder_for
         self.remote_routes: RemoteRoutes[Responder] = RemoteRoutes(self._ready_responder)
+        """Remembers which queries are for another datacenter, so that a repeated one reaches that datacenter's cache without being
+        parsed."""
         self._remote_messages = self.remote_routes.by_message
         self.tasks: asyncio.TaskGroup | None = None
         self.pending = 0
+        """The number of deferred queries that are waiting for data."""
         self.freshness = Freshness(reader, time.monotonic)
         self._reader = reader
         self._distance: Distance | None = None
@@ -125,10 +138,11 @@ class Responder:
     def try_respond(self, message: bytes, transport: Transport, client: str, *, reshuffle: bool = True) -> Outcome:
         """Tries to respond without waiting. Returns the response, None if none is due, or what must be fetched first.
 
-        The caller must call ``freshness.update`` first, in the same iteration of the event loop. ``reshuffle`` is passed to
-        ``Core.respond``.
+        The caller must call ``freshness.update`` first, in the same iteration of the event loop. Without ``reshuffle``, the response may
+        reuse a cached order of its records.
         """
         if self._remote_messages and (remote := self._remote_messages.get(message[2:])) is not None:
+            # Looks up that datacenter's responder again after each ``freshness.update``, because it may have been replaced.
             if remote.update_count != self.freshness.update_count:
                 self.remote_routes.renew(remote, self.freshness.update_count)
             if (other := remote.responder) is not None:
@@ -324,6 +338,7 @@ class Responder:
         return views
 
     async def _read_within_share(self, topics: Sequence[Topic]) -> Sequence[View]:
+        """Reads the views. A read for another datacenter raises ``Busy`` if that datacenter already holds its share of the slots."""
         if self._home is None:
             return await self.read(topics)
         with self._shares.waiting_for(f"datacenter {self.settings.datacenter}", self.settings.max_pending):
@@ -403,6 +418,7 @@ class Responder:
         self._unusable.clear()
 
     def _read_failed(self, missing: MissingView, error: RostraError, message: bytes, transport: Transport, client: str) -> Outcome:
+        """Returns the outcome after a failed read: SERVFAIL, except that a reverse lookup may be retried, or passed to a recursor."""
         if missing.topics[0].kind is not TopicKind.ADDRESS or missing.parsed is None:
             return self._fail(message, transport, _reason(error), client)
         if not self._reader.supports_address_topics:  # the hub has moved to an older server meanwhile
@@ -446,7 +462,8 @@ class Responder:
         view, first = self._peek(topic), self.first_lookups
         if view is None or first is None or first.is_popular(topic, self.freshness.now):
             return view
-        if self.pending < self.settings.max_pending // 2 and first.must_wait():  # the other half is for names without a view
+        # half of the waiting slots stay free for names without a view
+        if self.pending < self.settings.max_pending // 2 and first.must_wait():
             return None
         first.count(topic, self.freshness.now)
         self.freshness.end_epoch()  # otherwise the next lookup would be served from the cache, uncounted

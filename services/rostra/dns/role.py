@@ -57,7 +57,8 @@ class DnsRole:
     ) -> None:
         """``distances`` supplies the distances for the setting ``nearest_first``. ``for_callers`` reads with the permissions of the current
         caller's token; if it is None, every caller may see what the role sees. Without ``queries``, names of prepared queries do not exist.
-        ``knows_token`` returns whether the permissions of ``reader``'s token are known."""
+        ``knows_token`` returns whether the permissions of ``reader``'s token are known. ``first_lookups`` is given if the views are loaded
+        in advance; it makes the first lookups of each name wait for a read barrier."""
         self._knows_token = knows_token
         self._queries = queries
         self._distances = distances
@@ -154,6 +155,7 @@ class DnsRole:
         responded."""
         pause_s = _RETRY_S
         while not await self._read_servers(is_background=pause_s > _RETRY_S):
+            # If the ports are shared with another process, receiving starts only after the first attempt.
             self._driver.serve()
             is_refused = self._reader.contact.known_leader and not self._knows_token()
             pause_s = min(1.1 * pause_s, _MAX_RETRY_S) if is_refused else _RETRY_S
@@ -172,6 +174,7 @@ class DnsRole:
                 responder.core.forget_unused()
 
     async def _read_servers(self, *, is_background: bool) -> bool:
+        """Reads the list of servers, and returns whether that succeeded."""
         before = IS_BACKGROUND.set(is_background)
         try:
             await self._responder.read((SERVERS,))

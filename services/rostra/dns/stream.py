@@ -18,6 +18,7 @@ MAX_WAITING: Final = 64
 """Maximum number of queries of one connection that wait for a view or a recursor. At this limit, no more data is read until one
 completes."""
 QUIET_S: Final = 1.0
+"""While another process replaces this one, a connection that has been idle for this long is closed."""
 BURST: Final = 64
 """The most queries that are handled in one iteration of the event loop."""
 
@@ -32,6 +33,7 @@ class Connections:
         self.open: set[Connection] = set()
 
     def admit(self, connection: Connection, client: str) -> bool:
+        """Registers the connection and returns True, or returns False if a limit is reached."""
         if len(self.open) >= self._max_connections:
             budget_of("dns").report_full()
             return False
@@ -64,9 +66,11 @@ class Connection(asyncio.Protocol):
         self._buffer = b""
         self._offset = 0
         self._waiting = 0
+        """The number of queries that wait for a view or a recursor."""
         self._is_writable = True
         self._is_reading = True
         self._is_scheduled = False
+        """Whether ``_process_buffer`` will continue in the next loop iteration."""
         self._got_eof = False
         self._last_active = 0.0
         self._progress: SendProgress | None = None
@@ -127,6 +131,7 @@ class Connection(asyncio.Protocol):
         self._is_scheduled = False
         self._offset = 0
         self._responder.freshness.update()
+        # Only the first query of a burst gets a new record order. The others reuse cached orders, which is faster.
         reshuffle = True
         for _ in range(BURST):
             if self._transport is None or not self._can_accept_query():
@@ -204,6 +209,8 @@ class Connection(asyncio.Protocol):
             self._transport.close()
 
     def _watch_idle(self) -> None:
+        """Closes the connection after ``tcp_idle_s`` without activity. Waiting queries, a client that still takes buffered responses, and
+        unread input all count as activity."""
         if self._transport is None:
             return
         progress = self._progress = self._progress or SendProgress(self._transport)

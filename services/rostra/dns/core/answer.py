@@ -99,7 +99,8 @@ class Question(Struct, frozen=True):
     """A name and a type to resolve, with the context that is needed for that. They come from the request, or from a record that refers to
     another name.
 
-    ``form`` is the parsed name. For a name outside of our domains, it is None and ``zone`` is the first domain.
+    ``zone`` is the served domain that contains the name. ``form`` is the parsed name: its kind (service, node and so on) and its parts. For
+    a name outside of our domains, it is None and ``zone`` is the first domain.
     """
 
     labels: tuple[bytes, ...]

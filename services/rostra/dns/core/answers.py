@@ -3,6 +3,10 @@
 Handlers read the views through a ``ViewReader``, which raises ``MissingView`` if this process does not have a view yet. The results of
 prepared queries are passed in the question, and ``MissingQuery`` is raised for one that has not been executed yet. In both cases the caller
 fetches the data and tries again.
+
+A record's *owner* is its name, and its *body* is the rest. An answer's ``choices`` are the records that are shuffled for each response;
+``outside`` is a name left to a recursor, and ``remote`` has the targets left to other datacenters. ``settings.compat`` has switches that
+reproduce Consul's deviations from the RFCs.
 """
 
 from __future__ import annotations
@@ -86,7 +90,7 @@ def _answer_form(question: Question) -> Answer:
 
 
 def answer_target(question: Question, target: Target) -> Answer:
-    """Resolves a CNAME or SRV target with the views of ``question``. An alias behind an SRV target is not followed."""
+    """Resolves a CNAME or SRV target with the views of ``question``. If an SRV target is itself a CNAME, that is not followed."""
     zone, form = locate(target.labels, question.zones, question.settings.datacenter)
     return answer_question(replace(question, labels=target.labels, qtype=target.qtype, zone=zone, form=form), target.aliases or MAX_ALIASES)
 
@@ -97,6 +101,7 @@ def with_target(answer: Answer, target: Target, target_answer: Answer, settings:
         target_answer = _with_ttl_of(target_answer, target.ttl_of)
     owner = pack_name(target.labels)
     is_cacheable = answer.is_cacheable and target_answer.is_cacheable
+    # No CNAME led here, so this is an SRV target: its addresses go into the additional section.
     if not target.aliases:
         chosen = (Record(owner, choice.body) for choice in target_answer.choices.records)
         fixed = (record for record in _with_owner(target_answer.answer, owner) if record.owner == owner)
@@ -120,6 +125,7 @@ def _follow(question: Question, answer: Answer, alias: tuple[bytes, ...], aliase
         return replace(answer, outside=alias)
     if aliases > MAX_ALIASES:
         return answer
+    # With ``alias_ttl``, the target's records get the TTL of the CNAME.
     ttl_of = answer.answer[-1].body if compat.alias_ttl and isinstance(question.form, ServiceName | QueryName) else b""
     return _add(question, answer, Target(alias, RRType.A if compat.alias_addresses else question.qtype, datacenter, aliases, ttl_of))
 

@@ -6,6 +6,9 @@ check is skipped within one *epoch*, a period in which no view has changed.
 If the records can be in several orders, a query that arrives alone gets a new random order. That is too slow under load, so for queries
 that arrive together the cache keeps up to ``CACHED_ORDERS`` orders and returns them in turn. One in every ``RESHUFFLE_EVERY`` responses
 replaces its order with a new one.
+
+A name's *zone* is the served domain that contains it, and its *form* is its parsed kind (service, node and so on). To *fit* an answer is to
+encode it within the size that the client accepts.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ RESHUFFLE_EVERY: Final = 17
 _MAX_KEY: Final = 320
 """Responses to longer questions are not cached. A name of 255 bytes with EDNS and a client subnet is shorter."""
 _OVERHEAD: Final = 768
-"""Memory of a cache entry besides the response, in bytes; this includes the question. The response for a name that does not exist is a
-tenth of that."""
+"""Memory of a cache entry besides the response, in bytes; this includes the question. It must be counted, because it is ten times the size
+of an NXDOMAIN response."""
 
 
 class OutsideName(Struct, frozen=True):
@@ -74,7 +77,8 @@ forge such a suffix."""
 
 
 class _CachedAnswer:
-    """The cached responses to one question, without their ID. ``size`` is the most memory that they can take, in bytes."""
+    """The cached responses to one question, without their ID. ``size`` is the most memory that they can take, in bytes. ``compose`` builds
+    the response in a new order, and is None if there is only one. ``epoch`` is the last epoch in which the entry was found valid."""
 
     __slots__ = ("_compose", "_dependencies", "_orders", "_turn", "epoch", "only", "size")
 
@@ -189,6 +193,7 @@ class Core:
         - ``reshuffle``: whether to shuffle the records again. Callers set it for a message that did not arrive together with others.
         - ``is_leaderless``: whether no leader is known, so that the answer may be stale.
         - ``previous_outcome``: the previous outcome for this message, which saves parsing it again.
+        - ``seed``: makes every attempt for one query choose the same random CNAME target.
         """
         is_plain = transport is Transport.UDP and not recursion and not is_leaderless
         key = message[2:] if is_plain else (message[2:], transport is Transport.TCP, recursion, is_leaderless)
@@ -236,7 +241,8 @@ class Core:
             return missing.with_traceback(None)  # a traceback would form a reference cycle with the caller's frame
         if is_leaderless and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
-        # a remote target may be a query too
+        # A prepared query may depend on the client's address, and a remote target may be a prepared query too. Resolvers must then not
+        # share the response among clients.
         if (query_results or answer.remote) and request.edns is not None and request.edns.client_address:
             request = replace(request, edns=replace(request.edns, is_for_client=True))
         if answer.remote:

@@ -1,4 +1,6 @@
-"""Explains whether DNS answers contain an instance, and if not, why. The answers use the same selection (``service_answers``)."""
+"""Explains whether DNS answers contain an instance, and if not, why. The answers use the same selection (``service_answers``). An instance
+is *usable* if neither its health nor its address excludes it. ``view.fragment`` returns an entry's DNS records, and ``view.memo`` caches a
+value until the view changes."""
 
 from __future__ import annotations
 
@@ -23,7 +25,8 @@ _LARGEST_RRSET: Final = TCP_SIZE - 512
 
 class Explanation(NamedTuple):
     """The explanation for one instance. ``answered`` is true if DNS answers can contain it. ``reason`` says why none does, or else why not
-    every answer does, and is empty if every answer does. ``dns.proto`` lists the reasons."""
+    every answer does, and is empty if every answer does. ``reason`` is a code such as ``critical`` or ``limit`` (``dns.proto`` lists them),
+    and ``detail`` names the check, address, record type or limit concerned."""
 
     answered: bool
     reason: str = ""
@@ -31,7 +34,9 @@ class Explanation(NamedTuple):
 
 
 HIDDEN: Final = Explanation(False, "hidden")
+"""The agent's DNS token may not read the instance, or the agent has not heard of it yet."""
 NO_NAME: Final = Explanation(False, "name")
+"""No DNS query can name the service."""
 
 
 def has_dns_name(service: str, datacenter: str) -> bool:

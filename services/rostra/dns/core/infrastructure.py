@@ -1,5 +1,6 @@
 """Builds the DNS answers about the zone itself: its apex (the domain's own name) and its name servers. Also decides which queries are
-refused."""
+refused. ``empty_name`` is the answer for a name that exists only because there are names under it. ``settings.compat`` has switches that
+reproduce Consul's deviations from the RFCs."""
 
 from __future__ import annotations
 

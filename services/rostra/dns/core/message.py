@@ -95,8 +95,10 @@ def fit(
     cannot use TCP. ``_accepts_partial_addresses`` is the other exception.
     """
     edns, error = request.edns, answer.error
+    # The size without the OPT record, which is appended last.
     size = allowed_size(request, transport, settings) - (0 if edns is None else _opt_room(edns, error))
     writer = MessageWriter(request.question, size, compress=not settings.disable_compression)
+    # ``is_whole``: no record of the answer or authority section has been cut for lack of room.
     is_whole = not answer.answer or writer.add_all(answer.answer)
     choices, start, owner = answer.choices, len(writer.buffer), writer.owner(answer.owner)
     chosen: list[Choice] = []
@@ -122,6 +124,7 @@ def fit(
     additionals = writer.count - answers - authorities + (edns is not None)
     HEADER.pack_into(writer.buffer, 0, request.id, flags, 1 if request.question else 0, answers, authorities, additionals)
     response = bytes(writer.buffer) + opt
+    # A template needs choices of one size that refer to no name.
     if not chosen or chosen[0].target or choices.size != choices.smallest * len(choices.records):
         return response, None
     return response, Reordering(response[2 : start + len(owner)], owner, response[end:], choices, len(chosen), answer.distance, source)
@@ -273,7 +276,8 @@ def _shorten(name: bytes, offsets: dict[bytes, int]) -> bytes:
 
 
 def _draw_fitting(answer: Answer, count: int, room: int, excess: int, source: random.Random) -> list[Choice]:
-    """Returns ``count`` choices in a new random order, or as many as fit. ``excess`` is the length of their owner name minus two bytes.
+    """Returns ``count`` choices in a new random order, or as many as fit. ``excess`` is the length of their encoded owner name beyond the
+    two bytes of a pointer.
 
     If records have to be cut, room is kept for the addresses of the others: a client that cannot use TCP needs them.
     """

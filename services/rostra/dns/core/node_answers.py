@@ -1,4 +1,8 @@
-"""Builds the DNS answers for a node's name, for a name that encodes an address (``HEX.addr``), and for reverse lookups."""
+"""Builds the DNS answers for a node's name, for a name that encodes an address (``HEX.addr``), and for reverse lookups.
+
+A record's *body* is the packed record without its name. ``view.memo`` caches a value until the view changes. ``settings.compat`` has
+switches that reproduce Consul's deviations from the RFCs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Builds the DNS answers for a service: selects its usable instances, and returns them as address, SRV or CNAME records."""
+"""Builds the DNS answers for a service: selects its usable instances, and returns them as address, SRV or CNAME records.
+
+To *render* an entry of a view is to convert it to DNS records. ``view.fragments`` returns the rendered entries, and ``view.memo`` caches a
+value until the view changes. An answer's ``choices`` are the records that are shuffled for each response. ``settings.compat`` has switches
+that reproduce Consul's deviations from the RFCs.
+"""
 
 from __future__ import annotations
 
@@ -79,6 +84,7 @@ def answer_selection(question: Question, selection: Selection, ttl_s: float) -> 
 
 def select(view: View, render: Render, tag: str = "", port: str = "") -> Selection:
     """Returns the selection among the instances in the view of a service. Without a tag, all instances match."""
+    # The result of a one-shot read is used once, so nothing is cached for it.
     if not view.is_full_view:
         return selection_of(view.fragments(render), tag, port)
     return view.memo((render, tag, port), lambda: selection_of(view.fragments(render), tag, port))
@@ -141,6 +147,7 @@ def _alias(question: Question, hosts: Sequence[InstanceRecords], ttl_s: float) -
         nearest_s = min(distance(instance.node) for instance in hosts)
         hosts = [instance for instance in hosts if distance(instance.node) == nearest_s]
     weights = [instance.weight for instance in hosts]
+    # A query that is retried after waiting for the target's records has the same seed, and so chooses the same host.
     source = random.Random(f"{question.seed} {question.labels}") if question.seed and len(hosts) > 1 else question.source
     (chosen,) = source.choices(hosts, weights if any(weights) else None)
     answer = alias_to(chosen.addresses, ttl_s)

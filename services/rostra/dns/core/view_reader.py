@@ -40,8 +40,8 @@ class MissingView(Exception):
 
 
 class ViewDependency(Struct, frozen=True, gc=False):
-    """The answer depends on a whole view. ``loads`` (the view's ``snapshot_number``) and ``index`` identify its state. There is no
-    reference to the view, so that the hub can release it."""
+    """The answer depends on a whole view. Its state is identified by ``index`` and by ``loads``, the view's ``snapshot_number``, which
+    changes whenever the view is reloaded. There is no reference to the view, so that the hub can release it."""
 
     topic: Topic
     loads: int
@@ -62,6 +62,7 @@ class NodeDependency(Struct, frozen=True, gc=False):
 
 
 def _node_entry(view: View, node: Topic) -> Entry | None:
+    """Returns a node's entry from ``view``, which is either the view of that one node or the node list."""
     return view.get(NODE_ENTRY_KEY if view.topic.kind is node.kind else node.name)
 
 
@@ -75,6 +76,7 @@ class ViewReader:
         self.finds_addresses = finds_addresses
         self._get_view = get_view
         self._index = 0
+        """The highest log index among the views read so far."""
         self._nodes: View | None = None
         """The node list, if it was used to look up a node. An unknown name needs it a second time."""
         self.dependencies: list[Dependency] = []
@@ -88,6 +90,7 @@ class ViewReader:
     def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
         """Returns the view of a topic. Also raises ``MissingView`` if more than ``MAX_RENDER_BATCH`` entries have yet to be rendered."""
         view = self.view(topic)
+        # The result of a one-shot read is not a full view, and caches no rendered entries.
         if view.is_full_view and len(view) > MAX_RENDER_BATCH and view.count_unrendered(render) > MAX_RENDER_BATCH:
             raise MissingView((topic,), render)
         return view

@@ -246,6 +246,7 @@ def _find_edns(message: bytes) -> Edns | None:
 
 def _skip_name(message: bytes, offset: int) -> int:
     while True:
+        # At the end of the message, the invalid length 64 causes the error below.
         (size,) = message[offset : offset + 1] or (64,)
         if size == 0:
             return offset + 1

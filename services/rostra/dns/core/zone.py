@@ -1,6 +1,7 @@
 """A DNS domain that this server is authoritative for, and the conversion of nodes and service instances to records in it.
 
-A record's *body* is the packed record without its name.
+A record's *body* is the packed record without its name. A ``Choice`` is one of the records that are shuffled for each response; for SRV, it
+includes the target's address and TXT records.
 """
 
 from __future__ import annotations
@@ -103,6 +104,7 @@ class Zone:
         self._unusable = unusable
         self.labels = tuple(label.lower() for label in split_name(domain))
         self._targets = tuple(split_name(settings.domain)) if settings.compat.primary_domain_only else self.labels
+        """The labels of the domain in the names that answers contain."""
         self._apex = pack_name(self._targets)
         self._service_ttl_s = {pattern.lower(): ttl_s for pattern, ttl_s in settings.service_ttl_s.items()}
         self._patterns = sorted((pattern for pattern in self._service_ttl_s if pattern.endswith("*")), key=len, reverse=True)
@@ -141,7 +143,7 @@ class Zone:
         return NodeRecords(addresses, () if addresses.host else txt_bodies(node.meta, ttl_s))
 
     def without_srv(self, entry: Entry) -> InstanceRecords:
-        """Returns an instance's address records. They depend on the entry alone, as ``View.fragments`` requires."""
+        """Returns an instance's address records. They depend on the entry alone, so the view can cache them until the entry changes."""
         instance = entry.value
         assert isinstance(instance, ServiceInstance)
         node, service, status = instance.node, instance.service, instance.status
