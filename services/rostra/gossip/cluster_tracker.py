@@ -3,6 +3,10 @@ cluster").
 
 A server announces its cluster ID in a tag, which its catalog sets. A client chooses a cluster, remembers it across restarts, and announces
 it in the same tag. So all processes of its node use the same servers.
+
+A client changes its cluster only if none of its own servers is alive, and only for a reason: a join succeeded, other servers restored its
+cluster from a backup, or an alive server was formerly in its cluster or *takes over* its clients. A server takes over clients by naming
+their cluster in ``SUCCEEDS_TAG``.
 """
 
 from __future__ import annotations
@@ -23,8 +27,8 @@ from rostra.common.telemetry import troubles
 _log = logging.getLogger("rostra.gossip")
 
 SUCCEEDS_TAG: Final = "succeeds"
-"""The tag that names the cluster whose clients a server takes over. The server sets it if it was instructed to join clients that had no
-server."""
+"""The tag that names the former cluster whose clients a server takes over. The server sets it after it was instructed to join, if it finds
+clients that have no server."""
 
 
 class MemberProfile(Struct, frozen=True):
@@ -36,7 +40,8 @@ class MemberProfile(Struct, frozen=True):
     is_sole_server: bool = False
     is_wan: bool = False
     is_pinned: bool = False
-    """Whether this is a server that keeps its first cluster ID until it leaves."""
+    """Whether this server is *pinned*: it keeps its first cluster ID, also across restarts, until it leaves the pool. A Raft server whose
+    roles run on several hosts does this."""
 
 
 class ClusterTracker:
@@ -54,7 +59,10 @@ class ClusterTracker:
         self._own_servers: set[str] = set()
         """The names of the servers that had this member's cluster in this run, or that take over its clients."""
         self._succeeds = ""
+        """The cluster whose clients this server takes over, or empty."""
         self._has_tried = not has_addresses
+        """Whether a join has been tried since the last own server was alive, or there is no address to try. Until then, a client without
+        servers reports no problem."""
         self._changed = asyncio.Event()
 
     @property
@@ -141,10 +149,12 @@ class ClusterTracker:
             return
         served = {"", self.cluster, *self._servers.values()}
         tags = (member.tags.get(CLUSTER_TAG, "") for member in members if member.status is MemberStatus.ALIVE)
+        # A server before version 0.4 announces no cluster, so any client may belong to it.
         if None not in served and (orphans := Counter(tag for tag in tags if tag not in served)):
             self._succeeds = orphans.most_common(1)[0][0]
 
     def _choose(self, largest: str, *, join_succeeded: bool, is_restored: bool) -> None:
+        """Sets a client's cluster to ``largest``, the one with the most alive servers, if it has none yet or has a reason to change."""
         if not self.cluster:
             if None not in self._servers.values():  # older servers may be the cluster of this member
                 self.cluster = largest
@@ -154,6 +164,7 @@ class ClusterTracker:
             self.cluster, self._own_servers = largest, set()
 
     def _report(self) -> None:
+        """Reports or clears the persistent problem ``other_cluster``, which ``rostra status`` shows."""
         if self.profile.is_wan:
             return
         own = self.cluster or next((tag for tag in self._servers.values() if tag), "")

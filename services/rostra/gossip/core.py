@@ -5,7 +5,8 @@ It has two layers, after HashiCorp's libraries: memberlist's layer implements SW
 depend on each other: ``probe`` detects failures, ``membership`` keeps the state of each member, ``serf`` adds tags, status, user events and
 queries, and ``dissemination`` packs datagrams. This module only passes data between them.
 
-An *exchange* is a TCP stream that this member opens. A *push-pull* is an exchange of the full member state.
+An *exchange* is a TCP stream that this member opens. A *push-pull* is an exchange of the full member state. ``namesakes`` detects name
+conflicts, in which two processes use one member name. This member is *displaced* while others know such a second process under its name.
 """
 
 from __future__ import annotations
@@ -72,7 +73,9 @@ class CoreConfig(Struct, frozen=True):
     versions: Versions = OURS
     compress: bool = True
     admit: Admit = admit_all
+    """Returns why a member is not accepted into the pool, or an empty string."""
     votes_on_names: bool = False
+    """Whether a conflict over this member's name starts a vote of the pool, after which the loser must stop."""
     stores_keys: bool = False
     """Whether a key change waits for the driver to store it (``KeyChangeRequested``)."""
 
@@ -100,11 +103,15 @@ class Core:
         self.config = config
         self.refused: Counter[Reason] = Counter()
         self.is_finished = False
+        """Whether this member has completed a graceful leave. It then ignores packets, stream requests and ticks."""
         self.is_settled = False
+        """Whether a push-pull has been merged, so that the member list can be considered complete."""
         self._envelope = envelope
+        """Adds and removes the pool's label and encryption."""
         self._output = Output()
         self._exchanges: dict[int, _Exchange] = {}
         self._merges = WorkQueue()
+        """The received push-pulls. They are merged in short slices, so that a large one does not block other work."""
         self._last_exchange = 0
         self._departure: Departure | None = None
 
@@ -319,6 +326,7 @@ class Core:
         self.on_stream_failure(exchange, error)
 
     def on_stream_failure(self, exchange: int, error: str) -> None:
+        """Finishes an exchange, and reports ``ExchangeDone``. An empty ``error`` means that it succeeded."""
         known = self._exchanges.pop(exchange)
         self._output.events.append(ExchangeDone(exchange, known.kind, known.address, error))
 
@@ -347,6 +355,7 @@ class Core:
     def _merge_response(self, exchange: int, response: PushPull) -> CooperativeTask[None]:
         known = self._exchanges[exchange]
         error = yield from self._merge(response, ignore_old_events=known.ignore_old_events)
+        # Resuming the task passes in the current time.
         now = yield 0
         if known.kind is ExchangeKind.JOIN and not error:
             self.serf.announce_join(now)
@@ -447,13 +456,18 @@ class Core:
         self._forward_events(now)
 
     def follow_restore(self, cluster: str, own: Collection[str], others: Collection[str], now: float) -> bool:
-        """Returns whether this client may switch to servers that have restored its cluster (see ``RestoredCluster.follow``)."""
+        """Returns whether this client may switch to new servers that have restored its ``cluster`` from a backup.
+
+        ``own`` are the alive servers that may belong to its cluster, and ``others`` are the rest. If such new servers have just appeared
+        and most of ``own`` are suspected, all of ``own`` are declared dead without the usual wait.
+        """
         may_switch = self._restored.follow(cluster, own, others, now)
         self._forward_events(now)
         return may_switch
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
-        """Adds a member that gossip does not know, but the catalog does, as failed. With port 0, nothing is sent to its address."""
+        """Adds a member with the status failed, because the catalog knows it and gossip does not. With port 0, nothing is sent to its
+        address."""
         self.serf.recall(name, address, tags, now)
         self._forward_events(now)
 

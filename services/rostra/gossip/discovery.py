@@ -89,6 +89,7 @@ class PoolDiscovery:
         self._rng = rng
         self._sleep = sleep
         self._first_attempt = asyncio.Event()
+        """Set once the configured addresses have been tried for the first time."""
         self._configured_join_succeeded = False
 
     async def find(self, settings: DiscoverySettings) -> None:
@@ -144,8 +145,8 @@ class PoolDiscovery:
     async def _rejoin_known_peers(self, settings: DiscoverySettings) -> bool:
         """Rejoins the peers of the last run, and returns whether this member is back in its pool.
 
-        If the configured addresses lead to servers, no remembered address is joined without checking its name. It may belong to another
-        cluster now, and the two pools would merge.
+        If the configured addresses lead to servers, a remembered address is joined only if the node there still has the remembered name.
+        The address may belong to another cluster now, and the two pools would merge.
         """
         if not settings.peers:
             return False

@@ -55,9 +55,11 @@ class Driver:
         """Called after each tick of the core: with each probe, and at least every few seconds."""
         self._core = core
         self._envelope = envelope
+        """Adds and removes the pool's label and encryption."""
         self._sockets = sockets
         self._on_events = on_events
         self._networks = networks
+        """Returns whether datagrams from an IP address are accepted."""
         self._port_name = port_name
         self._loop = asyncio.get_running_loop()
         self._failure: asyncio.Future[None] = self._loop.create_future()
@@ -167,6 +169,7 @@ class Driver:
                 reader, writer = await asyncio.open_connection(*stream.address.endpoint)
                 try:
                     await _write(writer, stream.data)
+                    # ``dialled`` says whether the writer of the message opened the connection. Only that side sends the label.
                     response = await self._read_message(reader, StreamDecoder(self._envelope, dialled=False))
                 finally:
                     writer.transport.abort()

@@ -62,7 +62,8 @@ class RetryJoin(Struct, frozen=True):
     """The settings for retrying the initial join until one of ``addresses`` responds.
 
     The join gives up after the time that ``attempts`` attempts would take at intervals of ``interval_s``, and the pool then stops with an
-    error. With 0 attempts it never gives up. An auto-join entry (``LookUp``) among the addresses is evaluated at each attempt.
+    error. With 0 attempts it never gives up. An auto-join entry (``LookUp``), which gets addresses from a cloud provider or a command, is
+    evaluated at each attempt.
     """
 
     addresses: Sequence[str] = ()
@@ -71,7 +72,8 @@ class RetryJoin(Struct, frozen=True):
     may_stay_alone: bool = False
     """This member is the only expected server, so addresses that all lead to itself do not count as a failure."""
     awaits_others: bool = False
-    """The servers may start in any order, so a refused connection is expected during ``FIRST_START_S``."""
+    """The servers may start in any order, so a refused connection is expected during the first minute (``FIRST_START_S``), and causes no
+    warning."""
 
 
 async def join_once(

@@ -1,7 +1,10 @@
 """The public interface of one gossip pool: members and their changes, join, leave, user events, queries and the keyring.
 
 ``Pool`` connects the I/O-free protocol (``Core``) with its sockets, its files, the initial join, and the tracking of this member's cluster.
-A *push-pull* is an exchange of the full member state with one other member.
+A *push-pull* is an exchange of the full member state with one other member. A *pinned* server (a Raft server whose roles run on several
+hosts) keeps its first cluster ID, also across restarts, until it leaves the pool. A server *takes over* clients whose own servers are all
+gone by naming their cluster in a tag; they then switch to its cluster. Gossip keys are *private* if the servers distribute them, so that
+they never travel in gossip. The *known peers* are what is stored on disk about the pool, for the next run.
 """
 
 from __future__ import annotations
@@ -90,7 +93,7 @@ class PoolConfig(Struct, frozen=True):
     timing: Timing = LAN
     keys: Sequence[bytes] = ()
     has_private_keys: bool = False
-    """Whether the keys come from the servers, so that Serf's key queries are ignored, as after ``Pool.set_keys``."""
+    """Whether the servers distribute the keys. This member then ignores Serf's key queries, as after ``Pool.set_keys``."""
 
     verify_incoming: bool = True
     verify_outgoing: bool = True
@@ -98,6 +101,7 @@ class PoolConfig(Struct, frozen=True):
     label: bytes = b""
     versions: Versions = OURS
     admit: Admit = admit_all
+    """Returns why a member is not accepted into the pool, or an empty string."""
     networks: Networks = ANYWHERE
     """Datagrams from other networks are rejected. Streams are not checked, because a host with several addresses may connect from any of
     them. ``admit`` checks the addresses that members advertise."""
@@ -145,6 +149,7 @@ class Pool:
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
         self._exchanges: dict[int, asyncio.Future[str]] = {}
+        """The future of each join in progress, by the core's exchange number. Its result is an error text, or empty."""
         self._open_queries: dict[QueryKey, QueryRun] = {}
         self._left = asyncio.Event()
         self._persistence = Persistence(config.pool, config.storage, self._known_peers)
@@ -153,9 +158,12 @@ class Pool:
         self._cluster_tracker: ClusterTracker | None = None
         self._is_client = config.profile is not None and not config.profile.is_server
         self._takes_over_until = 0.0
+        """Until this time, shortly after a successful join, this server takes over clients without servers. Gossip may still show their
+        lost servers as alive at first."""
         self._is_pinned = config.profile is not None and config.profile.is_pinned
         known = self._persistence.load_peers() if self._is_pinned else self._known
         self.pinned_cluster = known.pinned_cluster
+        """The cluster ID to which this server is pinned, or empty."""
         self._keeps_cluster = False
         """Whether this server has left the pool but is still a Raft member, and so must keep its pinned cluster ID."""
         self.stays_out = False
@@ -166,7 +174,7 @@ class Pool:
         caller did not."""
         if self._sockets is None:
             self._known = self._persistence.load_peers()
-            # a server rejoins after Ctrl-C, to keep the quorum
+            # Ctrl-C is a graceful leave too. It keeps a client out of the pool, but a server rejoins, to keep the quorum.
             is_server = self.config.profile is not None and self.config.profile.is_server
             self.stays_out = (self._known.stays_out or (self._known.has_left and not is_server)) and not self.config.rejoins_after_leave
             keys = self._persistence.load_keys(self.config.keys)
@@ -381,7 +389,7 @@ class Pool:
         self._driver.command(lambda now: self._core.prefer(name, node_id, host, now))
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
-        """Adds a member that gossip does not know, but the catalog does, as failed.
+        """Adds a member with the status failed, because the catalog knows it and gossip does not.
 
         Gossip tries to reconnect to it only if it was a member at ``host`` in the last run. A restored backup can contain the nodes of
         another pool, which must not merge with this one.
@@ -454,7 +462,7 @@ class Pool:
     async def _exchange(self, address: Address, ignore_old_events: bool) -> str:
         waiting: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         number = self._driver.command(lambda now: self._core.join(address, now, ignore_old_events=ignore_old_events))
-        self._exchanges[number] = waiting  # in time: the result arrives in a later iteration of the event loop
+        self._exchanges[number] = waiting  # not too late: the result arrives in a later iteration of the event loop
         try:
             return await waiting
         finally:
@@ -475,6 +483,7 @@ class Pool:
         return await self._cluster_tracker.wait_for_change(seconds)
 
     def _reconcile_cluster(self, *, join_succeeded: bool | None = None) -> None:
+        """Updates which cluster this member belongs to, and announces it in the member's tags."""
         if self._cluster_tracker is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
             return
         now = asyncio.get_running_loop().time()
@@ -488,10 +497,12 @@ class Pool:
             self._persistence.start_saving_peers()
         own = self.local_member().tags
         if (tags := {**own, **self._cluster_tracker.tags}) != own:
-            with contextlib.suppress(BadRequest):  # the user's tags leave no room; the views then check the servers' Hello messages
+            with contextlib.suppress(BadRequest):  # the user's tags leave no room; hubs then learn a server's cluster when they connect
                 self.set_tags(tags)
 
     def _follow_restore(self, tracker: ClusterTracker) -> bool:
+        """Returns whether this client may switch to new servers that have restored its cluster from a backup. If so, its former servers are
+        declared dead."""
         if not (self._is_client and tracker.cluster):
             return False
         own, others = tracker.possible_servers, tracker.foreign_servers
@@ -568,6 +579,7 @@ class Pool:
                     self._missing_peers.pop(event.member.name, None)
                     if self.stays_out and self.alive_count > 1 and not self._core.serf.members.is_leaving:
                         self.stays_out = False
+                    # ``RESTORED_TAG`` marks a server that has restored a lost cluster from a backup.
                     if self._cluster_tracker is not None and (
                         self._cluster_tracker.on_member_change(event.member) or RESTORED_TAG in event.member.tags
                     ):
@@ -577,6 +589,7 @@ class Pool:
                 case NodeSuspected(node=node) if self._is_client and self._cluster_tracker is not None:
                     if self._cluster_tracker.on_suspected(node.name):
                         asyncio.get_running_loop().call_soon(self._reconcile_cluster)
+                # A server's name appears with another address, which may be a restored server.
                 case NameClaimed(node=node) if self._is_client and decode_tags(node.meta).get(ROLE_TAG) == SERVER_ROLE:
                     asyncio.get_running_loop().call_soon(self._reconcile_cluster)
                 case UserEvent():
@@ -593,6 +606,7 @@ class Pool:
                         waiting.set_result(error)
                 case KeyChangeRequested():
                     self._key_changes.submit(event)
+                # A name conflict: two running processes stand for one node.
                 case Namesake() if self.config.pool == "lan":
                     report_namesake(event, self.name, self.config.tags)
                 case NameLost():

@@ -55,6 +55,7 @@ class GossipRole:
         self._rng = rng
         self._bound: dict[str, int] = {}
         self._flood: asyncio.Task[None] | None = None
+        """The task that joins the servers of the LAN pool to the WAN pool."""
         self._left = asyncio.Event()
 
     @property
@@ -63,12 +64,15 @@ class GossipRole:
         return all(pool.ready.is_set() for pool in self.pools.values())
 
     def pinned_cluster(self) -> str:
+        """Returns the only cluster ID that this server accepts, or an empty string if it accepts any."""
         return self.pools[LAN].pinned_cluster
 
     def joined_cluster(self) -> str:
+        """Returns the ID of the cluster that this node belongs to, or an empty string if it is unknown."""
         return self.pools[LAN].joined_cluster
 
     def stays_out(self) -> bool:
+        """Whether an operator has taken this node out of the pool, so that it does not rejoin its former peers."""
         return self.pools[LAN].stays_out
 
     async def start(self) -> None:
@@ -107,7 +111,8 @@ class GossipRole:
 
     async def leave(self, pools: Sequence[str], *, stays_out: bool = False, keeps_cluster: bool = False) -> None:
         """Leaves these pools at the same time. If that makes ``run`` return, it returns 0.2 s later, so that the caller still gets its
-        response."""
+        response. With ``stays_out``, later runs do not rejoin the known peers. With ``keeps_cluster``, a server still accepts only its
+        current cluster ID in the next run."""
         if self._flood is not None:
             self._flood.cancel()
         running = [name for name in pools if name in self.pools and self.pools[name].ready.is_set()]
@@ -135,6 +140,8 @@ class GossipRole:
                 return
 
     def is_settled(self, name: str) -> bool:
+        """Whether the pool's member list is complete: this node has exchanged its full state with another member, or expects to be
+        alone."""
         pool = self.pools[name]
         return pool.ready.is_set() and (pool.is_settled or self._alone)
 

@@ -44,6 +44,7 @@ async def report_servers(pool: Pool) -> None:
                     _report(pool, member, known)
                 async for change in watch.changes:
                     _report(pool, change.member, known)
+            # This reader was too slow and missed changes: watch again.
             except Resync:
                 continue
 
@@ -87,6 +88,7 @@ async def flood_join(lan: Pool, wan: Pool, datacenter: str, rng: random.Random) 
                 while True:
                     await _join_missing(lan, wan, datacenter)
                     await _next_server(watch.changes, datacenter, _FLOOD_INTERVAL_S * rng.uniform(0.9, 1.1))
+            # This reader was too slow and missed changes: watch again.
             except Resync:
                 continue
 

@@ -2,7 +2,9 @@
 manage the keyring.
 
 It only converts between protobuf messages and calls to the pools. A pool is *settled* once this member has exchanged its full state with
-another one, or expects to be alone. Until then, the member list may be incomplete.
+another one, or expects to be alone. Until then, the member list may be incomplete. A watch raises ``Resync`` if its reader was too slow and
+has missed changes. Gossip keys are *private* or *replicated* if they are stored in the Raft log and distributed by the servers, instead of
+through gossip.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ FETCH_KEY: Final = (
     "A member fetches the current gossip key as soon as it reaches a server: restart the client with -retry-join=ADDRESS of a server, or "
     "give a server the address of a former one"
 )
+"""Advice for a join that failed because this member has an outdated gossip key."""
 HEARTBEAT_S: Final = 1.0
 SETTLED_POLL_S: Final = 0.25
 RELAY_FACTOR_MAX: Final = 5
@@ -86,11 +89,14 @@ class GossipPool(Protocol):
 
     async def join(self, addresses: Sequence[str]) -> Sequence[JoinResult]: ...
 
-    def search(self, name: str, host: str) -> None: ...
+    def search(self, name: str, host: str) -> None:
+        """Pings a node that is not a member, and joins it if it responds under this name."""
 
-    def prefer(self, name: str, node_id: str, host: str) -> None: ...
+    def prefer(self, name: str, node_id: str, host: str) -> None:
+        """Resolves a name conflict in favour of the process with this node ID."""
 
-    def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
+    def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
+        """Adds a member with the status failed, because the catalog knows it and gossip does not."""
 
     def on_join_attempt(self, succeeded: bool) -> None: ...
 
@@ -122,11 +128,13 @@ class GossipBackend(Protocol):
     @property
     def pools(self) -> Mapping[str, GossipPool]: ...
 
-    def pinned_cluster(self) -> str: ...
+    def pinned_cluster(self) -> str:
+        """Returns the only cluster ID that this server accepts, or an empty string if it accepts any."""
 
     def joined_cluster(self) -> str: ...
 
-    def stays_out(self) -> bool: ...
+    def stays_out(self) -> bool:
+        """Whether an operator has taken this node out of the pool, so that it does not rejoin its former peers."""
 
     def pool_stats(self, name: str) -> Mapping[str, str]: ...
 
@@ -182,6 +190,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         return response
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
+        """Sends a Hello that identifies this node, then all members, then each change."""
         name, pool = self._pool(request.pool)
         yield gossip_pb2.WatchMembersResponse(hello=make_hello(self._gossip.identity, "gossip"))
         while True:
@@ -241,6 +250,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         return gossip_pb2.ForceLeaveResponse()
 
     async def ReportMissing(self, request: gossip_pb2.ReportMissingRequest, context: Any) -> gossip_pb2.ReportMissingResponse:
+        """Handles nodes that the catalog knows and gossip lacks: pings those that may be alive (``sought``), and lists the others as
+        failed."""
         for field, members in (("sought", request.sought), ("failed", request.failed)):
             if len(members) > MAX_MISSING:
                 raise BadRequest(f"{field}: at most {MAX_MISSING} members", field=field)

@@ -48,7 +48,7 @@ class KnownPeers(msgspec.Struct, frozen=True):
     cluster: str = ""
     stays_out: bool = False
     keeps_cluster: bool = False
-    """The server has left the pool, but is still a member of Raft."""
+    """The server has left the pool, but is still a member of Raft, so ``pinned_cluster`` still applies."""
 
     @property
     def pinned_cluster(self) -> str:

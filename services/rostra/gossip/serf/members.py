@@ -6,6 +6,10 @@ Lamport clock, and memberlist's dead message about itself. The intent alone make
 makes it *left*. Serf requires both: if the dead message arrives first, Serf shows the member as failed for up to half a minute. One is
 enough here, because only the member itself sends a dead message in its own name, and memberlist's layer already treats it as left. All
 transitions of a member's status are in this module.
+
+An *intent* announces a join or a leave, and ``ltime`` is its Lamport time. A *push-pull* is an exchange of the full state with one other
+member. A member is *gone* if it has failed or left. To *prune* it is to remove it before the usual timeout. To *recall* a member is to add
+it from the catalog.
 """
 
 from __future__ import annotations
@@ -67,14 +71,17 @@ class SerfMembers:
     def __init__(self, local_name: str, timing: Timing, rng: random.Random) -> None:
         self.clock = LamportClock()
         self.is_leaving = False
+        """Whether this member has started a graceful leave."""
         self._local_name = local_name
         self._timing = timing
         self._rng = rng
         self._records: dict[str, _Record] = {}
         self._not_alive: dict[str, _Record] = {}
         self._status_ltimes: dict[str, bytes] = {}
+        """The Lamport time of each member's last intent, already encoded for a push-pull."""
         self._recent_intents: dict[str, _RecentIntent] = {}
         self._prune_after: dict[str, float] = {}
+        """For each member to be pruned, the time from which it is removed if it is gone."""
         self._erased_leaves: dict[str, None] = {}
         """The names of the members that left and were removed, for ``recall``. The oldest are forgotten first."""
         self._changes: list[MemberChange] = []
@@ -178,7 +185,7 @@ class SerfMembers:
             self._put(node, MemberStatus.FAILED, known.member.status_ltime, since, MemberChangeKind.FAILED)
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
-        """Adds a member that gossip does not know, but the catalog does, as failed, or as left if its last intent says so.
+        """Adds a member that the catalog knows and gossip does not. Its status is failed, or left if its last intent says so.
 
         From now on it is treated like any such member: it can return or be forced to leave, and is eventually removed. Push-pulls do not
         pass on members that failed long ago, so a member that started later learns of them only in this way.
@@ -247,7 +254,8 @@ class SerfMembers:
             del intents[name]
         for name, record in list(self._not_alive.items()):
             if record.member.status is MemberStatus.LEAVING and is_alive(name) and now - record.since > self._leaving_max_s:
-                # It should be gone by now. The leave intent is from its former run, and its current run used the same Lamport time.
+                # A member that is really leaving would be gone by now. So the leave intent is from its former run, and its new join intent
+                # was ignored because it had the same Lamport time.
                 self._set(record, MemberStatus.ALIVE, record.member.status_ltime, now, MemberChangeKind.UPDATED)
         expired = [record for record in self._not_alive.values() if self._is_expired(record, now)]
         for record in expired:
@@ -274,11 +282,13 @@ class SerfMembers:
     # Records
 
     def _make_room(self, now: float) -> None:
-        """Marks members that are gone for removal, the oldest first. A pool this large has forged names, and most of them are gone."""
+        """Marks members that are gone for removal, the oldest first. A pool reaches the size limit only through forged names, and most of
+        those are gone."""
         gone = (name for name in self._not_alive if self._is_gone(name) and name != self._local_name)
         self._prune_after |= dict.fromkeys(islice(gone, _EVICTION_BATCH_SIZE), now)
 
     def _remember(self, name: str, intent: _RecentIntent) -> bool:
+        """Stores an intent about an unknown member. Returns False if it is not new, or if there is no room."""
         known = self._recent_intents.get(name)
         if known is None and len(self._recent_intents) >= _RECENT_INTENTS_MAX:
             return False
@@ -330,7 +340,8 @@ class SerfMembers:
         else:
             self._not_alive[member.name] = record
         if former is None or former.member.status_ltime != member.status_ltime:
-            # The receiver treats a push-pull as a join at this time. With the time of our own leave, it would drop the leave intent as old.
+            # The receiver of a push-pull treats each of these times as a join intent. If it got the time of this member's own leave that
+            # way, it would then drop the leave intent as old. So that time is sent one lower.
             is_own_leave = member.name == self._local_name and member.status is MemberStatus.LEAVING
             self._status_ltimes[member.name] = encode_status_ltime(member.name, member.status_ltime - is_own_leave)
         if kind is not None:

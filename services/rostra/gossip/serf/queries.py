@@ -84,8 +84,10 @@ class Queries:
 
     def __init__(self, rng: random.Random) -> None:
         self._oldest_wanted = 0
+        """Queries with an earlier Lamport time are rejected."""
         self._rng = rng
         self._seen: Ring[int] = Ring()
+        """The IDs of the queries received at the most recent Lamport times."""
         self._open: dict[QueryKey, _OpenQuery] = {}
 
     @property

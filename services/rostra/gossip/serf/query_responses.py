@@ -61,6 +61,7 @@ class QueryResponder:
 
     def __init__(self, membership: Membership, members: SerfMembers, keyring: Keyring | None, *, stores_keys: bool) -> None:
         self._stores_keys = stores_keys
+        """Whether the keyring is on disk, so that the driver must store a change before it is applied."""
         self._membership = membership
         self._members = members
         self._keyring = keyring

@@ -5,6 +5,9 @@ It is built on memberlist's layer, which is the SWIM failure detector. An *inten
 an exchange of the full state with one other member.
 
 It has two outputs to other members: broadcasts, which it adds to ``queues``, and messages for one member, from ``take_direct_messages``.
+
+``ltime`` is a Lamport time, and ``witness`` advances a Lamport clock past a time that was seen. With ``votes_on_names``, a second process
+that claims this member's name starts a vote of the pool.
 """
 
 from __future__ import annotations
@@ -182,7 +185,8 @@ class SerfLayer:
         return encode_serf_state(state, self.members.encoded_status_ltimes)
 
     def merge(self, state: SerfState, refused: Counter[Reason], *, ignore_old_events: bool) -> CooperativeTask[None]:
-        """Applies Serf's part of a push-pull. Nothing is broadcast: push-pulls spread this state themselves."""
+        """Applies Serf's part of a push-pull. Nothing is broadcast: push-pulls spread this state themselves. It runs in slices: each
+        ``yield`` reports the work done, and receives the current time."""
         now = yield 0
         self.members.clock.witness(state.ltime - 1)
         self.events.clock.witness(state.event_ltime - 1)
@@ -190,9 +194,9 @@ class SerfLayer:
         left = set(state.left_members)
         for number, (name, ltime) in enumerate(state.status_ltimes.items(), 1):
             if name in left:
-                # A push-pull has the Lamport time of the last applied intent, not that of the leave itself. So a leave that is new here
-                # counts as one later. A leave that is known here keeps its time: if each push-pull made it later, the member could not
-                # return.
+                # A push-pull has the Lamport time of the last applied intent, not that of the leave itself. So a leave that is new here is
+                # given that time plus one, or it would be dropped as old. A leave that is known here keeps its time: if each push-pull
+                # raised it, the member could not return.
                 later = 0 if self.members.is_leaving_or_left(name) else 1
                 self._on_intent(LeaveIntent(ltime=min(ltime + later, LAST_TIME), node=name), now)
             elif self.members.status_ltime(name) < ltime:
@@ -230,6 +234,7 @@ class SerfLayer:
     def _on_query(self, query: Query, payload: bytes) -> None:
         if not self.queries.receive(query):
             return
+        # A private keyring is managed by the servers, so key queries are neither handled nor passed on.
         if query.name in KEY_QUERIES and self._keyring is not None and self._keyring.is_private:
             return
         if not query.flags & QueryFlag.NO_BROADCAST:
@@ -278,8 +283,9 @@ class SerfLayer:
         self._on_user_event(event, encode_serf(event))
 
     def announce_join(self, now: float) -> None:
-        """Broadcasts a join intent. Its Lamport time is one later than necessary: members that learned of our last leave from a push-pull
-        record it one too late, and Serf would otherwise show this member as leaving forever. A member that is leaving sends none."""
+        """Broadcasts a join intent. Its Lamport time skips one value, because members that learned of this member's last leave from a
+        push-pull recorded that leave one time later. Serf would otherwise show this member as leaving forever. A member that is leaving
+        sends none."""
         if self.members.is_leaving:
             return
         intent = JoinIntent(ltime=self.members.clock.increment(), node=self._name)
@@ -295,6 +301,7 @@ class SerfLayer:
         return self._broadcast_intent(encode_serf(intent))
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
+        """Adds a member with the status failed, because the catalog knows it and gossip does not."""
         self.members.recall(name, address, tags, now)
         self._events += self.members.take_changes()
 

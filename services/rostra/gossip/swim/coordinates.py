@@ -1,5 +1,7 @@
 """Vivaldi network coordinates (Dabek 2004; Ledlie 2007 for filter and gravity; gossip-wire section 14). Each acknowledged probe moves this
-member's coordinate, until the distance between two coordinates estimates the round-trip time."""
+member's coordinate, until the distance between two coordinates estimates the round-trip time. Besides its vector, a coordinate has a
+*height* (the latency of the member's own access link), an *adjustment* (a correction from recent prediction errors) and an *error* (its
+uncertainty). *Gravity* pulls all coordinates weakly towards the origin, so that they do not drift away."""
 
 from __future__ import annotations
 
@@ -16,11 +18,14 @@ from rostra.gossip.wire.records import Field, Record, array_of, number
 _VERSION: Final = b"\x01"
 _ERROR_MAX: Final = 1.5
 _CE: Final = 0.25
+"""Vivaldi's c_e: the largest weight of one sample in the error."""
 _CC: Final = 0.25
+"""Vivaldi's c_c: the largest fraction of a prediction error by which one sample moves the coordinate."""
 _HEIGHT_MIN_S: Final = 1e-5
 _ADJUSTMENT_WINDOW: Final = 20
 _LATENCY_SAMPLES: Final = 3
 _GRAVITY_RHO: Final = 150.0
+"""The higher this value, the weaker the gravity."""
 _ZERO: Final = 1e-6
 _ROUND_TRIP_MAX_S: Final = 10.0
 _ORIGIN: Final = Coordinate()

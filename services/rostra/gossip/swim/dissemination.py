@@ -1,5 +1,6 @@
 """Packs messages into datagrams. Broadcasts are added to packets that are sent anyway, and are also sent in packets of their own at each
-gossip interval (SWIM section 4.1; gossip-wire section 11)."""
+gossip interval (SWIM section 4.1; gossip-wire section 11). *Broadcasts* are queued messages for the whole pool: memberlist's alive, suspect
+and dead messages (``node_queue``), and those of Serf, the layer above."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ class SendPacket(NamedTuple):
 
 
 class SerfQueues:
-    """The broadcast queues of Serf's layer, most important first."""
+    """The broadcast queues of Serf's layer, most important first. *Intents* announce that a member joins or leaves."""
 
     def __init__(self, timing: Timing, packet_overhead: int = 0) -> None:
         max_bytes = timing.packet_bytes - packet_overhead - COMPOUND_HEADER_BYTES - COMPOUND_PART_BYTES
@@ -64,7 +65,8 @@ class Dissemination:
 
     def gossip(self, serf_members: int, now: float) -> list[SendPacket]:
         """Runs one gossip round: a packet of broadcasts for each of a few random members. Dead members are included for
-        ``gossip_to_the_dead_s``, because they may be alive and must then refute."""
+        ``gossip_to_the_dead_s``, because they may be alive and must then refute. ``serf_members`` is the number of members that Serf's
+        layer knows; it determines how often Serf's broadcasts are repeated."""
         if self.is_idle:
             return []
         own, horizon = self._membership.local.name, now - self._timing.gossip_to_the_dead_s
@@ -99,5 +101,6 @@ class Dissemination:
         return taken
 
     def _packet(self, address: Address, parts: Sequence[bytes], node: Node | None) -> SendPacket:
+        # ``pmax`` is the highest protocol version that the receiver supports.
         checksum = node is not None and node.versions.pmax >= CHECKSUM_PMAX
         return SendPacket(address, self._envelope.wrap_packet(encode_packet(parts, compress=self._compress, checksum=checksum)))

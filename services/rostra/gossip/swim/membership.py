@@ -6,7 +6,7 @@ alive < suspect < dead < left. So an old message never undoes a newer one, and t
 exception: a suspicion never brings a dead member back, only the member itself does.
 
 A *row* is one member's entry in a push-pull, the full state exchange over TCP. A *claim* is an alive message that uses a known member's
-name from another address; its sender is the *claimant*.
+name from another address; its sender is the *claimant*. A member is *gone* if it is dead or has left. Its *meta* holds its encoded tags.
 """
 
 from __future__ import annotations
@@ -144,17 +144,21 @@ class Membership:
         self._name = local.name
         self._timing = timing
         self._awareness = awareness
+        """Lifeguard's score of this member's own health. Each refutation worsens it."""
         self._broadcasts = broadcasts
         self._rng = rng
         self._admit = admit
         self._same_node = same_node
         self._nodes: dict[str, Node] = {}
         self._rows: dict[bytes, NodeState] = {}
+        """The encoded row of each member, with its state."""
         self._living_versions: Counter[Versions] = Counter()
+        """How many members that are not gone have each combination of protocol versions."""
         self._ring: list[str] = [local.name]
         self._suspicions: dict[str, Suspicion] = {}
         self._claims: dict[NamedAddress, Alive] = {}
         self._displacing_claimants: set[NamedAddress] = set()
+        """The claimants of this member's own name that a peer's push-pull has listed as the alive member."""
         self._earliest_expiry = math.inf
         self._events: list[NodeEvent] = [NodeJoined(local)]
         self._store(local)
@@ -278,8 +282,9 @@ class Membership:
         self._check_incarnation(message.incarnation)
         state = NodeState.LEFT if message.accuser == message.node else NodeState.DEAD
         if known.state.is_gone:
-            # memberlist ignores this. Recording the newer state makes the result independent of the order of arrival. It costs nothing: it
-            # is not broadcast. Its only effect is that an older alive message can no longer bring the member back.
+            # memberlist ignores a dead message about a member that is already gone. Recording the newer state makes the result independent
+            # of the order of arrival. It costs nothing: it is not broadcast. Its only effect is that an older alive message can no longer
+            # bring the member back.
             if (message.incarnation, state) > (known.incarnation, known.state):
                 gone = replace(known, incarnation=message.incarnation, state=state)
                 self._store(gone)
@@ -338,8 +343,8 @@ class Membership:
             self.on_suspect(Suspect(incarnation=known.incarnation, node=name, accuser=self._name), now)
 
     def expire(self, now: float) -> None:
-        """Declares members dead whose suspicion has timed out. The others receive that only as a suspicion: if this member was partitioned,
-        the suspect has had no chance to refute."""
+        """Declares members dead whose suspicion has timed out. The broadcast is only a suspect message, not a dead message: if this member
+        was partitioned, the suspect has had no chance to refute."""
         if now < self._earliest_expiry:
             return
         for name in [name for name, suspicion in self._suspicions.items() if suspicion.deadline <= now]:
@@ -405,8 +410,8 @@ class Membership:
         self._record_claim(NamedAddress(known.name, known.address), alive_message(known))
 
     def declare_previous_run_dead(self, claimant: NamedAddress) -> None:
-        """Broadcasts that an earlier run of this member, at another address, is dead. A leave message would remove the node from the
-        catalog."""
+        """Broadcasts that an earlier run of this member, at another address, is dead. It is not broadcast as a leave, because that would
+        remove the node from the catalog."""
         if (claim := self._claims.get(claimant)) is not None:
             self._broadcasts.add(encode_message(Dead(incarnation=claim.incarnation, node=self._name, accuser=str(self.local.address))))
             self.drop_claim(claimant)
@@ -484,7 +489,8 @@ class Membership:
     def _replace(self, known: Node, address: Address, message: Alive, versions: Versions, now: float) -> None:
         changed_at = known.changed_at if known.state is NodeState.ALIVE else now
         updated = Node(known.name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
-        # A member that has not heard of the death at the old address would refuse the new address. So that broadcast stays in the queue.
+        # A member that has not heard of the death at the old address would refuse the new address. After such a move, the alive message
+        # therefore does not supersede the queued broadcast of that death.
         self._becomes_alive(updated, message, supersedes=address == known.address or message.incarnation <= known.incarnation)
         if known.state.is_gone:
             self._events.append(NodeJoined(updated))

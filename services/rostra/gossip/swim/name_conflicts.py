@@ -4,10 +4,11 @@ A *claim* is an alive message that uses a member's name from another address. Ei
 *holder* is the member that has the name, and the *rival* is the process that claims it.
 
 Both addresses are pinged in rounds. A ping carries the name, so only a process with this name responds, whatever its version. If both
-respond, there is a conflict, which the public API calls a *namesake*. A rival that responds gets the name as soon as ``membership`` permits
-it, without another message.
+respond, there is a conflict, which the public API calls a *namesake*. A rival that responds gets the name as soon as the holder has left,
+or has been dead for long enough (``Membership.retry_claim``). It need not send another alive message.
 
-A member with this member's node ID, or with its name in another case, is pinged in the same way: to the catalog, it is the same node.
+A *duplicate* is a member with this member's node ID, or with the same name in different letter case. It is pinged in the same way: to the
+catalog, it is the same node.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ class _RivalState(Struct):
     holder_responses: int = 0
     holder_last_response_round: int = 0
     reported: Namesake | None = None
+    """The conflict that was last reported as an event; None if there is none."""
 
     @property
     def is_alive(self) -> bool:
@@ -95,6 +97,7 @@ class NameConflictDetector:
 
     def on_ack(self, ack: Ack, now: float) -> bool:
         """Records an ack. Returns whether it is the response to one of this module's pings."""
+        # A rival's sequence number is even and its holder's is the next one, so clearing the lowest bit finds both.
         rival = self._by_sequence.get(ack.sequence & ~1)
         if rival is None:
             return False
@@ -121,7 +124,7 @@ class NameConflictDetector:
         return True
 
     def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
-        """Gives the name to a living claimant with this node ID. If the member that has the name has that ID too, one of the two runs on a
+        """Gives ``name`` to a living rival with this node ID. If the holder has that ID too, one of the two runs on a
         copy of the other's data directory, and the one at ``host`` gets it."""
         holder = self._membership.nodes.get(name)
         if holder is None or name == self._membership.local.name:
@@ -190,7 +193,9 @@ class NameConflictDetector:
             sends.append(self._ping(holder, state.sequence + 1))
             if found is not None and state.reported is None:  # for a claimant of an older version
                 sends += self._forward_claim(self._membership.claims[rival], holder.address)
-            if found is not None and state.rounds % _SILENT_ROUNDS == 0:  # both may be one process, see ``on_ping``
+            # Rival and holder may be one process with two addresses. When it receives this claim, it pings the other address and so detects
+            # that (``on_ping``).
+            if found is not None and state.rounds % _SILENT_ROUNDS == 0:
                 sends.append(Send(rival.address, (alive_message(self._membership.nodes[rival.name]),)))
         if rival.name == local.name and state.rounds % _SILENT_ROUNDS == 0 and not self._membership.is_leaving:
             sends += self._forward_claim(alive_message(local), rival.address)

@@ -1,5 +1,7 @@
 """Failure detector: probes one member after the other in ring order (SWIM sections 3.1 and 4.3), then uses indirect probes with nacks
-(Lifeguard) and a ping over TCP (gossip-wire section 10)."""
+(Lifeguard) and a ping over TCP (gossip-wire section 10). The *ring* is the shuffled list of all members. A *helper* is a member that pings
+the target on this member's behalf, and sends a nack if it gets no ack. A *search* is a ping to a node that is not a member. The ``pmax`` of
+a member is the highest protocol version that it supports."""
 
 from __future__ import annotations
 
@@ -57,6 +59,9 @@ class Found(NamedTuple):
 
 
 class _Round(Struct):
+    """The probe in progress. At ``indirect_at``, the helpers and TCP are tried. ``stream_acked`` means that the target has responded over
+    TCP."""
+
     target: Node
     sequence: int
     started_at: float
@@ -81,12 +86,14 @@ class Prober(Struct):
 
     membership: Membership
     awareness: Awareness
+    """Lifeguard's score of this member's own health. A higher score is worse, and lengthens the deadline of a probe."""
     timing: Timing
     rng: random.Random
     next_probe_at: float
     other_servers: Callable[[], Sequence[Address]] = tuple
     """Returns the addresses of the other living servers, if this member is a server."""
     udp: UdpEvidence = field(default_factory=UdpEvidence)
+    """Counts the probes that succeeded only over TCP, to detect blocked UDP."""
     consecutive_failures: int = 0
     """How many probes in a row got neither an ack nor a nack. While this number rises, this member is probably partitioned."""
     _ring_position: int = 0

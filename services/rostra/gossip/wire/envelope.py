@@ -1,5 +1,6 @@
 """Adds and removes the outermost layers of gossip datagrams and streams: the pool's label and the encryption (gossip-wire sections 4 and
-5)."""
+5). The *label* is an optional name in front of each datagram and stream, which keeps different pools apart. A *box* is a message encrypted
+with AES-GCM. On a stream, a *frame* is a box with a header that gives its size."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""memberlist's messages and their encoding (gossip-wire sections 3.1 and 6)."""
+"""memberlist's messages and their encoding (gossip-wire sections 3.1 and 6). A *push-pull* is the exchange of the full member list over
+TCP, and a *row* is one member in it. A member's *meta* holds its encoded tags, and ``versions`` the protocol versions that it supports. A
+``Record`` converts between a struct and its msgpack map."""
 
 from __future__ import annotations
 
@@ -130,7 +132,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PushPull(msgspec.Struct, frozen=True, kw_only=True):
-    """The complete state of one side. Rows stay encoded, because those that equal our own rows need no ``decode_row``."""
+    """The complete state of one side. ``join`` means that the sender is joining the pool, and ``user_state`` is the state of Serf's layer.
+    Rows stay encoded, because those that equal our own rows need no ``decode_row``."""
 
     join: bool
     rows: Collection[bytes]

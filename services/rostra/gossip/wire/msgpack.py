@@ -73,8 +73,10 @@ class Reader:
     def __init__(self, capacity: int) -> None:
         self._unpacker = msgpack.Unpacker(max_buffer_size=max(capacity, 1), **_LIMITS)
         self._fed = 0
+        """The total number of bytes passed to ``feed``."""
         self._buffer = bytearray()  # from the start of the object that is being read
         self._raw_from: int | None = None
+        """The stream offset of the incomplete object that ``raw`` is reading; None if there is none."""
 
     @classmethod
     def of(cls, data: bytes) -> Reader:

@@ -1,4 +1,5 @@
-"""Datagrams without their envelope: checksum, compression, compound messages (gossip-wire sections 3.2 to 3.5)."""
+"""Encodes and decodes the layers of a gossip datagram inside its label and encryption: checksum, compression, and compound messages, which
+pack several messages into one (gossip-wire sections 3.2 to 3.5)."""
 
 from __future__ import annotations
 

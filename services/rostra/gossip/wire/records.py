@@ -17,7 +17,8 @@ T = TypeVar("T")
 
 
 class Field(NamedTuple):
-    """The encoding of one attribute of a struct."""
+    """The encoding of one attribute of a struct. ``key`` is its name in the map. ``read`` validates and converts the decoded value, and
+    ``write`` converts it for encoding. With ``omit_empty``, an empty value is left out."""
 
     key: str
     read: Callable[[object], Any]

@@ -1,4 +1,7 @@
-"""Serf's messages. They are sent as memberlist user messages, as push-pull state and as query payloads (gossip-wire section 12)."""
+"""Serf's messages. They are sent as memberlist user messages, as push-pull state and as query payloads (gossip-wire section 12). A
+*push-pull* is the exchange of the full state between two members over TCP. An *intent* announces that a member joins or leaves. Each
+``ltime`` is a Lamport time. A ``Record`` converts between a struct and its msgpack map. Long decodings are generators (``CooperativeTask``)
+that yield the cost of each step, so that the caller can pause between steps."""
 
 from __future__ import annotations
 
@@ -44,7 +47,7 @@ class SerfType(enum.IntEnum):
 
 
 class QueryFlag(enum.IntFlag):
-    """On a query: send an ack; do not gossip it on. On a response, ``ACK`` marks an ack."""
+    """On a query, ``ACK`` requests an ack, and ``NO_BROADCAST`` forbids gossiping the query on. On a response, ``ACK`` marks an ack."""
 
     ACK = 1
     NO_BROADCAST = 2
@@ -59,6 +62,7 @@ class LeaveIntent(msgspec.Struct, frozen=True, kw_only=True):
     ltime: int
     node: str
     prune: bool = False
+    """Whether the member is to be removed from the member list, instead of being listed as left."""
 
 
 class UserEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,7 +140,8 @@ class PastEvents(msgspec.Struct, frozen=True):
 
 
 class SerfState(msgspec.Struct, frozen=True, kw_only=True):
-    """Serf's part of a push-pull."""
+    """Serf's part of a push-pull. ``ltime``, ``event_ltime`` and ``query_ltime`` are the sender's three Lamport clocks. ``status_ltimes``
+    has the Lamport time of each member's last intent."""
 
     ltime: int
     status_ltimes: Mapping[str, int]
@@ -343,7 +348,7 @@ def _read_serf_state(reader: msgpack.Reader) -> CooperativeTask[SerfState]:
 
 
 def _readable(value: object) -> str | None:
-    """Returns None for an invalid name, so that one invalid member does not prevent the others from being read."""
+    """Returns the node name, or None if it is invalid, so that one invalid member does not prevent the others from being read."""
     try:
         return name(value)
     except WireError:
@@ -351,7 +356,7 @@ def _readable(value: object) -> str | None:
 
 
 def _read_past_events(reader: msgpack.Reader, room: int) -> CooperativeTask[PastEvents | None]:
-    """Reads the events of one Lamport time. There may be many; events beyond ``room`` are skipped."""
+    """Reads the events of one Lamport time. There may be many; only the first ``room`` events are kept."""
     ltime = 0
     events: list[tuple[str, bytes]] = []
     pairs = reader.map_pairs(limits.COLLECTION_ITEMS)

@@ -1,4 +1,7 @@
-"""Streams: one message in each direction over TCP, then close (gossip-wire section 6). Sans-I/O: the caller feeds the received bytes."""
+"""Streams: one message in each direction over TCP, then close (gossip-wire section 6). Sans-I/O: the caller feeds the received bytes. The
+*envelope* is the outer layer: the pool's optional label, which only the side that opens the connection sends, and the encryption. A *frame*
+is an encrypted message with a header that gives its size. A *push-pull* carries a member's full state, with one *row* for each member that
+it knows."""
 
 from __future__ import annotations
 
@@ -66,6 +69,7 @@ class StreamDecoder:
             return self._body.feed(data)
         self._buffer += data
         if self._awaits_label:
+            # A label header has at most 257 bytes: type, length and 255 bytes of label.
             size = self._envelope.label_size(bytes(self._buffer[:257]))
             if size is None:
                 return None
