@@ -5,7 +5,9 @@ long intervals. This module remembers what the catalog is known to have. While a
 entry is *unknown*; it is then always sent again, so that a change of leader loses nothing.
 
 An *entry* is the node, a service or a check. Each has a *key*, as in the catalog's topic ``node:NAME``, folded to lower case as the catalog
-compares them. A key is *due* if it must be sent now.
+compares them. A key is *due* if it must be sent now. A *step* is one planned command. The *owner* of a check is its service, or else the
+node. *Built-in* services (``own_services``) are the agent's own, such as ``consul`` on a server. A *source*, such as Docker, defines
+further services.
 """
 
 from __future__ import annotations
@@ -57,6 +59,7 @@ class AntiEntropy:
 
     def __init__(self, state: LocalState, tokens: OwnTokens | None = None, *, check_update_interval_s: float) -> None:
         self.tags = TagOverrides(state)
+        """Decides whether the catalog's tags win for services with ``enable_tag_override``."""
         self._state = state
         self._credentials = CredentialRules(tokens)
         self._check_update_interval_s = check_update_interval_s
@@ -73,8 +76,11 @@ class AntiEntropy:
         self._in_flight: set[str] = set()
         """Keys of the steps in flight."""
         self._refusals = Refusals()
+        """The entries that the catalog has refused, each with the pause before its next try."""
         self._refused_failures = RefusedFailures()
+        """The critical checks that the catalog has refused. Their instances must be removed, or they would stay healthy there."""
         self._order = WriteOrder()
+        """Says which keys must be written first, so that a failing instance never appears healthy between two writes."""
         self._withholds_services = False
         """Whether no service is sent, because the catalog refuses a failed check of the node."""
         self._tokens: dict[str, str] = {}
@@ -105,7 +111,7 @@ class AntiEntropy:
         return bool(self._due_keys)
 
     def refusals(self) -> Iterator[RefusedEntry]:
-        """Yields the refused registrations. A refused service stands for its checks too."""
+        """Yields the refused registrations. The checks of a refused service are not listed separately."""
         for key, error in self._refusals.errors().items():
             local = self._local_entry(key)
             is_covered = isinstance(local, Check) and catalog_key(node_service_key(local.service_id)) in self._refusals
@@ -144,7 +150,8 @@ class AntiEntropy:
         if local is None or not self._is_assumed(key):
             return
         if isinstance(local, Service) and isinstance(value, Service) and local.enable_tag_override:
-            value = replace(value, tags=local.tags)  # ``compare`` decides whose tags count
+            # tags are ignored here; the full comparison decides whether the catalog's or the local ones win
+            value = replace(value, tags=local.tags)
         if not isinstance(value, Service | Check) or not same(value, local):
             self._in_catalog[key] = None
             self._evaluate(key, now)
@@ -197,8 +204,9 @@ class AntiEntropy:
 
     def steps(self, keys: Iterable[str]) -> Iterator[SyncStep]:
         """Yields the commands for ``keys``, each built from the state at the moment when it is taken. Skips keys that are in sync by then
-        or in flight. A service and its checks go in one command. Each key is preceded by those that it must follow (``write_order``). The
-        caller must pass each step to ``done``, ``failed``, ``refused`` or ``release``."""
+        or in flight. A service and its checks go in one command. Each key is preceded by those that it must follow, so that a failing
+        instance never appears healthy between two writes (``write_order``). The caller must pass each step to ``done``, ``failed``,
+        ``refused`` or ``release``."""
         for wanted in filter(self._is_unsent, keys):
             yield from self._steps_up_to(self._key_to_send(wanted))
             if self._is_unsent(wanted):  # its service did not carry it
@@ -327,10 +335,11 @@ class AntiEntropy:
         if key in self._left_to_leader or self._refusals.is_paused(key, local, now) or (self._withholds_services and is_of_service):
             self._output_due.pop(key, None)  # a deadline in the past would wake the push again and again
             return
+        # A check without a first result is critical only by default, so it is not sent.
         if self._is_catalog_unreadable and isinstance(local, Service | Check) and self._state.awaits_result(local):
             self._output_due.pop(key, None)
             self._refusals.forget(key)
-            return  # the catalog may have a better status than critical, and sessions that depend on it
+            return  # the catalog may have a better status, and overwriting it would invalidate the sessions bound to the check
         if local is None:
             self._output_due.pop(key, None)
             if key in self._in_catalog and key != _SERF_HEALTH_KEY and not self._may_return(remote):
@@ -339,6 +348,7 @@ class AntiEntropy:
             self._output_due.pop(key, None)
             self._due_keys[key] = None
         elif isinstance(local, Check) and isinstance(remote, Check) and local.output != remote.output:
+            # The first output of a check is sent immediately; later changes of only the output are delayed.
             is_first = not remote.output or self._state.has_first_output(local.check_id)
             if is_first or self._output_due.setdefault(key, now + self._check_update_interval_s) <= now:
                 self._due_keys[key] = None
@@ -347,8 +357,8 @@ class AntiEntropy:
             self._output_due.pop(key, None)
 
     def _may_return(self, remote: Entry | None) -> bool:
-        """Whether the entry is a service, or a check of one, from before the agent's start whose source (such as Docker) has not listed its
-        services yet."""
+        """Whether a catalog entry must be kept because it may be defined again. That applies to a service from before the agent's start,
+        and to its checks, while its source (such as Docker) has not listed its services yet."""
         if isinstance(remote, Check):
             remote = self._in_catalog.get(catalog_key(node_service_key(remote.service_id)))
         return isinstance(remote, Service) and self._state.may_be_defined(remote) and self._state.service(remote.id) is None
@@ -441,8 +451,8 @@ class AntiEntropy:
 
     def _carried_checks(self, service_id: str) -> Iterator[Check]:
         """Yields the checks to send with their service, also unchanged ones: another client may have removed the instance. A passing
-        check goes in a command of its own if it has another token, or was refused on its own. So does one that needs its own token
-        to leave its former owner."""
+        check goes in a command of its own if it has another token, or was refused on its own. A check that is not passing goes alone only
+        if it has another token and the catalog still has it under another owner: the move needs the check's own token."""
         token = self._tokens.get(catalog_key(node_service_key(service_id)), "")
         for check in self._state.checks_of(service_id):
             key = catalog_key(node_check_key(check.check_id))

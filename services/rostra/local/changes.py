@@ -1,5 +1,5 @@
 """Makes changes to this node's registered services and checks durable before they take effect. A change that cannot be written has no
-effect.
+effect. A *key* names one service or check.
 
 Removals and maintenance are the exceptions, so that a host with a full disk can be drained. They take effect, and are written later.
 
@@ -42,6 +42,7 @@ class Changes:
         self._store = store
         self._applied = applied
         self._stored: dict[str, Registered] = {}
+        """The registrations that are on disk, by key."""
         self._unstored: Set[str] = frozenset()
         """The keys whose changes are in effect, but not on disk."""
         self._waiting: list[_Waiting] = []
@@ -51,7 +52,7 @@ class Changes:
         self._thread = DiskThreads(1, "local store")
 
     def open(self, restore: Callable[[LocalState, dict[str, Registered], float], None]) -> None:
-        """Reads the stored registrations. ``apply`` puts into the state those that are still wanted; the others are removed from disk."""
+        """Reads the stored registrations. ``restore`` puts into the state those that are still wanted; the others are removed from disk."""
         self._stored = self._store.open()
         restore(self._state, dict(self._stored), asyncio.get_running_loop().time())
         difference = self._difference([*self._stored, *self._state.registered()], self._state)

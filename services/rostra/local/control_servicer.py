@@ -50,11 +50,12 @@ class Agent(Protocol):
     async def force_leave(self, name: str, *, prune: bool, wan: bool) -> None: ...
 
     def reload(self) -> Awaitable[tuple[Sequence[str], Sequence[str]]]:
-        """Returns the applied keys, and those that need a restart."""
+        """Reloads the configuration. Returns the names of the settings that were applied, and of those that need a restart."""
         ...
 
     async def set_token(self, slot: str, secret: str) -> None:
-        """Raises ``NotFound`` for an unknown slot."""
+        """Sets one of the agent's own tokens. ``slot`` says which, such as ``default`` or ``agent``. Raises ``NotFound`` for an unknown
+        slot."""
         ...
 
     def logs(self, level: str, *, as_json: bool) -> AsyncGenerator[Sequence[agent_pb2.StreamLogsResponse], None]:
@@ -63,7 +64,8 @@ class Agent(Protocol):
 
 
 class ControlServicer:
-    """The base class of ``AgentServicer``. With ``tokens=None`` and ``callers=None``, access control is off."""
+    """The base class of ``AgentServicer``. ``tokens`` are the agent's own tokens, and ``callers`` resolves the token of a request to its
+    permissions. Both are None if access control is off."""
 
     def __init__(self, agent: Agent, node: str, tokens: OwnTokens | None, callers: Callers | None) -> None:
         self._agent = agent
@@ -129,7 +131,8 @@ class ControlServicer:
         """Returns the permission checker for the current request. Raises ``PermissionDenied`` if its token is unknown."""
         if self._callers is None:
             return ALLOW_ALL
-        if level is Level.WRITE:  # the catalog cannot refuse the change later: anti-entropy may send it with another token
+        # confirm the permissions now: the catalog cannot refuse the change later, because anti-entropy may send it with another token
+        if level is Level.WRITE:
             await self._callers.refresh(TOKEN.get())
         return Guard(await current_caller(self._callers))
 

@@ -2,7 +2,9 @@
 
 An entry (a service or check) is either *registered* through the API, or *defined* by a configuration file or by another *source*, such as
 Docker or Kubernetes. An *origin* is one object of such a source, for example a container. After a start, a source is *awaited* until it has
-listed its services. Each entry has a *key*, made of its kind and ID.
+listed its services. Stored checks and statuses are *unclaimed* until such a source defines their service. Each entry has a *key*, made of
+its kind and ID. The catalog compares keys without case, so several IDs (*spellings*) can share one catalog entry. A *heartbeat* is an
+update of a TTL check. An *alias* is a check that mirrors the health of another service or node.
 
 This module does no I/O: times are seconds of one monotonic clock, passed as ``now``. Every method either succeeds completely, or raises and
 changes nothing. ``take_changes`` returns the keys of what changed, for the sync with the catalog (``anti_entropy``) and for the check runs
@@ -66,18 +68,23 @@ class LocalState:
         self._own_entries = {catalog_key(node_service_key(service.id)): service for service in own}
         self._services: dict[str, ServiceState] = {}
         self._on_service_change = on_service_change
+        """Called just before a service is added, changed or removed."""
         self._checks: dict[str, CheckState] = {}
         self._check_ids_by_service: dict[str, tuple[str, ...]] = {}
         self._aliases: dict[str, None] = {}
+        """The IDs of the alias checks, as an ordered set."""
         self._ttl_checks: dict[str, None] = {}
         self._spellings = Spellings()
         self._earliest_ttl_expiry = math.inf
         self._may_await_results = False
+        """Whether ``await_results`` was called."""
         self._defined_services: set[str] = set()
+        """The IDs of the services that the configuration files define."""
         self._defined_checks: set[str] = set()
+        """The IDs of the checks that the configuration files define."""
         self._inherited: set[str] = set()
-        """Checks from a file whose service was replaced by a registration. They stay with that service if the file's definition is
-        removed."""
+        """The IDs of *inherited* checks: checks from a file whose service was replaced by a registration through the API. They stay with
+        that service if the file's definition is removed."""
         self._origins: dict[str, Origin] = {}
         """The origin of each entry that a source other than the files defines, by key."""
         self._keys_by_origin: dict[Origin, tuple[str, ...]] = {}
@@ -90,6 +97,7 @@ class LocalState:
         """Status, output and expiry time of stored heartbeats and results whose check an awaited source may still define, by ID."""
         self._output_max_size = output_max_size
         self._changes: set[str] = set()
+        """The keys that have changed since the last ``take_changes``."""
         self._tokens: dict[str, str] = {}
         """Secrets of the tokens that registered the entries, by key."""
         self._first_outputs: dict[str, bool] = {}
@@ -124,17 +132,20 @@ class LocalState:
         return {service_id: record.service for service_id, record in sorted(self._services.items())}
 
     def listed_services(self, service_id: str, after: str) -> Iterable[Service]:
+        """Returns the services whose ID sorts after ``after``, for paging. A non-empty ``service_id`` selects only that service."""
         if not service_id:
             return (service for service in self.services().values() if service.id > after)
         record = self._services.get(service_id)
         return (record.service,) if record is not None and service_id > after else ()
 
     def listed_checks(self, concerning: Sequence[str], after: str) -> Iterable[Check]:
+        """Returns the checks whose ID sorts after ``after``, for paging. If ``concerning`` has service IDs, only their checks and the
+        node's are returned."""
         checks = self.checks_concerning(("", *concerning)) if concerning else self.checks().values()
         return (check for check in checks if check.check_id > after)
 
     def registered_tags(self, service_id: str) -> tuple[str, ...]:
-        """Returns the tags of a registered service without an override."""
+        """Returns the tags of a registered service as they were registered, even if another client has overridden them in the catalog."""
         return self._services[service_id].registered.tags
 
     def own_services(self) -> Mapping[str, Service]:
@@ -201,7 +212,8 @@ class LocalState:
         return origin in self._keys_by_origin
 
     def may_be_defined(self, remote: Service) -> bool:
-        """Whether a service in the catalog is from a source that is still awaited, and not overdue."""
+        """Whether a service in the catalog is from a source that is still awaited, and not yet so late that its former services must leave
+        the catalog."""
         return remote.meta.get(EXTERNAL_SOURCE) in self._awaited_sources - self._overdue_sources
 
     def count(self) -> tuple[int, int]:
@@ -223,7 +235,8 @@ class LocalState:
         return {key: found for key in keys if (found := self.registration(key)) is not None}
 
     def registration(self, key: str) -> Registered | None:
-        """Returns one entry of ``registered``."""
+        """Returns the record to store on disk for ``key``, or None if there is none. An entry that a file or a source defines has none,
+        except for an inherited check that is no script. A service with an inherited script check is marked as inherited itself."""
         kind, _, name = key.partition(SEPARATOR)
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
         if record is None:
@@ -331,9 +344,9 @@ class LocalState:
         """Applies the definitions of ``origin``, or of the configuration files, and removes what only their previous definitions had.
         Existing checks keep their status, unless they have the type ``STATED``, whose status the source sets.
 
-        A file may take over an ID from a registration, or from an origin, which then loses all its entries. An origin may not take over an
-        ID: that raises ``Conflict``. An origin defines only services, and applying it takes a time that does not depend on the number of
-        other entries.
+        If a file uses an ID that is in use, the file wins: a registration is replaced, and an origin loses all its entries. If an origin
+        uses an ID that is in use, ``Conflict`` is raised. An origin defines only services, and applying it takes a time that does not
+        depend on the number of other entries.
         """
         if origin is not None:
             self._define_origin(definitions, now, origin)
@@ -356,6 +369,7 @@ class LocalState:
         return is_new
 
     def stop_awaiting(self, source: str) -> None:
+        """Records that the source has listed its services. After the last source, the unclaimed checks and statuses are discarded."""
         self._awaited_sources -= {source}
         if not self._awaited_sources:
             self._changes.update(self._unclaimed_checks)
@@ -403,8 +417,9 @@ class LocalState:
         self._update_aliases(now)
 
     def restore_status(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
-        """Restores the status from before a restart, if the check appears within ``left_s`` seconds. A TTL starts again, because the
-        stopped agent may have missed a heartbeat. The status of another check holds until its results reach a threshold."""
+        """Restores the status from before a restart, if the check exists, or an awaited source defines it within ``left_s`` seconds. A TTL
+        starts again, because the stopped agent may have missed a heartbeat. The status of another check holds until its results reach a
+        threshold."""
         record = self._checks.get(check_id)
         if record is None and self._awaited_sources:
             self._unclaimed_statuses[check_id] = status, output, now + left_s
@@ -574,6 +589,7 @@ class LocalState:
 
     def _restore_check(self, check: Check, now: float, token: str) -> None:
         self._put_check(check, now, token)
+        # ``MANY`` exceeds every threshold, so the first success makes the check pass.
         self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
 
     def _has_inherited_script(self, service_id: str) -> bool:
@@ -583,6 +599,7 @@ class LocalState:
         return any(rules.is_script(self._checks[check_id].check) for check_id in inherited)
 
     def _define_files(self, definitions: Definitions, now: float) -> None:
+        """Replaces the definitions of the configuration files. It may raise halfway, so ``define`` calls it on a copy of the state."""
         services = {service.id: (service, name_checks(service, checks)) for service, checks in definitions.services}
         checks = [replace(check, check_id=check.check_id or check.name) for check in definitions.checks]
         check_ids = {check.check_id for check in checks} | {check.check_id for _, named in services.values() for check in named}
@@ -590,6 +607,7 @@ class LocalState:
             for origin in filter(None, self._origins_for_key(key)):
                 self._define_origin(Definitions(), now, origin)
         owners = {self._checks[check_id].check.service_id for check_id in self._inherited}
+        # A service with an inherited script check counts as defined by the files, so it is removed below unless they still need it.
         self._defined_services.update(filter(self._has_inherited_script, owners - {check.service_id for check in checks}))
         staying = {check_id for check_id in self._inherited if self._checks[check_id].check.service_id not in services}
         self._changes.update(map(node_check_key, self._inherited), map(node_service_key, owners))
@@ -602,7 +620,8 @@ class LocalState:
         for service, named in services.values():
             self.register_service(service, named, now=now)
         for check in checks:
-            self._refuse_if_from_source(node_service_key(check.service_id))  # the next start would fail: the service comes later
+            # a file's check must not belong to a source's service: at the next start, files are loaded before that service exists
+            self._refuse_if_from_source(node_service_key(check.service_id))
             self.register_check(check, now)
         for key, token in definitions.tokens.items():
             self._set_token(key, token)
@@ -725,6 +744,7 @@ class LocalState:
     def _update_aliases(self, now: float) -> None:
         """Updates aliases with a target on this node, and aliases of aliases. Node-level aliases do not count as checks of the node here:
         two of them would keep each other critical forever."""
+        # A chain of aliases needs at most one pass for each alias.
         for _ in self._aliases:
             changed = False
             for check_id in self._aliases:

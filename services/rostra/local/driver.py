@@ -1,5 +1,6 @@
 """Runs the local role on asyncio: applies registrations, check results and timers to this node's state, and passes the resulting changes to
-the check runner and to the catalog sync."""
+the check runner and to the catalog sync (``Push``). A *key* names one service or check. A *source*, such as Docker, defines services
+besides those of the files and the API. An *early run* is a run of a check before its regular time."""
 
 from __future__ import annotations
 
@@ -50,7 +51,10 @@ class LocalDriver:
     """Owns the state of this node's services and checks.
 
     ``tokens`` are the agent's own tokens, or None if access control is off. ``wall`` returns wall-clock time, which stored TTL states need,
-    because it stays comparable after a restart.
+    because it stays comparable after a restart. ``ttl_states`` stores the last heartbeat of each TTL check, ``results`` the statuses of the
+    other checks, and ``tag_file`` the tags that were sent to the catalog; ``writes`` performs their disk writes in the background.
+    ``population`` returns the number of agents, or 0 if it is unknown. ``before_sync`` is awaited before the first sync, and
+    ``before_repair`` whenever a full comparison with the catalog finds differences.
     """
 
     def __init__(
@@ -109,6 +113,7 @@ class LocalDriver:
         self._last_statuses: dict[str, HealthStatus] = {}
         self._warned_case_variants: set[str] = set()
         self._waiting: dict[str, set[asyncio.Future[None]]] = {}
+        """The callers of ``service_changed``, by service ID."""
 
     @property
     def synced(self) -> bool:
@@ -170,13 +175,14 @@ class LocalDriver:
         self._changes.open(restore)
         self._push.load()
         if is_moving:
-            self.state.await_results()  # Applications are paused, so an early run could fail and invalidate their sessions.
+            # Checks keep the catalog's status. Applications are paused, so an early run could fail and invalidate their sessions.
+            self.state.await_results()
         else:
             self._run_unknown_checks_early()
 
     async def change(self, make: Change) -> None:
-        """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it
-        raises, nothing has changed."""
+        """Changes registrations. When it returns, the change is durable and normally in the catalog: it waits for that for at most
+        ``SYNC_WAIT_MAX_S`` (``Push.wait_until_synced``). If it raises, nothing has changed."""
         await self._push.wait_until_synced(await self._changes.apply(make), verifies=True)
         await self._writes.settle()
 
@@ -230,7 +236,7 @@ class LocalDriver:
         check, left_s = self.state.check(check_id), self.state.ttl_left(check_id, now)
         assert check is not None
         assert left_s is not None
-        self._results.forget(check_id)  # it may have been of another type
+        self._results.forget(check_id)  # a stored result remains if the check had another type before
         self._ttl_states.save(check_id, check.status, check.output, self._wall() + left_s)
         await self._push.wait_until_synced(self._propagate_changes())
         await self._writes.settle()
@@ -279,7 +285,7 @@ class LocalDriver:
         self._propagate_changes()
 
     def _forget_stored_status(self, check_id: str) -> None:
-        if not self._results.has_observed(check_id):  # it may have been a TTL check
+        if not self._results.has_observed(check_id):  # its first result: a stored heartbeat remains if it was a TTL check before
             self._ttl_states.forget(check_id)
         self._results.mark_observed(check_id)
 

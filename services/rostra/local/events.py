@@ -52,8 +52,8 @@ class EventBatch(NamedTuple):
 
 
 class EventLog:
-    """The events of this node, for any number of readers. ``on_notice`` is called if the leader announces a maintenance request for this
-    node."""
+    """The events of this node, for any number of readers. ``on_notice`` is called if the leader announces, by an internal gossip event,
+    that someone has requested maintenance mode for this node through another agent."""
 
     def __init__(self, state: LocalState, gossip: Gossip, on_notice: Callable[[], None] = lambda: None) -> None:
         self._on_notice = on_notice

@@ -1,7 +1,9 @@
 """Syncs this node's services and checks to the catalog: each change immediately, and everything at regular intervals.
 
 ``anti_entropy`` plans the commands (*steps*); this module sends them, and retries. It reads the node's entries from a *view*, this
-process's continuously updated copy of them. A *key* names the node, one service or one check.
+process's continuously updated copy of them. A *key* names the node, one service or one check; it is *due* if it must be sent now. A *full
+comparison* compares all local entries with the catalog's. ``reader.contact`` is the server's last heartbeat, which says whether a leader is
+known. ``acting_for`` sets the ACL token of the calls in its block.
 """
 
 from __future__ import annotations
@@ -44,6 +46,7 @@ log = logging.getLogger("rostra.local")
 FULL_SYNC_S: Final = 60.0
 """Consul's interval for up to 128 nodes. Each doubling of the number of nodes adds as much again."""
 RETRY_S: Final = 15.0
+"""Pause after a failure, once the shorter ``FIRST_RETRIES_S`` are used up."""
 FIRST_RETRIES_S: Final = (0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0)
 MIN_RETRY_PAUSE_S: Final = 1.0
 """For this long after a failure, changes cause no early retry: with a thousand checks, some change all the time."""
@@ -52,6 +55,7 @@ LEADER_POLL_INTERVAL_S: Final = 0.25
 SYNC_WAIT_MAX_S: Final = 3.0
 """Longest time for which a caller waits until the catalog has its change. Agents respond within 7 s, and a client may give up earlier."""
 WATCH_S: Final = 600.0
+"""A watch of a view is restarted after this time."""
 SPREAD_S: Final = 0.001
 """Seconds per node of the cluster over which all agents spread their comparisons after a restore or an outage: a thousand a second."""
 MAX_COMMANDS_PER_WRITE: Final = 32
@@ -108,6 +112,7 @@ class Push:
         _REFUSED.set_function(lambda: self._anti_entropy.refused_entries)
         self._credentials = CredentialRules(tokens)
         self._waiters = SyncWaiters()
+        """The callers of ``wait_until_synced``, with the keys that they wait for."""
         self._tag_file = tag_file or TagFile(None)
         self._reader = reader
         self._writer = writer
@@ -115,16 +120,22 @@ class Push:
         self._has_work = asyncio.Event()
         self._failures = 0
         self._compare_at = 0.0
+        """When the next full comparison is due; 0 means immediately."""
         self._population = population
         self._before_sync = before_sync
         self._before_repair = before_repair
         self._has_left = has_left
         self._last_response_at = -math.inf
         self._is_catalog_silent = False
+        """Whether a caller's wait has timed out without any response from the catalog."""
         self._is_catalog_unreadable = False
+        """Whether the agent's token may not read this node's entries."""
         self._has_new_history = False
+        """Whether the servers' log was replaced, by a rollback or a rebuild, since the last full comparison."""
         self._pushed: set[str] = set()
+        """The IDs of the services that were sent before the first complete sync."""
         self._refusal = NodeRefusal(population)
+        """Tracks whether the catalog refuses the whole node, because another machine has its name or ID."""
         self._owner: _NodeOwner | None = None
         """The owner of this node's entry at the last comparison; None if there was no entry."""
         self._owner_changed = asyncio.Event()
@@ -245,8 +256,8 @@ class Push:
             group.create_task(self._watch_history(), name="local: history")
 
     async def _watch_history(self) -> None:
-        """Schedules a full comparison when the views switch to another log (``history``). The log may have been rolled back, and may lack
-        entries of this node.
+        """Schedules a full comparison when the views switch to another log. A view's ``history`` is the name of the log that it comes from.
+        The log may have been rolled back, and may lack entries of this node.
 
         It detects this by watching a nonexistent node, because every token may do that, and the result never changes otherwise.
         """
@@ -296,12 +307,14 @@ class Push:
             if owner != self._owner:
                 self._owner_changed.set()
                 self.compare_soon()
-                await asyncio.sleep(MIN_RETRY_PAUSE_S)  # older servers let two machines take the entry from each other
+                # limits the rate, because older servers let two machines take the entry from each other endlessly
+                await asyncio.sleep(MIN_RETRY_PAUSE_S)
             elif before is not None and loads != before[0]:
                 self.compare_soon()
 
     def _awaits_removal(self) -> bool:
-        """Whether nothing may be sent, because any registration would add the node again. A leader does not remove its own node."""
+        """Whether the node is leaving and waits for the leader to remove it. Nothing may be sent then, because any registration would add
+        the node again. False on the leader, which does not remove its own node."""
         return self._has_left() and self._reader.contact.leader != self._state.node.name
 
     async def _sync_loop(self) -> None:
@@ -342,7 +355,8 @@ class Push:
     async def _wait_for_node(self, conflict: Conflict, loop: asyncio.AbstractEventLoop) -> None:
         """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent immediately."""
         pause_s = self._refusal.record(conflict, loop.time())
-        self.synced |= self._refusal.is_trouble  # only an operator can resolve it
+        # a lasting conflict must not keep the agent from being ready: only an operator can resolve it
+        self.synced |= self._refusal.is_trouble
         self._waiters.mark_synced(self._waiters.keys())
         self._compare_at = 0.0
         with contextlib.suppress(TimeoutError):
@@ -378,7 +392,8 @@ class Push:
         self._wake_synced(self._waiters.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
         if self._before_repair is not None and self._anti_entropy.due(loop.time()):
-            await self._before_repair()  # the differences may come from a machine that has replaced this one
+            # the differences may come from a machine that has replaced this one, and must then not be overwritten
+            await self._before_repair()
 
     def _continue_without_reading(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
         """Continues without permission to read this node's entries in the catalog. Everything is sent once, and again if the log is
@@ -533,7 +548,8 @@ def _drain(keys: deque[str]) -> Iterator[str]:
 
 
 def _snapshot_and_owner(reading: Reading) -> tuple[int, _NodeOwner] | None:
-    """Returns the snapshot number of this node's view and the owner of its entry, or None if the catalog has no entry."""
+    """Returns the snapshot number of this node's view, which rises with each reload of the view, and the owner of its entry, or None if the
+    catalog has no entry."""
     owner = _node_owner(reading.views[0])
     return None if owner is None else (reading.views[0].snapshot_number, owner)
 

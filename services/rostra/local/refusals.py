@@ -1,7 +1,8 @@
 """Tracks the services and checks of this node that the catalog has refused, for example for lack of permissions. Does no I/O.
 
 A refused entry is sent again when it changes, and otherwise with exponential back-off. If the catalog refuses the failure of a check, the
-check's instances are removed from the catalog. ``describe_refusal`` explains a refusal to operators.
+check's instances are removed from the catalog. ``describe_refusal`` explains a refusal to operators. A *key* names the node, one service or
+one check.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ class Refusals:
     def __init__(self) -> None:
         self._by_key: dict[str, _Refusal] = {}
         self._times: list[tuple[float, str]] = []
-        """A heap. It may still have former times of a key."""
+        """A heap of retry times, each with its key. It may still have outdated times of a key."""
 
     def __len__(self) -> int:
         return len(self._by_key)
@@ -148,6 +149,7 @@ class RefusedFailures:
             self._services_in_catalog.add(key)
 
     def refused(self, key: str, check: Check) -> None:
+        """Records that the catalog has refused a check. It counts only if it is critical, and the catalog does not have it as critical."""
         if _is_failure(check) and key not in self._critical_in_catalog:
             (self._service_checks if check.service_id else self._node_checks).add(key)
 

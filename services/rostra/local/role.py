@@ -89,7 +89,8 @@ class LocalRole:
     ) -> None:
         """``own`` are the built-in services. ``tokens`` are the agent's own tokens, and the ``Callers`` object resolves the token of a
         request; both are None if access control is off. ``population`` returns the number of agents, or 0 if it is unknown. ``has_left``
-        returns whether the node has left the cluster."""
+        returns whether the node has left the cluster. ``on_service_change`` is called just before a service changes. ``before_sync`` is
+        awaited before the first sync with the catalog, and ``before_repair`` whenever a full comparison finds differences."""
         self._has_left = has_left
         self._settings = settings
         state = LocalState(
@@ -121,12 +122,15 @@ class LocalRole:
             tls_for_checks=settings.tls_for_checks,
         )
         self._feeds: list[Feed] = []
+        """One for each source. It runs the source and registers the services that it finds."""
         if settings.sources:
             from rostra.local.sources import feed  # only a node with a source pays for it
 
             self._feeds = [feed.Feed(source, self._driver) for source in settings.sources]
         self._gone_tokens = GoneTokens(state, tokens, callers) if callers is not None else None
+        """Reports in ``rostra status`` if a token in use no longer exists."""
         self._orders = MaintenanceOrders(self._driver, servers, tokens)
+        """Executes the maintenance requests that were made for this node through other agents."""
         self._events = EventLog(state, gossip, self._orders.on_announcement)
         self.event_servicer = EventServicer(self._events, callers)
         self.servicer = AgentServicer(self._driver, agent, tokens, callers, with_scripts=settings.enable_script_checks)

@@ -1,4 +1,5 @@
-"""Runs the checks, each in a task of its own, so that a slow or hanging check delays no other."""
+"""Runs the checks, each in a task of its own, so that a slow or hanging check delays no other. An *alias* is a check that mirrors the
+health of another service or node, its *target*. A target on another node is watched in the catalog."""
 
 from __future__ import annotations
 
@@ -91,10 +92,13 @@ class CheckRuns:
     def update(
         self, check_id: str, check: Check | None, output_max_size: int, *, is_from_source: bool = False, is_for_other_host: bool = False
     ) -> None:
-        """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues."""
+        """Starts, replaces or (``check`` is None) stops a check. If its definition is unchanged, a current run continues.
+        ``is_from_source`` means that a source such as Docker defines the check; an HTTP check then follows redirects to the same origin.
+        With ``is_for_other_host``, loopback addresses are refused, because the check's author means those of another host."""
         entry = self._checks.get(check_id)
         if entry is not None:
-            # An alias that was removed and added in one step has lost its status.
+            # An alias that was removed and added in one step has lost its status. That then differs from ``reported``, and the alias is
+            # restarted.
             if check is not None and check.definition == entry.definition and entry.reported in (None, check.status):
                 self.refresh_alias_tokens((check_id,))
                 return

@@ -30,7 +30,8 @@ from rostra.views.access.callers import Callers
 
 class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
     """Converts each request, authorizes it with a ``Guard``, and passes it to the driver. ``with_scripts`` permits clients to register
-    script checks. With ``tokens=None`` and ``callers=None``, access control is off."""
+    script checks. ``tokens`` are the agent's own tokens, and ``callers`` resolves the token of a request to its permissions. Both are None
+    if access control is off."""
 
     def __init__(
         self,
@@ -139,7 +140,8 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         status = messages.requested_status(request)
         async with self._order_lock(request.check_id):
             check = self._driver.state.check(request.check_id)
-            # A heartbeat that keeps the status must not wait for a server, or an election could let the TTL expire.
+            # With ``Level.WRITE``, ``_guard`` first has a server confirm the token. A heartbeat that keeps the status must not wait for
+            # that, or an election could let the TTL expire.
             guard = await self._guard(Level.WRITE if check is not None and check.status is not status else Level.READ)
         guard.require_on_check(self._driver.state, request.check_id, Level.WRITE)
         ttl_s = await self._driver.update_ttl(request.check_id, status, request.output)
@@ -161,7 +163,8 @@ class AgentServicer(ControlServicer, agent_pb2_grpc.AgentServiceServicer):
         return agent_pb2.SetMaintenanceResponse(check_id=maintenance_check_id(service_id))
 
     def _order_lock(self, entry_id: str) -> asyncio.Lock:
-        """Returns the lock that keeps one token's changes of a service or check in order while the token is confirmed.
+        """Returns the lock that keeps one token's changes of a service or check in order while ``_guard`` waits for a server to confirm the
+        token.
 
         Without it, a change that waits for a slow server would overwrite a later one. Submit the change before the next await.
         """

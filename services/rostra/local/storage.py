@@ -6,9 +6,9 @@ Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer
 
 A new file gets its name only when it is complete. So an empty file means corruption, and is never the result of a crash.
 
-Disk errors are handled as in ``rostra.consensus.storage.lmdb_store``. If the disk is full, the change is refused, and the next one is
-tried. After any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages without a
-further error (fsyncgate, 2018).
+Disk errors are handled as for the Raft log (``rostra.consensus.storage.lmdb_store``). If the disk is full, the change is refused, and the
+next one is tried. After any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages
+without a further error (fsyncgate, 2018).
 """
 
 from __future__ import annotations
@@ -59,6 +59,7 @@ class LocalStore:
         self._path = directory / "registrations.mdb" if directory is not None else None
         self._environment: lmdb.Environment | None = None
         self._failure = ""
+        """The error after which all writes are refused until a restart; empty if there was none."""
 
     @property
     def is_persistent(self) -> bool:

@@ -42,7 +42,8 @@ class TtlState(msgspec.Struct, frozen=True, omit_defaults=True):
 
 class TtlStates:
     """The files in ``directory``. If ``directory`` is None, nothing is stored. A state that was stored with another ``boot``, the ID of the
-    machine's current boot, has expired."""
+    machine's current boot, has expired. ``schedule`` runs each file operation, immediately by default; it may also run it later in the
+    background."""
 
     def __init__(self, directory: Path | None, boot: str = "", schedule: Schedule = write_now) -> None:
         self._schedule = schedule

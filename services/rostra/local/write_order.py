@@ -2,10 +2,13 @@
 
 - A service is written after the new check failures of its node.
 - A check is removed, recovers or moves only after the changes of its former service, and after the new failures of that service and of the
-  node. A check of the node waits in this way for all services that were due when it changed. Later ones could delay it indefinitely.
+  node. A check of the node waits in this way for all services that were due when it changed. It does not wait for services that become due
+  later, because they could delay it indefinitely.
 
 A *key* names the node, a service or a check, in lower case. A key is *due* if it has a change that must be sent. The *owner* of a check is
-the key of its service, or ``NODE_ENTRY_KEY``. A service is its own owner.
+the key of its service, or ``NODE_ENTRY_KEY``. A service is its own owner. A *new failure* is a check that is not passing, and that the
+catalog does not have with the same owner and an equally bad or worse status. Due services and new failures are *urgent*: other writes may
+have to wait for them.
 """
 
 from __future__ import annotations

@@ -55,7 +55,8 @@ class Dialer(Struct):
     is_strict: bool = False
     """Refuses old ciphers, versions and keys, as rostra's own connections do. For connections that carry data of the cluster."""
     permits: Callable[[str], bool] | None = None
-    """Returns whether an IP address may be connected to, for checks of external nodes. With None, all are permitted."""
+    """Returns whether an IP address may be connected to, for checks of external nodes (nodes without an agent). With None, all are
+    permitted."""
     is_for_other_host: bool = False
     """Refuses loopback addresses, because the check's author means those of another host."""
     _names: NameLookup = field(default_factory=NameLookup)
@@ -88,7 +89,8 @@ class Dialer(Struct):
         return [host]
 
     async def connect(self, host: str, port: int, tls: Tls | None = None) -> Streams:
-        """Races the permitted addresses of ``host``. Raises ``DialError`` or ``NotPermitted``."""
+        """Tries the permitted addresses of ``host`` concurrently, and returns the first connection that succeeds. Raises ``DialError`` or
+        ``NotPermitted``."""
         return await race(await self.addresses(host), lambda address: self._connect(address, port, host, tls), DialError)
 
     async def _connect(self, address: str, port: int, host: str, tls: Tls | None) -> Streams:
@@ -96,7 +98,8 @@ class Dialer(Struct):
             if tls is None:
                 return await asyncio.open_connection(address, port)
             name = (tls.server_name or (self.own.server_name if self.own is not None else "") or host).removesuffix(".")
-            compares_name = tls.verify and "_" in name.partition(".")[0]  # OpenSSL matches no underscore with a wildcard
+            # OpenSSL's wildcards match no underscore, so such a name is compared below instead
+            compares_name = tls.verify and "_" in name.partition(".")[0]
             context = await self._loaded_context(tls, checks_name=not compares_name)
             reader, writer = await asyncio.open_connection(address, port, ssl=context, server_hostname=name)
         except ssl.SSLError as error:

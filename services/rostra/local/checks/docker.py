@@ -1,6 +1,7 @@
 """Docker check: runs a script in a container, with the exec calls of the Docker Engine API (https://docs.docker.com/reference/api/engine/).
 
-Exit codes have the same meaning as for scripts. ``args`` run without a shell; ``shell`` is accepted and ignored, as in Consul.
+Exit codes have the same meaning as for scripts. ``args`` run without a shell; ``shell`` is accepted and ignored, as in Consul. A ``Tail``
+is a buffer that keeps only the last bytes written to it.
 """
 
 from __future__ import annotations
@@ -90,7 +91,9 @@ class _Demultiplexer(Tail):
         super().__init__(0)
         self._into = tail
         self._head = b""
+        """The part of the next frame header that has arrived."""
         self._left = 0
+        """The number of bytes of the current frame that are still to come."""
 
     def write(self, data: bytes) -> None:
         self.total += len(data)

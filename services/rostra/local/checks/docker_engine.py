@@ -2,7 +2,8 @@
 (https://docs.docker.com/reference/cli/docker/#environment-variables).
 
 ``DOCKER_HOST`` is ``unix://PATH`` or ``tcp://HOST:PORT``. If ``DOCKER_TLS_VERIFY`` is set, TCP is used with TLS; ``ca.pem``, ``cert.pem``
-and ``key.pem`` come from the directory ``DOCKER_CERT_PATH``, or else ``~/.docker``.
+and ``key.pem`` come from the directory ``DOCKER_CERT_PATH``, or else ``~/.docker``. Response bodies are written to a ``Tail``, a buffer
+that keeps only the last bytes and counts all of them.
 """
 
 from __future__ import annotations

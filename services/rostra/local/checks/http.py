@@ -119,7 +119,8 @@ class HttpCheck:
             request,
             response,
             wants_body=lambda: has_body and not self._is_followed(response),
-            discard_s=self._timeout_s / 2 / MAX_REDIRECTS if has_body else 0.0,  # bodies of redirects leave half of the time
+            # discarding the bodies of all redirects takes at most half of the timeout
+            discard_s=self._timeout_s / 2 / MAX_REDIRECTS if has_body else 0.0,
             decompresses=not self._dialer.is_restricted,
         )
 
@@ -154,8 +155,9 @@ def _target(parts: SplitResult) -> str:
 
 
 def _headers(parts: SplitResult, given: Mapping[str, tuple[str, ...]], *, is_first_host: bool) -> list[tuple[str, str]]:
-    """Returns the headers of a request. ``given`` headers replace the defaults, whatever their case, but ``FRAMING`` is computed from
-    the body. After a redirect to another host, headers that are meant for the first host, such as credentials, are left out."""
+    """Returns the headers of a request. ``given`` headers replace the defaults, whatever their case, except for those that say where the
+    body ends (``FRAMING``), which are computed. After a redirect to another host, headers that are meant for the first host, such as
+    credentials, are left out."""
     names = {name.lower() for name, values in given.items() if values}
     defaults = {"Host": parts.netloc.rpartition("@")[2], **DEFAULT_HEADERS}
     if parts.username is not None:

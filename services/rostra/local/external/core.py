@@ -1,7 +1,8 @@
 """Tracks the health checks of external nodes: what the catalog has, the last results, and what must be written. Does no I/O.
 
 An *external node* has no agent. Its checks are defined in the catalog, and are run by a *runner*, an agent that is configured for that. The
-catalog is the only persistent state. A result is written at most once, so two runners that disagree write no faster than they check.
+catalog is the only persistent state. A result is written at most once, so two runners that disagree write no faster than they check. An
+*early run* is a run of a check before its regular time.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ class TrackedCheck(Struct, eq=False):
     is_refused: bool = False
     """Whether this runner declined to run the check."""
     is_writing: bool = False
+    """Whether a write of its result is in flight."""
     sent_status: HealthStatus | None = None
     """The new status that this runner has sent, until the catalog shows a change of status."""
     disputed_at: float = -math.inf
@@ -85,7 +87,8 @@ class TrackedCheck(Struct, eq=False):
 
 
 class ExternalState:
-    """The checks by ``check_key``."""
+    """The checks of this runner, by ``check_key`` (node name and check ID). At most ``max_checks`` of them have a *slot* and are run. If
+    only the output of a check changes, the write is delayed by ``update_interval_s``."""
 
     def __init__(self, update_interval_s: float, output_max_size: int, *, max_checks: int = MAX_CHECKS) -> None:
         self.checks: dict[str, TrackedCheck] = {}
@@ -163,6 +166,7 @@ class ExternalState:
         tracked.sent_status = None
         if is_own:
             return
+        # A check without an output has just been registered.
         if not (check.output or self.discard_output):
             self.overwritten.add(key)
         elif now - tracked.disputed_at >= max(check.definition.interval_s, INTERVAL_MIN_S):
@@ -170,6 +174,7 @@ class ExternalState:
             self.overwritten.add(key)
 
     def _set_result(self, tracked: TrackedCheck, result: Result, now: float) -> None:
+        # The output is written immediately if it is the first, or if the check has changed between being run and not being run.
         is_urgent = tracked.is_first or tracked.is_refused != tracked.stored.output.startswith(NOT_RUN)
         tracked.result, tracked.is_first = result, False
         if tracked.wanted == tracked.stored:

@@ -1,7 +1,11 @@
 """Runs the health checks of external nodes: nodes in the catalog that have no agent.
 
-A *runner* is an agent that is configured for this. Runners register a service to find each other, and divide the external nodes among them;
-the nodes of one runner are its *share*. This module watches the list of nodes, the runners' service, and each node in its share.
+A *runner* is an agent that is configured for this. Runners register a service to find each other. The healthy runners of a *group* divide
+its external nodes among them; the nodes of one runner are its *share*. This module watches the list of nodes, the runners' service, and
+each node in its share.
+
+A *virtual node* is a node without an agent that holds the services which applications register themselves. An *early run* is a run of a
+check before its regular time.
 """
 
 from __future__ import annotations
@@ -54,7 +58,8 @@ _CHECKS = Gauge("rostra_local_external_checks", "Checks of this runner's externa
 
 
 class RunnerSettings(Struct, frozen=True):
-    """``node`` is the name of the runner's own node. ``token`` returns the secret for all its reads and writes."""
+    """``node`` is the name of the runner's own node. ``token`` returns the secret for all its reads and writes. ``allow`` lists the
+    addresses that checks may connect to."""
 
     node: str
     group: str
@@ -65,7 +70,8 @@ class RunnerSettings(Struct, frozen=True):
 
 
 class ExternalDriver:
-    """The main loop of a runner. It implements ``Source`` only to register the runner's own service."""
+    """The main loop of a runner. It implements ``Source``, the interface by which Docker and others deliver services to the local role,
+    only to register the runner's own service."""
 
     name = "external-checks"
 
@@ -94,11 +100,13 @@ class ExternalDriver:
         self._is_session_owned: dict[str, tuple[int, bool]] = {}
         """By node: its modify index, and whether an application's session owned it then."""
         self._nodes_left_out: OrderedDict[str, None] = OrderedDict()
+        """The nodes of the share that are not watched because of ``MAX_NODES``, oldest first."""
         self._changed_nodes = ChangedNodes()
         self._hosts: dict[str, dict[str, str]] = {}
         """By virtual node (see ``is_virtual``) and lowercase service ID: the host of an instance."""
         self._is_token_unknown = False
         self._are_runners_hidden = False
+        """Whether the token cannot see the runners' service in full, not even this runner's own instance."""
 
     @property
     def token(self) -> str:
@@ -115,7 +123,8 @@ class ExternalDriver:
                 while True:
                     receiver.deliver([self._own_service()])
                     if self._share.has_failed_check and not self._is_token_unknown:
-                        receiver.resend(RUNNER_CHECK)  # the leader may have seen the tag no_server after this runner's last sync
+                        # the leader may have failed this check after this runner's last sync, because of the gossip tag no_server
+                        receiver.resend(RUNNER_CHECK)
                     self._report()
                     await asyncio.sleep(TICK_S)
         finally:
@@ -146,8 +155,8 @@ class ExternalDriver:
         changed = self._changed_nodes.take(nodes)
         if changed is None or (share.groups, share.gossip_index) != (before.groups, before.gossip_index):
             changed = {*self._watches, *self._nodes_left_out, *(entry.key for entry in nodes.entries())}
-        # A runner that gossip has declared failed was probably partitioned from its nodes too. Its results from that time say nothing about
-        # them.
+        # ``gossip_index`` changes when gossip declares this runner failed, even if it has recovered since. Such a runner was probably
+        # partitioned from its nodes too. Its results from that time say nothing about them.
         was_failed = share.gossip_index != before.gossip_index
         async for node in in_slices(sorted(changed)):
             entry = nodes.get(node)
@@ -185,6 +194,7 @@ class ExternalDriver:
         values = reading.views[0].values()
         node = next((each for each in values if isinstance(each, Node)), None)
         checks = [each for each in values if isinstance(each, Check)]
+        # A node with a ``serfHealth`` check has an agent, so it is not external.
         is_wanted = any(needs_runner(each.definition) for each in checks) and all(each.check_id != SERF_HEALTH for each in checks)
         self._hosts.pop(name, None)
         if node is not None and is_wanted and is_virtual(node):
@@ -266,8 +276,8 @@ def _now() -> float:
 
 
 def _version(reading: Reading) -> object:
-    """Returns a value that changes with the views. It includes the snapshot number, because new permissions or a restore bring a new
-    snapshot whose index may be the same."""
+    """Returns a value that changes with the views. It includes the snapshot number, which rises with each reload of a view, because new
+    permissions or a restore bring a new snapshot whose index may be the same."""
     return [(view.snapshot_number, view.index, view.hides) for view in reading.views]
 
 

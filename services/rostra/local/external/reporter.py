@@ -1,7 +1,7 @@
 """Writes the check results of external nodes (nodes without an agent) to the catalog, and removes services that stay critical.
 
-The checks are run by this agent, their *runner*. Each write is a transaction with ``cas`` on the check. So it never brings back a deleted
-check, or undoes a change that it has not seen.
+The checks are run by this agent, their *runner*. Each write is a transaction with a compare-and-set on the check's modify index. So it
+never brings back a deleted check, or undoes a change that it has not seen.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ _WRITES = Counter("rostra_local_external_writes_total", "Writes for external nod
 
 
 class Reporter:
-    """Writes the results that are due. ``confirm_share`` makes a fresh read, and drops the checks that no longer belong to this runner. It
-    raises ``RostraError`` without a leader."""
+    """Writes the results that are due. The runners divide the external nodes among them. ``confirm_share`` reads the current list of
+    runners, and drops the checks that no longer belong to this runner. It raises ``RostraError`` without a leader."""
 
     def __init__(
         self,
@@ -111,7 +111,8 @@ class Reporter:
         clock, check = asyncio.get_running_loop().time, tracked.stored
         with acting_for(self._token()):
             response = await self._servers.list_instances(ListInstancesRequest(node=check.node, id=check.service_id))
-        # without a gateway, a restarted application could not register again
+        # An application without an agent registers through a gateway. While none is known to be connected, it could not register again
+        # after a restart, so its service is kept.
         if response.gateways in (GATEWAY_PRESENCE_MISSING, GATEWAY_PRESENCE_UNKNOWN):
             tracked.no_removal_before = clock() + REPORT_S
             return

@@ -4,7 +4,8 @@ There are two kinds. A service name that rostra guessed, for lack of ``SERVICE_N
 (a router, service or middleware) has two different definitions, or is referenced but has none.
 
 The other container may be on any machine. The catalog's list of services has all tags of each service, so watching that list is enough. A
-``Group`` holds the instances of one container.
+``Group`` holds the instances of one container. An instance with a guessed name has the tag ``GUESSED``, followed by its project. The tag
+``BY_NAME`` marks an instance that also joins the Traefik service named after its ``SERVICE_NAME``.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class Clashes:
         self.defined: set[str] | None = None
         """Traefik's items in the catalog, at the last reading. None before the first."""
         self.census = TraefikIndex()
-        """Their settings, at the same reading."""
+        """An index of those items' settings, at the same reading."""
         self._reader = reader
         self._secret = secret
         self._services: list[ServiceSummary] = []

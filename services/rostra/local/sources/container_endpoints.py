@@ -2,7 +2,8 @@
 
 An *inner* port is the one inside the container. It is *open* if it has such an endpoint: through the host's network, a published port, or a
 network that spans machines. A container may use the network of another one, its *network owner*, which then has the addresses and publishes
-the ports.
+the ports. ``Surroundings`` has the facts that take further requests to the engine: the network owner (``holder``), the ports of the image,
+and the network that the label ``traefik.docker.network`` names, with its driver.
 """
 
 from __future__ import annotations
@@ -25,7 +26,9 @@ ROUTED_DRIVERS: Final = frozenset({"overlay", "macvlan", "ipvlan"})
 
 
 class Rules(Struct, frozen=True):
-    """``node`` and ``address`` are those of this node. The others are settings of the block ``containers``."""
+    """``node`` and ``address`` are those of this node. The others are settings of the block ``containers``: ``takes_all``
+    (``containers.all``) also registers containers without ``SERVICE_NAME``, ``network`` is the Docker network in which clients reach
+    containers directly, and ``meta_variables`` are the environment variables that become metadata."""
 
     node: str
     address: str
@@ -36,7 +39,7 @@ class Rules(Struct, frozen=True):
 
 class ContainerEndpoints:
     """The endpoints of one container's ports. ``routed`` are the inner ports that Traefik's labels name, and ``named`` are those that
-    Registrator's name. Raises ``BadRequest``, and ``ValueError`` for an invalid port or address."""
+    Registrator's ``SERVICE_<port>_…`` settings name. Raises ``BadRequest``, and ``ValueError`` for an invalid port or address."""
 
     def __init__(
         self, container: Container, surroundings: Surroundings, rules: Rules, routed: Collection[Port], named: Collection[int]
@@ -58,10 +61,12 @@ class ContainerEndpoints:
         self.unreachable: dict[Port, str] = {}
         """The published ports that clients cannot use, each with the reason and the fix."""
         self.has_bindings = bool(bindings)
+        """Whether the network owner publishes any port."""
         self.is_in_network = False
         """Whether clients connect to the container's own address."""
 
-        # Where every inner port is open, a label may name one that is not exposed. Podman reports none for the host's network.
+        # In the host's network, or one that clients reach directly, every inner port is open. So a label may name a port that is not
+        # exposed. Podman reports no exposed ports for the host's network.
         own |= set(routed)
         own |= {(number, "tcp") for number in set(named) - {number for number, _ in own}}
         if self._shares_network and not own and len(bindings) == 1 and not rules.takes_all:
@@ -70,6 +75,7 @@ class ContainerEndpoints:
         """The ports that decide whether service names get a port suffix. The names stay the same if one of these ports is bound to
         loopback, or belongs to a container that shares the network."""
         self._own = own
+        """The inner ports of this container itself, not of others that share its network."""
         if self._network_owner.host_config.network_mode == "host":
             self.open = {port: (rules.address, port[0]) for port in own}
         elif rules.network:

@@ -1,7 +1,9 @@
 """Maps an inspected Docker container to the service instances that rostra registers for it (docs/reference/labels.md). Does no I/O.
 
 The input is the container's ports, Registrator's ``SERVICE_…`` settings and Traefik's labels. An *inner* port is the one inside the
-container. It is *open* if clients on other machines can reach it.
+container. It is *open* if clients on other machines can reach it, and *closed* otherwise. It is *routed* if a Traefik service sends
+requests to it. A setting for port 0 applies to all ports. The result is a ``Group``: the container's name, its instances, and a description
+of any problems.
 """
 
 from __future__ import annotations
@@ -59,8 +61,10 @@ class _Mapping:
         network_owner = surroundings.holder or container
         self._is_published = any((network_owner.network_settings.ports or {}).values()) or network_owner.host_config.network_mode == "host"
         self._wants_all_ports = self._settings.has_name or (rules.takes_all and self._is_published)
+        """Whether every open port gets an instance. Otherwise only the ports that Traefik or a setting needs get one."""
         image = container.config.image.partition("@")[0].rpartition("/")[2].partition(":")[0]
         self._guess = container.from_compose("service") or image
+        """The service name if there is no ``SERVICE_NAME``."""
         self._name = self._settings.get(0, "NAME") or self._guess
         self._id = f"{rules.node}:{container.name.removeprefix('/')}"
 
@@ -70,6 +74,7 @@ class _Mapping:
             return False
         if self._wants_all_ports or self._routes.is_enabled:
             return True
+        # The container has Traefik's labels, but no ``traefik.enable``.
         if self._routes.is_undecided:
             self.problems.append("it has labels for Traefik: set traefik.enable to true or false")
         elif self._settings.is_deliberate and self._is_published:
@@ -83,7 +88,7 @@ class _Mapping:
             raise BadRequest("its name has a control character")
         routes.link(self._names())
         endpoints = self._endpoints(routes.labelled)
-        if routes.is_undecided:  # these labels may add ports, but take none away
+        if routes.is_undecided:  # Traefik's labels without ``traefik.enable`` may add ports, but take none away
             endpoints.open |= self._endpoints(()).open
         routed = routes.choose_ports(endpoints.lowest, endpoints.open.keys() | endpoints.unreachable.keys())
         self._report_closed_ports(endpoints, routed)
@@ -93,6 +98,7 @@ class _Mapping:
         served = {port: each.name for port, (each, _) in found.items()}
         tags = routes.tags(served, self._endpoints(routes.labelled | routes.check_ports).open | endpoints.open)
         instances = [(replace(each, tags=(*each.tags, *tags.get(port, ()))), checks) for port, (each, checks) in found.items()]
+        # The tags that no instance with a port can carry get an extra instance.
         if None in tags:
             instances.append((Service(f"{self._id}:labels", f"{self._name}-labels", tags=tuple(tags[None])), []))
         self.problems += [*routes.problems, *settings.without_effect(found.keys()), *settings.unexpected_ttl_checks(found.keys())]
@@ -111,6 +117,7 @@ class _Mapping:
         """Adds problems for ports that clients cannot reach. A closed port is assumed to be intended, unless a label needs it or no other
         port is open."""
         settings = self._settings
+        # If the labels lead only to other Traefik providers, the container's port is a dummy.
         if not self._routes.serves_nothing:
             self.problems += [endpoints.why_closed(number) for number, _ in sorted(routed - endpoints.open.keys())]
         for number in sorted(settings.ports - {number for number, _ in endpoints.open}):
@@ -122,6 +129,7 @@ class _Mapping:
 
     def _instances_by_port(self, endpoints: ContainerEndpoints, routed: set[Port]) -> dict[Port, _Instance]:
         """Chooses the ports to register, and returns the instance for each."""
+        # The ports that decide whether names get a port suffix: they do if there are several.
         counted = (self._endpoints(()) if self._routes.is_undecided else endpoints).counted
         if not self._wants_all_ports:
             lowest = sorted(counted, key=lambda port: (port[1] != "tcp", port))[:1]
@@ -129,7 +137,8 @@ class _Mapping:
         named = {port for port in endpoints.open if port[0] in self._settings.ports}
         ports = set(endpoints.open) if self._wants_all_ports else (counted | routed | named) & endpoints.open.keys()
         found: dict[Port, _Instance] = {}
-        # The first port gets a shared SERVICE_ID. A port that does not change the others' names must not take their ID either.
+        # If several ports have the same ``SERVICE_ID``, the first one gets it without a suffix. Ports that are not in ``counted`` come
+        # last: they do not change the others' names, and must not take their ID either.
         for port in sorted(
             self._selected_ports(ports, routed | named), key=lambda port: (port not in counted, port in endpoints.unreachable)
         ):

@@ -76,11 +76,13 @@ class Settings:
         self.has_name = any(name == "NAME" and value for (_, name), value in self._values.items())
         self.ports = {port for port, _ in self._values if port}
         self.has_routes = any(name == "TAGS" and _ROUTE.search(value) for (_, name), value in self._values.items())
+        """Whether ``SERVICE_TAGS`` defines Traefik routers or services."""
         known = {(port, name) for (port, name), value in self._values.items() if value and name in _KNOWN and name != "IGNORE"}
         self.is_deliberate = bool(known if labels else known - {(0, "NAME"), (0, "ID")})
         """Whether they are clearly meant for registration. Many images set ``SERVICE_NAME`` for themselves."""
 
     def check(self) -> None:
+        """Raises ``BadRequest`` if the settings are too many or too long, or contain a control character."""
         texts = {_key(*setting): value for setting, value in self._values.items()}
         for port, name in self._values:
             if name == "TAGS":  # white space around a tag is dropped, but counts for the size
@@ -121,12 +123,15 @@ class Settings:
         return port if (port, name) in self._values else 0, name
 
     def first_key(self, port: int) -> str:
+        """Returns the alphabetically first setting that names this port, for messages."""
         return min(_key(each, name) for each, name in self._values if each == port)
 
     def get(self, port: int, name: str) -> str:
+        """Returns the setting for this port, or else the one for all ports."""
         return self._values.get((port, name), self._values.get((0, name), ""))
 
     def only_for(self, port: int, name: str) -> str:
+        """Like ``get``, without the fallback to the setting for all ports."""
         return self._values.get((port, name), "")
 
     def tags(self, port: int) -> list[str]:

@@ -4,7 +4,8 @@ A container's name is *guessed* if it has no ``SERVICE_NAME``. If it also has no
 which only its own Compose project shares. It also joins these further services, called *pools*:
 
 - one for each router that it has in common with a container of the same name, such as a replica from ``docker run`` or another project;
-- the one with its name in the catalog, which Traefik's own files may use, unless an unrelated container has a claim to that name.
+- the one with its name in the catalog, which Traefik's own files may use, unless an unrelated container already uses that name. A *census*
+  is a ``TraefikIndex``: an index of the Traefik settings of some containers. A ``Group`` holds the instances of one container.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ SHARED: Final = "_shared"
 
 
 def label_name(name: str) -> str:
-    """Returns the name of a router as its labels have it."""
+    """Returns the name of a router as its labels have it, without the suffix that rostra may have added."""
     return name.removesuffix(RENAMED if name.endswith(RENAMED) else SHARED)
 
 
@@ -107,7 +108,8 @@ class PoolMember:
         return self._last[2]
 
     def _joins(self, name: str, pool: _Pool, others: Sequence[TraefikIndex]) -> bool:
-        """Whether the container joins this pool, given the settings of the other containers."""
+        """Whether the container joins this pool, given the settings of the other containers. They *agree* on a subject if they have no
+        value for it that this container lacks."""
 
         def agree(*subject: str) -> bool:
             return all(each.get(*subject) <= self.census.get(*subject) for each in others)
@@ -130,12 +132,14 @@ def with_pools(groups: Mapping[str, Group], members: Mapping[str, PoolMember], c
 
 
 def _candidates(service: Service, config: Config) -> Iterator[_Pool]:
+    """Yields the pools that an instance may join. There are none unless its name is guessed and it has an implied service."""
     if BY_NAME in service.tags or not any(tag.startswith(GUESSED) for tag in service.tags) or Settings(config).has_routes:
         return
     name = normal_name(service.name)
     items = sorted(defined_in(service.tags) - defined_in(config.labels or ()))
     for implied in items:
         protocol, kind, target = implied.split(".")
+        # ``rostra-none`` is a dummy service, which only stops Traefik from generating one.
         if kind != "services" or target == "rostra-none":
             continue
         if target != name:
@@ -158,6 +162,7 @@ def _joined(service: Service, pools: Iterable[_Pool]) -> Service:
 
 
 def _relinked(tag: str, pool: _Pool) -> str:
+    """Returns the tag with the pool's router renamed and pointed at the pool. Other tags are returned unchanged."""
     found = LABEL.fullmatch(tag)
     if not found or f"{found[1]}.{found[2]}.{label_name(found[3])}" != pool.router:
         return tag

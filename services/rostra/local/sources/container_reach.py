@@ -2,7 +2,7 @@
 reported a problem.
 
 It probes their ports while the engine does not respond. It also detects an agent that runs in a container and mistakes its own address for
-the machine's.
+the machine's. A ``Group`` holds the instances of one container.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ async def closed_instances(groups: Iterable[Group], node_address: str) -> set[st
 
 
 def with_closed(group: Group, closed: Collection[str]) -> Group:
-    """Makes the instances with these IDs critical."""
+    """Makes the instances with these IDs critical, through the check that shows the container's state (type ``STATED``)."""
 
     def updated(service: Service, check: Check) -> Check:
         if service.id not in closed or check.type != STATED:

@@ -5,7 +5,8 @@ Both providers fill in defaults for what the labels omit, but one does it for a 
 nothing: each router names its service, and each instance names the services that it serves.
 
 An *item* is a Traefik router, service or middleware. An *inner* port is the one inside the container; rostra registers one instance for
-each such port that it serves.
+each such port that it serves. To *link* a router is to set its ``service``. A service is *implied* if no label names it, and the Docker
+provider would generate it. A container's name is *chosen* if it comes from ``SERVICE_NAME``.
 """
 
 from __future__ import annotations
@@ -106,6 +107,7 @@ class Routes:
         self._names = Names("", "", is_chosen=False, has_tagged_routes=False)
         self.problems: list[str] = []
         self.is_enabled = self._is_set("traefik.enable")
+        """Whether ``traefik.enable`` is true."""
         self.is_undecided = "traefik.enable" not in self._options and any(map(LABEL.fullmatch, self._labels))
         """The container has Traefik labels but no ``traefik.enable``, so Traefik's setting ``exposedByDefault`` decides."""
         self.is_active = self.is_enabled or self.is_undecided
@@ -114,7 +116,8 @@ class Routes:
         """The ports that the labels of services name."""
 
     def link(self, names: Names) -> None:
-        """Reads the labels, and adds the services and the links that the Docker provider would add. Raises ``BadRequest``."""
+        """Reads the labels, and adds the services and routers that the Docker provider would generate, with each router linked to its
+        service. Raises ``BadRequest``."""
         check_texts(self._labels)
         self._names = names
         items: dict[tuple[str, str, str], _Item] = {}
@@ -234,13 +237,15 @@ class Routes:
             if pool != names.in_docker:
                 self._items.append(_Item(protocol, "services", names.in_docker))
         first = services[0].name
+        # Whether the routers lead to another service than the one that the catalog provider names after the instance.
         is_relinked = first != own_name and (is_implied or first == names.in_catalog)
         if protocol == "http" and not routers and len(services) == 1:
             routers = [_Item(protocol, "routers", own_name if names.is_chosen else names.in_docker)]
             self._items += routers
         for router in routers:
+            # Whether the router has a reference with ``@docker``, which the tags change to ``@consulcatalog``.
             is_translated = any(_DOCKER_SUFFIX.search(value) for field, (_, value) in router.fields.items() if REFERENCE.fullmatch(field))
-            # only the catalog provider has that service
+            # The router names the service that only the catalog provider would generate, so it is linked to the implied one below.
             if is_implied and is_relinked and _without_provider(router.get("service")) == own_name:
                 if not names.is_chosen:
                     self.problems.append(f"it has no label for the service {own_name}: remove {router.key('service')}")

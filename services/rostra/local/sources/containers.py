@@ -5,7 +5,8 @@ Events and periodic lists only say which containers to inspect; the inspection i
 The exit of a container needs no inspection: a Docker that shuts down closes its socket first, and then reports exits on the open streams.
 
 A ``Group`` holds the instances of one container. A Traefik *item* is a router, service or middleware. The engine is *silent* while it does
-not respond.
+not respond. ``Surroundings`` are the facts about a container that take further requests: its image, its network, and the container whose
+network it shares. ``Clashes`` reads from the catalog which items the cluster's containers define.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ _LONGEST_FIELD: Final = 80
 
 
 class Containers:
-    """The ``Source`` of services for a container engine. It reconnects after each failure."""
+    """The ``Source`` of services for a container engine. It passes the complete list of groups to a ``Receiver``, which registers them. It
+    reconnects after each failure."""
 
     name = "docker"
 
@@ -99,7 +101,7 @@ class _ContainerCache:
         self._defined: dict[str, set[str]] = {}
         """Traefik's items that a container defines, by its ID. They count before the catalog has them."""
         self._members: dict[str, PoolMember] = {}
-        """The containers with instances, by ID."""
+        """For each container with instances, by ID: the Traefik services (*pools*) that it may share with other containers."""
         self._restored_references: dict[str, tuple[Group, set[str], Group]] = {}
         """The last arguments and result of ``restore_docker_references``, by ID. Each event delivers all groups."""
         self._address_owner: tuple[str, Container] | None = None
@@ -115,8 +117,8 @@ class _ContainerCache:
             self._address_owner = container_id, container
 
     def put(self, container_id: str, group: Group | None) -> None:
-        """Stores the group as the last one: if two have one name for a moment, the later one counts. None means that the container has
-        exited."""
+        """Stores the group at the end of ``groups``, because the later one counts if two containers briefly have the same name. None means
+        that the container has exited."""
         for table in (self.groups, self._needed, self._defined, self._restored_references, self._members):
             table.pop(container_id, None)
         if group is None:
@@ -145,6 +147,7 @@ class _ContainerCache:
         return [key for key, current_groups in sharers if current_groups == name or container_id.startswith(current_groups)]
 
     def deliver(self) -> None:
+        """Passes all groups to the receiver, and records that the engine responds."""
         self._is_silent.clear()
         self._closed.clear()
         self._receiver.deliver(self.current_groups())
@@ -155,6 +158,7 @@ class _ContainerCache:
         self._is_silent.set()
 
     def amend(self) -> None:
+        """Passes all groups to the receiver without ending a silence of the engine. Instances with a closed port are critical."""
         self._receiver.amend(with_closed(group, self._closed) for group in self.current_groups())
 
     async def probe_in_silence(self) -> None:
@@ -170,6 +174,8 @@ class _ContainerCache:
                 self.amend()
 
     def current_groups(self) -> list[Group]:
+        """Returns the groups to register. References to Traefik items that no container defines are changed back to ``@docker``, and the
+        tags of shared Traefik services are added."""
         groups = {key: self._reachable(key, group) for key, group in self.groups.items() if group.services or group.problem}
         if self._clashes is not None and self._clashes.defined is not None:
             missing = {item for needed in self._needed.values() for item in needed} - self._clashes.defined
@@ -209,6 +215,7 @@ class _Connection:
         self._awaited: set[str] | None = None
         """The containers of the first list that are not inspected yet."""
         self._signals: dict[str, set[str]] = {}
+        """The signals that were sent to each container since its start, by ID."""
         self._died: set[str] = set()
         """The containers that have died since their current inspection started. Its response may be older than that."""
 
@@ -223,7 +230,7 @@ class _Connection:
                     ids = await self._list()
                 except _FAILURES as error:
                     self._fail(error)
-                    return  # the group waits for the other tasks
+                    return  # the task group waits for the other tasks
                 registered = {key for key, group in self._groups.items() if group.services}  # Podman may send no health events
                 due = (ids ^ self._groups.keys()) | self._to_reinspect | registered
                 for container_id in due:
@@ -285,6 +292,7 @@ class _Connection:
         self._schedule_inspection(container_id).set()
 
     def _schedule_inspection(self, container_id: str) -> asyncio.Event:
+        """Starts inspecting the container unless that is in progress. Setting the returned event causes a further inspection."""
         if container_id not in self._inspections:
             self._inspections[container_id] = asyncio.Event()
             self._tasks.create_task(self._inspect_until_stable(container_id), name="containers: inspection")
@@ -352,6 +360,7 @@ class _Connection:
         return group_of(self._known.containers[container_id], self._rules, signals, self._known.surroundings[container_id])
 
     def _last(self, container_id: str) -> Group:
+        """Returns the container's last group, or a placeholder that says that its instances are not known yet."""
         return self._groups.get(container_id) or Group(f"container {container_id[:12]}", is_unread=True)
 
     def _update(self, container_id: str, group: Group | None) -> None:

@@ -1,4 +1,5 @@
-"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/reference/labels.md).
+"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/reference/labels.md). The result has one ``Group``
+for each Service: its instances, or the problem that prevents them.
 
 The types have only the fields that matter here, so nothing else of an object is decoded or kept
 (https://kubernetes.io/docs/reference/kubernetes-api/service-resources/).
@@ -107,8 +108,8 @@ class Slice(_Object, frozen=True):
     def for_machine(self, node: str) -> Slice | None:
         """Returns the slice with only the endpoints of that machine, or None if it has none.
 
-        A slice that the Kubernetes controller did not write is kept empty instead. It shows that its writer has set the label
-        ``rostra-sync``.
+        If the Kubernetes controller did not write the slice, an empty slice is returned instead of None. Its presence shows that its writer
+        has set the label ``rostra-sync``, without which the agent would not receive it.
         """
         own = tuple(each for each in self.endpoints or () if each.node_name == node and each.addresses)
         if own and self.address_type in ("IPv4", "IPv6"):
@@ -207,7 +208,8 @@ def _common(service: KubeService) -> Service:
 
 
 def _chosen_port(service: KubeService) -> tuple[Port | None, int]:
-    """Returns a port of the Service, or else the number to register as it is; 0 for a headless Service without ports."""
+    """Returns the port to register, according to the annotation ``port``: either a port of the Service (by default the first) and 0, or
+    None and the number in the annotation. Returns None and 0 for a headless Service without ports."""
     ports, text = service.spec.ports, service.metadata.annotations.get(f"{ANNOTATION}port", "").strip()
     if number := _number(text, MAX_PORT):
         return None, number
@@ -219,7 +221,7 @@ def _chosen_port(service: KubeService) -> tuple[Port | None, int]:
 
 def _with_ports(instance: Service, ports: Mapping[str, int], chosen: Port | None, number: int) -> Service:
     meta = {f"port-{name}": str(port) for name, port in sorted(ports.items()) if name} | dict(instance.meta)
-    if len(meta) < MAX_META_PAIRS:  # the feed adds one pair
+    if len(meta) < MAX_META_PAIRS:  # the pair ``external-source`` is added at registration
         instance = replace(instance, meta=meta)
     if chosen is None:
         return replace(instance, port=number)

@@ -2,7 +2,8 @@
 
 A source always delivers the complete list of what exists now, and this module applies the differences. So no lost event can leave a stale
 instance, and nothing needs to be stored. A source is *silent* while its engine or API does not respond. If that lasts too long, the source
-is *overdue*, and its passing instances turn to warning.
+is *overdue*, and its passing instances turn to warning. After the agent's start, a source is *awaited* until its first complete list is
+applied; meanwhile, the stored state of its former services is kept.
 """
 
 from __future__ import annotations
@@ -97,12 +98,14 @@ class Feed:
         self._source = source
         self._driver = driver
         self._wanted: dict[str, Group] | None = None
+        """The source's last list, by name; None before the first."""
         self._applied: dict[str, Group] = {}
         """The last group of each name that was given to the state, whatever the result."""
         self._problems: dict[str, str] = {}
         self._blocked: set[str] = set()
         """Names of the groups with an ID that another entry already has."""
         self._silence_reason = ""
+        """Why the source does not respond; empty while it does."""
         self._overdue_at = math.inf
         self._is_awaited = True
         self._has_work = asyncio.Event()
@@ -132,7 +135,7 @@ class Feed:
         self._driver.resend_check(check_id)
 
     def files_changed(self) -> None:
-        """Call it after a reload: a file may have taken an ID of a group, or given one up."""
+        """Retries the groups that are not registered. Call it after a reload: a file may have taken an ID of a group, or given one up."""
         self._blocked |= {
             name for name, group in self._applied.items() if group.services and not self._driver.state.has_origin(self._origin(name))
         }
@@ -177,7 +180,8 @@ class Feed:
         if gone or changed:
             blocked = self._blocked
         is_done &= await self._apply([wanted[name] for name in sorted(blocked) if name in wanted])
-        # What was stored before the start, such as maintenance mode, may belong to an unread group.
+        # What was stored before the start, such as maintenance mode, may belong to a group whose instances are not known yet
+        # (``is_unread``). The source then stays awaited.
         has_unread = self._is_awaited and any(group.is_unread for group in wanted.values())
         if (is_overdue and not has_list) or (has_unread and is_done):
             self._driver.mark_overdue(self._source.name)
@@ -216,6 +220,7 @@ class Feed:
                 state.define(Definitions(), now, self._origin(group.name))
 
     def _origin(self, name: str) -> Origin:
+        """Returns the identity under which the node's state tracks the entries of one group."""
         return Origin(self._source.name, name)
 
     def _record_result(self, group: Group, refusal: RostraError | None) -> None:

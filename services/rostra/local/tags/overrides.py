@@ -89,7 +89,9 @@ class TagOverrides:
         delivery = self._known.by_service.get(remote.id.lower())
         if local is None or delivery is None:
             return
-        # A restore writes every record anew, also serfHealth, which no override does. In a log that was rolled back, the index is lower.
+        # If a backup was restored or the log was rolled back, the catalog may have tags that a newer registration has replaced. They are no
+        # override. A restore shows in the index of serfHealth: it writes every record anew, which no override does. A rollback shows in an
+        # index that is lower than the delivery's.
         may_be_restored = member_index > delivery.index or remote.modify_index < delivery.index
         if not (may_be_restored and _digest(remote.id, remote.tags) in self._known.replaced):
             self._state.override_tags(remote.id, remote.tags)

@@ -1,6 +1,8 @@
 """Runs the watches in the agent's configuration: sends blocking queries to the HTTP API, and passes each change to the watch's handler.
 
-A watch is a client like any other: its token decides what it sees. Its connections stay within the process, so it needs no open port.
+A watch is a client like any other: its token decides what it sees. Its connections stay within the process, so it needs no open port. A
+``Plan`` is the validated configuration of one watch. A ``Follower`` holds its query and last index, and turns a response into the handler's
+input.
 """
 
 from __future__ import annotations
@@ -116,7 +118,7 @@ class Watches(Part):
             raise ExchangeError("the answer is incomplete")
 
         def parse() -> bytes:
-            # With a hook, other threads get their turns while a long list is read.
+            # The hook does nothing, but calling Python code lets other threads take the GIL while a long list is parsed.
             reply = json.loads(response.tail.data, object_hook=lambda record: record) if response.status == OK else None
             return follower.take(int(index), reply)
 
