@@ -59,6 +59,7 @@ class Agent:
         self.name = name
         self._reservation = ExitStack()
         self._sockets = ExitStack()
+        # Without an address of its own, the agent shares one with other agents, so its ports must be reserved.
         if has_address(host):
             self.ports = Ports.free(host)
         else:
@@ -70,6 +71,7 @@ class Agent:
         self._directory = directory
         self._client: Client | None = None
         self._faults: dict[tuple[str, ...], Mapping[str, object]] = {}
+        """The last fault command of each kind, to be sent again after a restart."""
         self._log = directory / "log"
         self._arguments = ["agent", f"-node={name}", f"-bind={host}", f"-client={host}", *self.ports.flags(), *flags]
         directory.mkdir()

@@ -42,6 +42,7 @@ class Cluster:
         self.servers: list[Agent] = []
         self.clients: list[Agent] = []
         self._cuts: set[tuple[Agent, Agent]] = set()
+        """The blocked directions, each as sender and receiver."""
         for number in range(1, servers + clients + 1):
             joins = [f"-retry-join={server.host}:{server.ports.serf_lan}" for server in self.servers]
             is_server = number <= servers
@@ -59,7 +60,8 @@ class Cluster:
         """Returns when every agent serves, and finds all servers healthy."""
         for agent in self.agents:
             agent.wait_until_ready(len(self.servers))
-        # The first write to a key needs a response from every server (docs/design/versions.md). Do it now, before a test partitions one.
+        # The first write to a key uses a newer version of a log command, which every server must confirm (docs/design/versions.md). Do it
+        # now, before a test partitions one.
         self.servers[0].request("DELETE", "/v1/kv/rostra-testing")
 
     @property

@@ -128,6 +128,7 @@ class _Children:
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.set_wakeup_fd(self._signals, warn_on_full_buffer=False)
         self._running: dict[int, int] = {}
+        """Process IDs, by the descriptor of the status socket. ``_exited`` has those of the zombies."""
         self._exited: dict[int, int] = {}
 
     def add(self, status: int, pid: int) -> None:

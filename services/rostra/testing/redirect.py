@@ -72,6 +72,7 @@ def _clients() -> list[Client]:
     """Returns all ``Client`` objects. The garbage collector finds them because each object refers to its class."""
     kinds = [Client]
     for kind in kinds:
+        # The loop also visits the classes that it appends, and so finds all subclasses.
         kinds += kind.__subclasses__()
     return [each for each in gc.get_referrers(*kinds) if type(each) in kinds and hasattr(each, "_chooser")]
 
