@@ -5,7 +5,8 @@ exactly the requests that arrived before it was sent. Requests therefore gather 
 flight. For each consistency, there is one batch in flight and one that fills.
 
 If a barrier fails, or its stream breaks, it is sent again, and also serves the requests that arrived meanwhile. When the oldest request has
-waited for the hold time (the longest wait for a leader), all requests fail. New ones then fail immediately, until a leader is seen.
+waited for the hold time (the longest wait for a leader), all requests fail. New ones then fail immediately, until a leader is seen
+(``leaderless``).
 
 This module has no clock and does no I/O: the caller passes ``now``, sends the barriers that ``take`` returns, and resolves the futures. The
 requests of a batch share one future.
@@ -83,6 +84,7 @@ class Barriers(Generic[T]):
         self._last_number = 0
         self._lanes = {mode: _Lane[T](mode, BackOff(rng)) for mode in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         self.leaderless = False
+        """Whether requests have timed out, and no leader was seen since. New requests then fail immediately."""
 
     def join(self, consistency: Consistency, now: float) -> T:
         """Adds a request to the batch that fills, and returns its future. Raises ``NoLeader`` while it is known that there is no leader."""

@@ -6,8 +6,9 @@ Terms
   topic is *live* once its view has caught up and receives every change.
 - A *barrier* is the leader's confirmation that the views miss no acknowledged write. Every read that is not stale needs such a proof.
 - A *one-shot read* fetches one service or node without subscribing to it. Its response is cached, and is served during an outage.
-- The *hold time* is how long a request waits for a leader.
-- The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
+- The *hold time* is how long a request waits for a leader. A *pinned* topic is in use, so the hub does not *release* (unsubscribe) it.
+- The *upstream* is the server in use, and ``contact`` is its last heartbeat. ``history`` tracks which log the views come from. The server
+  *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 
 How to use it
 -------------
@@ -105,13 +106,15 @@ TimeLimit = contextlib.AbstractAsyncContextManager[object]
 class Hub:
     """The views of one process, and its write path to the catalog. Implements ``BarrierReader`` and ``Writer``.
 
-    - ``upstreams`` lists the catalogs that the hub may connect to. ``home`` is the one to use whenever it works.
-    - ``role`` is the hub's name in the Hello message that opens each stream.
+    - ``upstreams`` lists the catalogs that the hub may connect to. ``home``, the catalog of this process's own server, is used whenever it
+      works.
+    - ``role`` is the hub's name in the first message of each stream (Hello), in which both sides introduce themselves.
     - ``datacenter`` names a remote datacenter, to which the catalogs then forward the streams.
     - ``in_process_writer`` and ``in_process_topics`` are direct interfaces to a catalog in this process: for writes, and for reads of one
       service or node.
-    - ``down_policy`` is None if this process has no ``acl`` block. With ``report_only``, it has one, but also accepts a catalog without
-      access control. With ``expects_tokens``, access control counts as on until a catalog says otherwise.
+    - ``down_policy`` is None if this process has no ``acl`` block. Otherwise it says which permissions apply while no server responds. With
+      ``report_only``, the process has such a block, but also accepts a catalog without access control. With ``expects_tokens``, access
+      control counts as on until a catalog says otherwise.
     - ``translate`` rewrites each entry before a view stores it.
     - ``hint`` reads the read index that consensus publishes on this host. A barrier is reused while that index is unchanged.
 
@@ -143,7 +146,8 @@ class Hub:
             return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
         self.hold_s = hold_s
-        if down_policy is DownPolicy.DENY:  # permissions must be revoked as soon as the server is lost
+        # never idle: an idle hub gets rare heartbeats, but permissions must be revoked as soon as the server is lost
+        if down_policy is DownPolicy.DENY:
             limits = replace(limits, idle_after_s=math.inf)
         self.home = None if home is None else Home(home)
         if home is not None:  # in a large cluster, rarer heartbeats would hide a hung catalog for more than 10 s
@@ -152,6 +156,7 @@ class Hub:
         self._in_process_writer = in_process_writer
         self._in_process_topics = in_process_topics
         self.population = upstreams.population
+        """Returns the number of agents, or 0 if it is unknown."""
         rng = rng or random.Random()
         self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng, hint=hint, home=self.home)
         self._write_driver = WriteDriver(connect, self._watch_driver, rng)
@@ -194,7 +199,7 @@ class Hub:
             self._waiting_readers.fail_all(NotReady("the views have stopped"))
 
     def follow_datacenters(self, callback: Callable[[Sequence[Datacenter] | None], None]) -> None:
-        """Calls ``callback`` with ``WatchStream.datacenters`` at each heartbeat of the server. The list is the same object until it
+        """Calls ``callback`` with the datacenters that the server knows, at each of its heartbeats. The list is the same object until it
         changes."""
         self._watch_driver.on_datacenters = callback
 
@@ -229,10 +234,12 @@ class Hub:
 
     @property
     def contact(self) -> Contact:
+        """The server's last heartbeat, which says how fresh its state is."""
         return self._watch_driver.contact
 
     @property
     def changes(self) -> int:
+        """A number that changes whenever a view or the permissions of a token change."""
         in_process_index = self._in_process_topics.applied_index if self._in_process_topics is not None else 0
         return self._subscriptions.changes + self.callers.changes + in_process_index
 
@@ -242,6 +249,7 @@ class Hub:
 
     @property
     def marks_merged_deltas(self) -> bool:
+        """Whether the server says when a delta combines several changes, and so omits overwritten values."""
         return self._subscriptions.marks_merged_deltas
 
     @property
@@ -263,6 +271,7 @@ class Hub:
         return await self._failover_driver.connected()
 
     def mark_used(self) -> None:
+        """Records a request that was served from a cache, so that the hub does not become idle."""
         self._activity.mark_used()
 
     def is_former_index(self, index: int) -> bool:
@@ -325,6 +334,8 @@ class Hub:
         return self._reading(tuple(views), barrier) if len(views) == len(topics) else None
 
     def peek_node(self, topic: Topic) -> View | None:
+        """Like ``peek``, for a node whose services and checks are not needed. Returns the view of the node list if that can serve the
+        lookup."""
         now = self._loop.time()
         nodes = self._node_names.list_for(topic, now)
         if nodes is not None and not self._may_lack_own_write(nodes, now):
@@ -371,6 +382,8 @@ class Hub:
         return None if view is None else self._reading((view,), barrier)
 
     def read_once(self, topic: Topic, on_done: ReadCallback, consistency: Consistency = Consistency.STALE) -> bool:
+        """Starts a one-shot read that calls ``on_done`` with its result. Returns False, and does nothing, if the caller must use
+        ``read``."""
         name, now = self._resolver.one_shot_topic(topic), self._loop.time()
         if name is None or not self._can_read_once(name, now):
             return False
@@ -524,6 +537,7 @@ class Hub:
     async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> int:
         """Writes directly to an in-process catalog if possible, otherwise over the Write stream."""
         deadline = self._loop.time() + timeout_s
+        # ``callers.refusal`` is set if no catalog accepts this process.
         if self._in_process_writer is not None and not self.callers.refusal:
             try:
                 return await self._in_process_writer.write(command, request_id=request_id, timeout_s=timeout_s)
@@ -556,6 +570,7 @@ class Hub:
         return self._reading(tuple(view for view, _ in found), None) if are_all_loaded else None, sources
 
     def subscription(self, topic: Topic) -> TopicSubscription:
+        """Returns the subscription that serves a topic, and subscribes if necessary."""
         return self._resolver.find(topic, self._loop.time())[1]
 
     def is_subscribed(self, subscription: TopicSubscription) -> bool:
@@ -578,6 +593,7 @@ class Hub:
                 async with limit:  # only this wait raises the error if the server refuses a topic
                     await self._wait_until_live([topic for topic in topics if not self.subscription(topic).loaded], pins)
             except TimeoutError:
+                # ``parts`` is set while a snapshot is still being received.
                 if any(source.parts is not None and not source.loaded for source in pins):
                     raise ViewLoading from None
         return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
@@ -670,13 +686,15 @@ class Hub:
         deadline = started_at + (ONE_SHOT_TIMEOUT_S if timeout_s is None else min(ONE_SHOT_TIMEOUT_S, timeout_s))
 
         def is_exhausted() -> bool:
-            """Whether no other server would respond. If the current one lags, the hub has found none that lags less."""
+            """Whether all other servers were tried, and none would serve the read. If the current one lags, the hub has found none that
+            lags less."""
             lags = bool(self.upstream and self._subscriptions.history.unconfirmed_index)
             return driver.failover.is_exhausted and (lags or not driver.failover.has_alternative)
 
         def left_s() -> float:
             """Returns how long it is still worth waiting. A cached response may be outdated, so the other servers are tried first."""
             has_usable_server = self.upstream and not self._subscriptions.history.unconfirmed_index
+            # Wait until the deadline while other servers are being tried, or if a usable server is the only hope because nothing is cached.
             if not is_exhausted() or (has_usable_server and (driver.failover.attempts or not self._cached_reading(name))):
                 return deadline - loop.time()
             longest_s = CACHE_FALLBACK_S[not has_usable_server] if self._cached_reading(name) else FIRST_SNAPSHOT_S

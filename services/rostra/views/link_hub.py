@@ -1,7 +1,8 @@
 """The hub that reads from a linked cluster (docs/design/links.md#routing-views-and-failover).
 
 A *link* gives this cluster read-only access to another, independent cluster: the *provider*. This cluster decides whether a token may use
-the link. The link's policies at the provider decide what the token sees.
+the link. The link's policies at the provider decide what the token sees. The *down policy* says which permissions apply while no server
+responds; ``KEEP`` uses the last known ones.
 """
 
 from __future__ import annotations
@@ -62,6 +63,7 @@ class LinkHub(Hub):
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Reads with the token of the current task, even if the same read would need no token locally: a link has no public topics."""
+        # A topic's visible set names what its reader may see. ``scope_topics`` adds the token's.
         if not all(topic.visible_set for topic in topics):
             topics = (await self.callers.permissions(TOKEN.get())).scope_topics(topics)
         return await super().read(topics, consistency, timeout_s=timeout_s)
@@ -122,7 +124,7 @@ class LinkCallers(Callers):
         local_permissions = self._home.callers.cached_permissions(secret)
         if local_permissions is None:
             self._require_link_permission(await self._home.callers.permissions(secret))
-            return  # the grants may have changed meanwhile
+            return  # the provider's grants (the token's policies and roles) may have changed meanwhile, so the caller looks them up again
         self._require_link_permission(local_permissions)
         await super()._cache_permissions(secret, grants)
         if (permissions := self._known.get(secret)) is not None:

@@ -1,5 +1,6 @@
 """Keeps in-memory copies (views) of all nodes and services, so that DNS can resolve their names while no catalog is reachable
-(docs/design/dns.md#preloading)."""
+(docs/design/dns.md#preloading). The hub normally *releases* (unsubscribes) a view that is not in use; *pinning* its subscription prevents
+that. A *round* is one pass that subscribes to whatever is missing."""
 
 from __future__ import annotations
 
@@ -58,7 +59,8 @@ class Preloader(Part):
 
     @property
     def ready(self) -> bool:
-        """False until the first round has ended. A rolling restart that went on to the catalog before then would cause SERVFAIL."""
+        """False until the first round has ended. If a rolling restart proceeded to the catalog's process earlier, DNS would have no data
+        and return SERVFAIL."""
         return self._has_had_round or not self._is_useful()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
@@ -79,10 +81,12 @@ class Preloader(Part):
 
     async def _update(self, permissions: TokenPermissions) -> None:
         self._unpin_released(permissions)
+        # The topics are restricted to what the reader's token may see (its visible set).
         services, nodes = permissions.scope_topics((SERVICES, NODES))
         await self._load((services, nodes))
         if (listed := self._pinned.get(services)) is None or not listed.loaded:
             return
+        # ``memo`` caches the result until the view changes.
         names = listed.view.memo("preloaded names", partial(self._choose, listed.view))
         if names == self._loaded_names:
             return

@@ -2,7 +2,7 @@
 
 A *topic* is a part of the catalog that can be watched, and a *view* is this process's copy of one. The *hub* keeps all views of the process
 up to date. A *barrier* is the leader's confirmation that the views miss no acknowledged write. The *hold time* is how long a request waits
-for a leader.
+for a leader. A *one-shot read* fetches one service or node without subscribing to it.
 """
 
 from __future__ import annotations
@@ -133,7 +133,8 @@ class InProcessTopics(Protocol):
 
     def read(self, topic: Topic, secret: str, seen: LogPosition) -> SnapshotPart | None:
         """Returns what the token may see of a topic, sharing the catalog's own records. Returns None if the topic is large, the token is
-        not known yet, or the log may lack the entry ``seen``. The topic must then be fetched over the Watch stream."""
+        not known yet, or the log may lack the entry ``seen``, the newest one that the hub has seen. The topic must then be fetched over the
+        Watch stream."""
         ...
 
 

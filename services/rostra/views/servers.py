@@ -1,7 +1,10 @@
 """Sends the gRPC calls that do not use the hub's Watch and Write streams: picks a server, waits for a leader, and retries.
 
 A request goes to the catalog from which the hub receives its data, because that one is known to respond. The role clients take ``Servers``
-in place of a channel, and say for each call whether it may be repeated (``rostra.common.role_clients.calls``).
+in place of a channel, and say for each call whether it may be repeated (``RetryPolicy``). A write ``WITH_ID`` is deduplicated by its
+request ID. ``NEVER`` forbids a retry after an attempt that may have been applied. ``AT_EACH_SERVER`` is for requests that need no leader.
+``Connection.await_call`` cancels a call if the hub leaves the server for at least the given ``Reason``. ``SILENT`` (no heartbeats) is more
+severe than ``BEHIND`` (the heartbeats show a fault).
 """
 
 from __future__ import annotations
@@ -49,6 +52,7 @@ class Servers(ServerChoice):
     def __init__(self, catalogs: Upstreams, views: Hub, hold_s: float, rng: random.Random) -> None:
         self.hold_s = hold_s
         self.batches = Batches()
+        """Sends short calls that are made in the same iteration of the event loop together on one stream."""
         self._catalogs = catalogs
         self._views = views
         self._rng = rng
@@ -87,9 +91,10 @@ class Servers(ServerChoice):
                 connection = self._views.connection or await self.connection(deadline)
                 try:
                     response = attempt(connection.upstream.channel, deadline - clock())
-                    if repeat is RetryPolicy.NEVER:  # any result is better than an unknown outcome
+                    if repeat is RetryPolicy.NEVER:  # it cannot be repeated, so it waits unless the server falls silent
                         return await connection.await_call(response, Reason.SILENT)
-                    # Only the first attempt gets the result of a large transaction, so a write stays at a healthy server.
+                    # Only the first attempt gets the result of a large transaction, so a write is not cancelled if the hub only rebalances
+                    # away from a healthy server.
                     return await connection.await_call(response, Reason.BEHIND, deadline, survives_rebalance=repeat is RetryPolicy.WITH_ID)
                 except Refused:
                     raise
@@ -116,6 +121,7 @@ class Servers(ServerChoice):
             raise UnknownOutcome(MAY_BE_APPLIED) if may_be_applied else _as_retryable(error) from None
 
     async def catch_up(self, index: int) -> None:
+        """Waits briefly until the views of this process show the write with this log index."""
         await self._views.caught_up(index, timeout_s=CATCH_UP_S)
 
     async def _try_each_server(self, attempt: Attempt[T]) -> T:
@@ -124,7 +130,7 @@ class Servers(ServerChoice):
         catalogs = sorted(self._catalogs.candidates(), key=lambda each: each.address != self._views.upstream)
         if (current := self._views.connection) is not None and all(each.address != current.upstream.address for each in catalogs):
             catalogs.insert(0, current.upstream)
-        if self._views.home is not None:  # a firewall may block the others
+        if self._views.home is not None:  # this process runs on a server, and a firewall may block all but the catalog in use
             catalogs = [self._views.home.in_use.upstream]
         connection = self._views.connection if len(catalogs) > 1 else None
 

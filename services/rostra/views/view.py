@@ -2,10 +2,10 @@
 render from them.
 
 A view never goes back in time: it drops a snapshot or delta that is older than its own state. The exception is a snapshot of another
-``history``, that is, of a different log after a rollback or rebuild of the cluster.
+``history``. That is the name of the log that the data comes from; it changes with a rollback or rebuild of the cluster.
 
 A *fragment* is the rendered form of one entry, such as its JSON. ``fragments`` caches each one until its entry changes, so only changed
-entries are rendered again.
+entries are rendered again. A *memo* is any other result that is derived from the whole view, and cached until the view changes.
 
 Views for tokens that see the same entries share their content. The content is copied before a change that does not apply to all of them, so
 a view never has an entry that was not sent for it.
@@ -195,6 +195,7 @@ class View:
         if index <= self.index:
             return False
         views, content = (self, *identical), self._content
+        # Copy the content if a view that does not get this delta shares it.
         if content.users > 1 + sum(view._content is content for view in identical):
             content = content.copy()
         content.apply(entries)

@@ -1,7 +1,8 @@
 """Resolves the ACL token of a request to its permissions, and caches them for all roles of this process.
 
 The catalog decides. This process watches what the catalog reports about each token in use (``token_watch``), so a change arrives within
-milliseconds. The one exception is the recovery token, which only the agent itself knows.
+milliseconds. The one exception is the recovery token, which only the agent itself knows. A token's *grants* are its policies and roles, as
+the catalog reports them. A ``Caller`` checks requests against the resulting permissions.
 
 Data is read from *topics*, the watchable parts of the catalog. A *visible set* is a name for what a token may read. It is part of each
 topic that the token reads, so tokens with the same visible set share the same copies and responses.
@@ -142,7 +143,8 @@ class RecoveryPermissions(TokenPermissions):
 
 
 class Tokens(Protocol):
-    """The part of ``TokenWatch`` that this module uses."""
+    """The part of ``TokenWatch`` that this module uses. ``upstream`` is the address of the server, and is empty while there is none.
+    ``touch`` marks a token as recently used."""
 
     on_change: Callable[[str], None]
     on_removal: Callable[[str], None]
@@ -174,6 +176,7 @@ class Callers:
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.is_on = down_policy is not None
+        """Whether access control is on."""
         self.refusal = ""
         """The error with which all catalog tokens are rejected, because no catalog accepts this process. Normally empty."""
         self.changes = 0
@@ -187,7 +190,9 @@ class Callers:
         self._clock_ns = clock_ns
         self._datacenter = datacenter
         self._grants = self._new_grants()
+        """Parses grants into permissions, and caches the results. There is one parser for each default policy, deny and allow."""
         self._known: dict[str, TokenPermissions] = {}
+        """The cached permissions, by secret."""
         self._expiries: dict[str, asyncio.TimerHandle] = {}
         self._groups: dict[tuple[str, ...], dict[str, None]] = {}
         """The secrets of the cached tokens, grouped by their visible sets."""
@@ -250,7 +255,7 @@ class Callers:
 
     def _unchecked(self, secret: str) -> TokenPermissions:
         if secret not in self._known:
-            for _ in range(2):  # more than are added, so that the table shrinks again
+            for _ in range(2):  # evicts up to two for each one added, so that an oversized table shrinks again
                 if len(self._known) >= MAX_TOKENS:
                     self._forget_oldest()
             self._known[secret] = UncheckedPermissions(secret)
@@ -379,6 +384,7 @@ class Callers:
         parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
         token = replace(grants.token, secret_id=secret)
         permissions = parser.permissions(token, grants.policies, grants.roles)
+        # The policies have not been parsed yet.
         if permissions is None:
             await parser.prepare(token, grants.policies, grants.roles, asyncio.to_thread)
             return  # the grants may have changed meanwhile, so the caller looks them up again

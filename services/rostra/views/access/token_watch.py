@@ -3,8 +3,8 @@
 The server sends a change of a token before it responds to a later read barrier, so a fresh read never uses outdated permissions. Tokens are
 tracked separately from the watched topics. Tokens with the same policies and roles share one copy of them, their *grants*.
 
-The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``on_states``. While ``renewing``
-is not empty, token requests must be sent before any barrier.
+The stream's driver calls ``open`` and ``close``, sends what ``take`` returns, and passes the responses to ``on_states``. While tokens from
+an earlier stream are being requested again (``renewing``), token requests must be sent before any barrier.
 
 The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
@@ -115,7 +115,8 @@ class _Token:
 
 
 class TokenWatch:
-    """The watched tokens of a hub. ``history`` tracks the log that the hub follows."""
+    """The watched tokens of a hub. ``history`` tracks the log that the hub follows; its name changes with a rollback or rebuild of the
+    cluster. ``hold_s`` is how long a request waits for a leader."""
 
     def __init__(self, driver: Driver, history: FollowedLog, hold_s: float) -> None:
         self._hold_s = hold_s
@@ -128,6 +129,7 @@ class TokenWatch:
         self._bytes = 0
         self._streams = itertools.count(1)
         self._stream = 0
+        """The number of the current stream; 0 while there is none."""
         self._no_server_since: float | None = None
         """When a lookup first found that there is no server; None while there is one."""
         self._as_topics = False
@@ -217,7 +219,8 @@ class TokenWatch:
         self._to_remove.clear()
 
     def take(self) -> WatchTokens | None:
-        """Returns the next request to send, or None. Tokens are added last, so that the server never has more than this process."""
+        """Returns the next request to send, or None. All removals are sent before any addition, so that the server never watches more
+        tokens than this process."""
         if not (self._to_add or self._to_remove):
             return None
         remove, self._to_remove = self._to_remove[:MAX_BATCH], self._to_remove[MAX_BATCH:]
@@ -235,6 +238,7 @@ class TokenWatch:
                 token.error = state.error
                 self._remove(token)
             elif state.is_pending:
+                # The token exists, and its state follows later.
                 token.stream = 0
             else:
                 self._apply_state(token, state, event.index)
@@ -256,7 +260,8 @@ class TokenWatch:
             self._removed_at = max(self._removed_at, index)
         self._set(token, state)
         token.index, token.history = index, self._history.name
-        # In report mode, an unknown token gets grants with the accessor ID of the anonymous one.
+        # In report mode (missing permissions are logged, not enforced), an unknown token gets grants with the accessor ID of the anonymous
+        # one.
         is_unknown_in_report_mode = state.accessor_id == ANONYMOUS_TOKEN and token.secret not in ("", ANONYMOUS_SECRET)
         may_be_gone = bool(self._history.unconfirmed_index) and index < self._removed_at
         token.is_unconfirmed = is_older or (not was_known and (is_unknown_in_report_mode or may_be_gone))

@@ -6,7 +6,8 @@ has waited too long).
 
 *Make before break.* The hub keeps a suspected server, and makes an *attempt* at another one: it opens a stream and reads the first report.
 It moves if that server is fresh, and drops the attempt if its own server recovers first. A *round* tries each other server once. If none is
-fresh, the best one that responded is used. Without a suspicion, the hub moves only to rebalance.
+fresh, the best one that responded is used. A server is *fresh* if it knows a leader, has heard from it recently, and can serve reads.
+Without a suspicion, the hub moves only to *rebalance*: to spread the hubs over the servers, or to use the leader.
 
 The driver reports events and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
 """
@@ -83,7 +84,9 @@ class Attempt(Struct):
 
 
 class Failover:
-    """The choice of a server. Other code may read the public attributes; only the methods change them."""
+    """The choice of a server. Other code may read the public attributes; only the methods change them. In ``limits``, ``timeout_s`` is the
+    base timeout for silence, ``election_s`` is how long a server may wait for a leader, and ``idle_report_s`` is the longest report
+    interval of an idle hub. The normal interval is ``REPORT_S``."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
         self.state = State.SEARCHING
@@ -214,6 +217,7 @@ class Failover:
         return self._timeout_s(demand) * self._backoff if demand.is_urgent else self._limits.idle_report_s
 
     def _rank(self, address: str) -> bytes:
+        """Returns the sort key that decides which of two servers is tried first if both were last used at the same time."""
         return self._preference.rank(address)
 
     def _due_rebalance_target(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> str:
@@ -275,7 +279,8 @@ class Failover:
             self._backoff = 1
         if (attempt := self.attempts.get(self._rebalance_target)) is None:
             self._rebalance_target = self._due_rebalance_target(now, addresses, population, demand)
-            # the driver must first close a stream that may have reported already
+            # A server whose attempt was just dropped is skipped: the driver must first close that stream, which may have sent its first
+            # report already.
             if self._rebalance_target not in ("", self.server, *dropped):
                 self.attempts[self._rebalance_target] = Attempt(now)
         elif attempt.is_fresh:

@@ -1,7 +1,8 @@
 """Runs the hub's failover on asyncio: opens and closes the streams that ``core.Failover`` selects, with one task for each, and one timer.
 
 The hub receives catalog data over a Watch stream from one server. If it suspects that server, it opens streams to others (*attempts*), and
-judges each by its first *report*: the heartbeat in which a server says how fresh its state is.
+judges each by its first *report*: the heartbeat in which a server says how fresh its state is. A *step* is one evaluation of the failover's
+rules. A process on a server has a *home*: that server's own catalog, which it prefers.
 """
 
 from __future__ import annotations
@@ -33,12 +34,14 @@ log = logging.getLogger("rostra.views")
 class StreamUser(Protocol):
     """The component that creates the Watch streams, and consumes the one that is chosen."""
 
-    def demand(self, now: float) -> Demand: ...
+    def demand(self, now: float) -> Demand:
+        """Returns the hub's current load, which decides how urgently it needs a server."""
 
     def new_stream(self, upstream: Upstream) -> WatchStream: ...
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
-        """Raises if the server must not be used, judging by its Hello message."""
+        """Raises if the server must not be used, judging by the first message of the stream (Hello), in which the server introduces
+        itself."""
         ...
 
     async def first_report(self, stream: WatchStream) -> Contact:
@@ -70,6 +73,7 @@ class FailoverDriver:
         self.failover = Failover(limits, rng) if home is None else HomeFailover(limits, rng, home.upstream.address)
         self._home = home
         self.causes = FailureCauses()
+        """Why each server has failed, for the error that requests get."""
         self.connection: Connection | None = None
         self.lost_at: float | None = None
         self.reconnects = 0
@@ -80,6 +84,7 @@ class FailoverDriver:
         self._upstreams = upstreams
         self._watcher = watcher
         self._tick_s, self._is_ticking = limits.timeout_s / 2, False
+        """The polling interval, and whether a step is already scheduled within it."""
         self._due = asyncio.Event()
         self._due_at = 0.0
         self._connected = asyncio.Event()
@@ -88,6 +93,7 @@ class FailoverDriver:
         """The task for each server, and the event that lets it use its stream."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._one_at_a_time = asyncio.Lock()
+        """Held while a stream is in use, so that the old one has finished before the next one starts."""
         self._active_stream: tuple[Upstream, WatchStream] | None = None
 
     def wake(self) -> None:
@@ -157,6 +163,8 @@ class FailoverDriver:
             self.causes.record_attempt(address)
         if failover.server:
             self._streams[failover.server][1].set()
+        # ``is_lost`` means that the server has been silent for too long. Its stream stays open, but the connection is withdrawn until it
+        # responds.
         if (
             self._active_stream is not None
             and self._active_stream[0].address == failover.server

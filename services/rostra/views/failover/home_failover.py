@@ -2,7 +2,12 @@
 (docs/design/failover.md#a-servers-own-services).
 
 Such a process prefers its *home*, the catalog of the same server, and uses other servers only while home is faulty. This module overrides
-the rules in ``core``, and does no I/O. A *report* is the heartbeat in which a server says how fresh its state is.
+the rules in ``core``, and does no I/O.
+
+A *report* is the heartbeat in which a server says how fresh its state is. A server is *fresh* if it knows a leader, has heard from it
+recently, and can serve reads. An *attempt* is a trial stream to another server. The server in use is *suspect* if it is silent (a report is
+overdue), behind (its reports show a fault) or late (a request has waited too long). In the state ``STAYING`` it is not suspect, and the
+only possible move is the return home.
 """
 
 from __future__ import annotations
@@ -39,7 +44,8 @@ class HomeFailover(Failover):
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         next_at = super().step(now, addresses, population, demand)
-        # A firewall may drop the packets to the other servers, so neither cached responses nor a restarted catalog wait for them.
+        # Always report that no other server is left to try. A firewall may drop the packets to the other servers, so neither the use of
+        # cached responses nor the return to a restarted home may wait for them.
         self.is_exhausted, self.has_alternative = True, False
         if self._home in (self.server, *self.attempts):
             return next_at
@@ -51,6 +57,7 @@ class HomeFailover(Failover):
         return next_at
 
     def _silence_s(self, demand: Demand) -> float:
+        """Returns how long a report may be overdue: as long as a server may wait for an election."""
         return self._limits.election_s
 
     def _grace_s(self, report: Contact) -> float:
@@ -62,6 +69,7 @@ class HomeFailover(Failover):
         return self._timeout_s(demand)
 
     def _back_off(self) -> None:
+        """Does nothing: the timeouts do not grow after a suspicion."""
         pass
 
     def _rank(self, address: str) -> bytes:

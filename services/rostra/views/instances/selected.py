@@ -3,7 +3,7 @@
 The source is a *view*, this process's copy of the service. The view caches each encoded instance (a *fragment*). A list only refers to
 these fragments, and equal requests share one list until the view changes.
 
-In *report mode*, access control logs missing permissions instead of enforcing them.
+In *report mode*, access control logs missing permissions instead of enforcing them. A *visible set* is a name for what a token may read.
 """
 
 from __future__ import annotations
@@ -72,6 +72,7 @@ class Selection(Struct, frozen=True):
     match: Predicate | None
     without_outputs: bool
     is_short: bool
+    """Whether the request is small enough for its list to be kept for later reads."""
 
     @classmethod
     def of(cls, request: InstancesRequest, schema: Schema) -> Selection:
@@ -92,7 +93,7 @@ class Fragment(Struct, frozen=True, gc=False):
     data: bytes
     """An item of the field ``instances``, which has the same number in both responses."""
     content: bytes
-    """Changes when a watcher must be notified."""
+    """The bytes to compare between two states of the instance. They differ if a watcher must be notified."""
 
 
 class InstanceList:
@@ -178,6 +179,7 @@ class _Lists:
 
 async def select(state: ServiceState, selection: Selection) -> InstanceList:
     """Returns the list for the state that the view has at the time of the call."""
+    # ``memo`` creates the ``_Lists`` once, and caches it until the view changes.
     lists, key = state.view.memo(_Lists, _Lists), (selection, state.visible_set)
     found = lists.in_use.get(key)
     if found is None:

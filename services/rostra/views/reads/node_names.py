@@ -2,7 +2,8 @@
 
 Each lookup normally costs a request to the server, whose response is cached for outages. After many distinct names, it is cheaper to
 subscribe to the list. But a list that the hub has released is not served during an outage. So the list stays *pinned* (protected from
-release) until each name that it has served has a cached response of its own.
+release) until each name that it has served has a cached response of its own. There is one list for each *visible set*, the name for what a
+token may read.
 """
 
 from __future__ import annotations
@@ -46,9 +47,10 @@ class NodeNames:
         if nodes is None or not nodes.loaded:
             return None
         entry = nodes.view.get(node.name)
-        if entry is None and nodes.is_preloaded:  # the name may be new, or the catalog may hang
+        # a list that is preloaded for DNS does not prove absence: the name may be new, or the catalog may hang
+        if entry is None and nodes.is_preloaded:
             return None
-        if entry is None:  # only a current list proves that a name does not exist
+        if entry is None:  # only a list that receives every change, from a server that does not lag, proves that a name does not exist
             return None if nodes.live_seq is None or self._subscriptions.history.unconfirmed_index else nodes
         if nodes not in self._served_names:
             self._served_names[nodes] = set()

@@ -34,7 +34,7 @@ class OneShotRead(Struct, eq=False):
     consistency."""
     on_done: ReadCallback
     start_seq: int
-    """The sequence number of the hub's events before the request. Only a response to a later request counts."""
+    """A value of the counter that orders the hub's events, taken before the request. Only a response to a later request counts."""
     started_at: float
     timeout_s: float
     """The time limit, unless the read is stale."""
@@ -62,6 +62,7 @@ class OneShotReads:
         self.is_stopped = False
 
     def add(self, read: OneShotRead) -> None:
+        """Tracks a read whose request is queued, and pins its topic until the read is complete."""
         response = self._driver.live_future(read.subscription)
         read.subscription.pins += 1
         self._waiting[response] = read

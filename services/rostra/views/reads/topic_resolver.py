@@ -6,7 +6,8 @@ Two cases need the list of all nodes or services, which is then subscribed like 
 - The name looks like a node ID.
 - The server runs version 0.2, which has no one-shot reads, so each random name would become a subscription.
 
-If the list lacks the name, the result is an empty view with the index of the list.
+If the list lacks the name, the result is an empty view with the index of the list. A topic's *visible set* names what its reader's token
+may see; the list is read with the same one.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ class TopicResolver:
             return None
         if topic.kind is TopicKind.NODE and _UUID.fullmatch(topic.name):
             return None
+        # A name that cannot be sent is replaced by ``NO_NAME``, which never exists.
         name = topic.name.lower() if _can_be_sent(topic.name) else NO_NAME
         return topic if name == topic.name else Topic(topic.kind, name, topic.visible_set)
 
@@ -124,6 +126,7 @@ class _EmptyViews:
     def __init__(self, source: TopicSubscription) -> None:
         self.list = source
         self._as_of = ("", 0)
+        """The state of the list for which the views are valid: the name of its log (``history``), and its index."""
         self._views: dict[Topic, View] = {}
 
     def view(self, topic: Topic) -> View:
@@ -135,6 +138,7 @@ class _EmptyViews:
         if view is None:
             view = View(topic)
             view.load(*as_of, ())
+            # The views of long names are not cached, because of their memory.
             if not name_bytes(topic):
                 self._views[topic] = view
         view.hides = self.list.view.hides  # a hidden name looks like one that does not exist

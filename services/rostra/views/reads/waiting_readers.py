@@ -3,7 +3,7 @@
 Each reader wakes once, when its own response has changed; nothing polls. The readers of the same topics form a group, which listens to the
 views and reads them once for all of its readers. When a view changes, its listener only adds the group to a queue. A little later the
 readers' ``changed`` functions are called in time slices, so that thousands of them do not block the event loop. Several changes in one turn
-of the loop cause one check.
+of the loop cause one check. A ``Reading`` holds the current views of a reader's topics.
 """
 
 from __future__ import annotations
@@ -61,9 +61,11 @@ class WaitingReaders:
         self._barrier_sent_at = barrier_sent_at
         self._wakes = TurnLimit(MAX_WAKES_PER_TURN)
         self._woken_at = deque([-math.inf] * MAX_WAKES_PER_TURN, maxlen=MAX_WAKES_PER_TURN)
+        """The times of the last ``MAX_WAKES_PER_TURN`` wake-ups, oldest first."""
         self._find_views = find_views
         self._groups: dict[Topics, _Group] = {}
         self._due: OrderedDict[_Group, deque[_Waiter]] = OrderedDict()
+        """The queue of groups to check, each with its readers that are not checked yet."""
         self._count = 0
 
     async def wait(self, topics: Topics, changed: Callable[[Reading], bool], timeout_s: float) -> Reading:

@@ -4,10 +4,13 @@ The driver sends subscriptions, one-shot reads and barriers, and passes the serv
 ``barriers`` make the decisions, and ``failover`` chooses the server; this module has the tasks, timers and futures. All changes between two
 awaits are atomic, so a reader never sees a part of an event.
 
-- A *view* is the copy of one *topic*, a part of the catalog. A topic is *live* once its view has caught up and receives every change.
+- A *view* is the copy of one *topic*, a part of the catalog. A topic is *live* once its view has caught up and receives every change. A
+  *one-shot read* fetches one service or node without subscribing.
 - A *barrier* is the leader's confirmation that the views miss no acknowledged write.
-- A *report* (``Contact``) is the server's heartbeat, which says how fresh its state is.
-- The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
+- A *report* (``Contact``) is the server's heartbeat, which says how fresh its state is. A ``Pace`` requests a longer interval between
+  reports.
+- The *hint* is the read index that consensus publishes on this host. ``history`` tracks which log the views come from. The server *lags*
+  while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
 """
 
 from __future__ import annotations
@@ -71,7 +74,8 @@ class WatchDriver:
     """The Watch stream of a hub, across failovers.
 
     ``connect`` creates the client for a server. ``applied`` is the log index that the views have reached. ``upstream`` is the address of
-    the server, and is empty while there is no usable one.
+    the server, and is empty while there is no usable one. ``hold_s`` is how long a request waits for a leader. ``home`` is the catalog of
+    this process's own server, which is preferred.
     """
 
     def __init__(
@@ -94,9 +98,11 @@ class WatchDriver:
         )
         self.subscriptions.clock = lambda: self._loop.time()
         self._confirmations = self.subscriptions.confirmations
+        """Tracks which cached one-shot responses the server has confirmed. Only those are served in an outage."""
         self.tokens = TokenWatch(self, self.subscriptions.history, hold_s)
         self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(sequence, rng, hold_s, lambda: self._loop.create_future())
         self._returning = ReturningClients(lambda: self.barriers.unsent)
+        """Briefly delays the next barrier for clients that were just served, because they often send their next request immediately."""
         self.upstream = ""
         self.applied = AppliedIndex()
         self.ready = False
@@ -105,12 +111,14 @@ class WatchDriver:
         """The time until which the views count as up to date, by the server's last report. Infinite before ``run``."""
         self._stream: WatchStream | None = None
         self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        """Counts barriers and the reads that they served, for the metrics."""
         self.failover_driver = FailoverDriver(upstreams, self, limits, rng, home)
         self._failover = self.failover_driver.failover
         self.activity = Activity(limits.idle_after_s, self._activity_changed)
         self.writes: Writes[Any, Any] = Writes(limits.max_pending_writes)
         """The pending writes, which wait for the same server."""
         self._waiting_since = math.inf
+        """Since when requests have been waiting for the server without a break; infinite if none waits."""
         self._requested_report_interval_ms = 0
         """The report interval that was last requested on this stream; 0 for the default."""
         self._reported_at = 0.0
@@ -119,7 +127,7 @@ class WatchDriver:
         self.on_log_replaced: Callable[[], None] = lambda: None
         """Called when the views were dropped, because they came from a different log than the one that the servers have now."""
         self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
-        """Raises if a stream must not be used."""
+        """Called with each new stream after the server has introduced itself (Hello). Raises if the stream must not be used."""
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
         """Called before a stream is used."""
         self.on_datacenters: Callable[[Sequence[Datacenter] | None], None] = lambda datacenters: None
@@ -130,8 +138,10 @@ class WatchDriver:
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
         self._clock_check = ClockCheck(CLIENT_GRACE_S)
+        """Compares this machine's wall clock with the server's."""
         self._to_send = asyncio.Event()
         self._receipts: list[Receipt] = []
+        """The unsent acknowledgements of snapshot parts, which the server waits for."""
         self._progress: dict[int, WatchProgress] = {}
         """Progress notices from the Write stream that have overtaken messages of this stream, keyed by the number of the last such
         message."""
@@ -140,9 +150,10 @@ class WatchDriver:
         self._stopped = False
         self._hint = hint
         self._sent_mark: HintValue | None = None
-        """The read index of consensus before the last default barrier was sent."""
+        """The hint just before the last default barrier was sent."""
         self._reusable: tuple[HintValue, Barrier] | None = None
-        """The last default barrier that was reached. It serves every read while the index is the same."""
+        """The last default barrier that was reached, with the hint from before it was sent. It serves every default read while the hint is
+        unchanged."""
 
     @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
@@ -172,7 +183,8 @@ class WatchDriver:
         self.failover_driver.step_soon()
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
-        """Implements ``BarrierReader.barrier``."""
+        """Returns the future of the barrier for a read that arrives now. All reads of a batch share it. Raises immediately while it is
+        known that there is no leader."""
         if self._stopped:
             raise NotReady("the views have stopped")
         metrics.count_request()
@@ -192,9 +204,10 @@ class WatchDriver:
         return future
 
     def immediate_barrier(self, consistency: Consistency, requests: int) -> Barrier | None:
-        """Implements ``BarrierReader.immediate_barrier``."""
+        """Returns a barrier for ``requests`` reads that have already arrived, if that needs no message: the catalog is in this process, or
+        the hint is unchanged since the last barrier. Otherwise returns None."""
         # A barrier would not cover the node and service lists before they are live. With a lagging server, the barrier may reveal a
-        # rollback, which must close the stream.
+        # rollback, which must close the stream. Tokens that are being requested again after a failover (``renewing``) may have changed.
         if (
             self._stream is None
             or not self.subscriptions.lists_live
@@ -365,12 +378,14 @@ class WatchDriver:
     def _open(self, stream: WatchStream, upstream: Upstream) -> None:
         self.on_open(stream)
         is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
+        # ``OTHER`` means that the last log position that this process has seen belongs to a different log than the server's.
         if not is_same_cluster or stream.relation is Relation.OTHER:
             self._drop_views(upstream.address, was_rolled_back=is_same_cluster)
         self.subscriptions.fresh_responses = stream.fresh_responses
         self.subscriptions.supports_address_topics = stream.finds_addresses
         self.subscriptions.marks_merged_deltas = stream.marks_merged_deltas
         self.subscriptions.open(stream.cluster_id, stream.relation, has_change_notices=stream.notifies_changes)
+        # A server that accepts several requests in one message also supports one-shot reads.
         self.subscriptions.supports_one_shot_reads = stream.batches
         self.tokens.open(as_topics=not stream.watches_tokens)
         if not stream.batches:
@@ -489,6 +504,7 @@ class WatchDriver:
             self.flush_pending()
             if (progress := self._progress.pop(stream.received, None)) is not None:
                 self.on_progress(stream.watch_id, progress)
+            # ``len(self.applied)`` is the number of tasks that wait for an index.
             if stream.is_in_process and len(self.applied):
                 self.update_applied()
             event = await stream.receive()
@@ -534,7 +550,7 @@ class WatchDriver:
     def _on_live(self, subscription: TopicSubscription | None) -> None:
         if subscription is None:
             return
-        if subscription.topic.kind not in NAMED:  # barriers may have waited for it
+        if subscription.topic.kind not in NAMED:  # not a single service, node or address, so barriers may have waited for it
             self._to_send.set()
         else:  # its readers may be waiting, even if the cached response has not changed
             subscription.view.notify_listeners()
@@ -557,6 +573,7 @@ class WatchDriver:
             delay_s = self.barriers.on_failure(response.number, self._loop.time())
             self._loop.call_later(delay_s + 0.001, self._to_send.set)  # a timer may be early by the clock's resolution
             return
+        # ``UNSOLICITED`` marks a progress message that the server sends for this process's own writes, not in response to a barrier.
         if response.number != UNSOLICITED and self.subscriptions.history.is_rolled_back(response.index):
             self._drop_views(self.upstream, was_rolled_back=True)
             raise Resync("the log ends before the views")

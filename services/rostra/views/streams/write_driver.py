@@ -51,9 +51,10 @@ class WriteDriver:
         self._back_off = BackOff(rng)
         self._to_send = asyncio.Event()
         self._returning = ReturningClients(lambda: self._writes.queued)
+        """Briefly delays the next batch for clients that were just served, because they often send their next write immediately."""
         self._stopped = False
         self.on_hello: Callable[[WriteStream], None] = lambda stream: None
-        """Called before a stream is used. Raises if it must not be."""
+        """Called with each new stream after the server has introduced itself (Hello). Raises if the stream must not be used."""
 
     async def write(self, prepared: EncodedCommand, timeout_s: float) -> int:
         """Sends a write, and returns its index when it was applied."""
@@ -66,6 +67,7 @@ class WriteDriver:
     def _enqueue(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
         if self._stopped:
             raise NotReady("the views have stopped")
+        # Reads have already timed out waiting for a leader, and none was seen since.
         if self._watch_driver.barriers.leaderless:
             raise self._watch_driver.no_leader_error()
         self._watch_driver.mark_needed()
@@ -125,6 +127,7 @@ class WriteDriver:
             self._writes.on_stream_lost()
 
     async def _serve(self, connection: Connection) -> None:
+        # Write results can say how far the Watch stream has got, which saves a message on that stream.
         take_progress = partial(self._watch_driver.on_progress, connection.watch_id)
         async with self._connect(connection.upstream).write(connection.watch_id, take_progress) as stream:
             self._watch_driver.check_cluster(connection.upstream, stream.cluster_id)

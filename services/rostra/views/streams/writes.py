@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 
 class WriteState(enum.Enum):
-    """The state of a write."""
+    """The state of a write. ``FORGOTTEN`` means that it has its final result, or that its caller has given up."""
 
     QUEUED = "queued"
     IN_FLIGHT = "in flight"
@@ -158,11 +158,13 @@ class Writes(Generic[P, T]):
         if write is None:
             return None
         error = result.error
-        if isinstance(error, Overloaded) and write.may_be_applied:  # another attempt would reset the stream, and make all others uncertain
+        # a retry would reset the stream, and make the outcome of all other writes in flight unknown
+        if isinstance(error, Overloaded) and write.may_be_applied:
             write.state = WriteState.FORGOTTEN
             return FinalResult(
                 write.future, 0, UnknownOutcome("the write was sent, and the server is overloaded; it may or may not have been applied")
             )
+        # A refusal is final only if no earlier attempt may have been applied, because it says nothing about such an attempt.
         is_final = isinstance(error, (Busy, Refused)) and not write.may_be_applied
         not_applied = isinstance(error, (*NOT_APPLIED, Busy, Refused))
         if not is_final and (not_applied or isinstance(error, (Unavailable, Timeout))):

@@ -2,7 +2,8 @@
 
 The hub caches the last response about each service or node that it is not subscribed to, and requests a confirmation of each from its
 server. After confirming a response, the server sends one notice when the response changes, or when it stops tracking it. A confirmation is
-valid until the next stream opens, and so throughout an outage.
+valid until the next stream opens, and so throughout an outage. The request for a confirmation is the message ``Keep``, and the server's
+notice is a ``KeptNotice``. A *history* is the name of the log that a response comes from.
 """
 
 from __future__ import annotations
@@ -26,8 +27,8 @@ MAX_IN_FLIGHT: Final = 128
 class Confirmations:
     """The confirmations of a hub's cached responses.
 
-    A *round* is the period in which a server remembers what it has confirmed. A *mark* is the number that identifies a cached response in
-    the messages of the stream.
+    A *round* is the period in which a server remembers what it has confirmed. A new one starts with each stream, and when the server drops
+    all its confirmations. A *mark* is the number that identifies a cached response in the messages of the stream.
     """
 
     def __init__(self) -> None:
@@ -40,6 +41,7 @@ class Confirmations:
         self._marks = itertools.count(1)
         self._by_mark: WeakValueDictionary[int, TopicSubscription] = WeakValueDictionary()
         self._due: OrderedDict[int, None] = OrderedDict()
+        """The marks whose confirmation must still be requested. The newest is sent first."""
         self._in_flight: set[int] = set()
 
     def start_round(self, cached: Iterable[TopicSubscription], *, has_change_notices: bool) -> None:

@@ -26,6 +26,7 @@ UNREAD_BYTES: Final = 32 * 1024
 new snapshot."""
 
 _DISCOVERY: Final = frozenset({TopicKind.NODES, TopicKind.SERVICES, TopicKind.CHECKS, *NAMED})
+"""The kinds of topics for service discovery. They have a limit in number of their own."""
 
 
 class Evictor:
@@ -45,6 +46,7 @@ class Evictor:
         self._release = release
         self._refuse = refuse
         self._max_topics = self._trim_at = max_topics
+        """``_trim_at`` is the number of topics at which the limit is enforced next."""
         self._peak_pinned = self._previous_peak_pinned = 0
         """The peak number of pinned key and session topics since the last sweep, and in the period before it. That many may stay while
         idle, because thousands of watchers that got their responses together are about to send their next request."""
@@ -86,7 +88,8 @@ class Evictor:
             self._enforce_byte_limit(of_keys=of_keys)
 
     def on_unread_change(self, unread: Sequence[TopicSubscription], changed: Iterable[Entry]) -> None:
-        """Releases topics whose changes have cost more since the last read than the next read would."""
+        """Adds a change to the unread bytes of each topic. Releases a topic once these exceed both ``UNREAD_BYTES`` and the size of a new
+        snapshot."""
         size = ENTRY_BYTES + sum(map(weight, changed))
         for each in unread:
             each.unread_bytes = size + (each.unread_bytes if each.unread_since == each.last_used else 0)
@@ -95,7 +98,8 @@ class Evictor:
                 self._release(each)
 
     def on_snapshot_part(self, subscription: TopicSubscription, size: int, *, is_last: bool) -> None:
-        """Like ``on_growth``, for a part of a snapshot. A snapshot evicts idle views only with its last part, when it is known to fit."""
+        """Records that a part of a snapshot has arrived, which may release or refuse any topic. A snapshot evicts idle views only with its
+        last part, when it is known to fit."""
         self.on_growth(subscription, (subscription.parts_size if is_last else size) + name_bytes(subscription.topic), is_complete=is_last)
 
     def on_growth(self, subscription: TopicSubscription, size: int, *, is_complete: bool = True) -> None:
@@ -129,7 +133,8 @@ class Evictor:
         self._headroom_bytes[of_keys] = max(limit - _size(group), limit // 64)
 
     def _needs_room(self, subscription: TopicSubscription) -> bool:
-        """Whether the topic is in use, is being received, or is too large on its own. A preloaded view yields to one that is read."""
+        """Whether the topic is in use, is being received, or is too large on its own. The pin of the DNS preloader does not count as use,
+        so a preloaded view makes room for one that is read."""
         is_in_use = subscription.pins > subscription.is_preloaded
         return is_in_use or subscription.parts_size > 0 or subscription.view.size > self.view_bytes
 

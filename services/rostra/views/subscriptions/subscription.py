@@ -1,4 +1,5 @@
-"""The state of one topic (a watchable part of the catalog) in a hub, and the pins that protect it from being released.
+"""The state of one topic (a watchable part of the catalog) in a hub, and the *pins*: counts of its users, which protect it from being
+*released* (unsubscribed).
 
 The hub gets a topic over its Watch stream to a server, either by subscribing or by a *one-shot read*, to which the server responds once.
 The topic's *view* is this process's copy of it. A subscribed topic is *live* once its view has caught up and receives every change. After a
@@ -24,8 +25,8 @@ EVERYTHING: Final = "*"
 
 
 class TopicSubscription:
-    """A topic that the hub tracks, whether or not there is a stream. ``view`` is only a ``OneShotView`` until the name is read again or
-    subscribed."""
+    """A topic that the hub tracks, whether or not there is a stream. For a single service, node or address, ``view`` is a ``OneShotView``,
+    a cheaper form that caches nothing, until the name is read again or subscribed."""
 
     __slots__ = (
         "__weakref__",
@@ -93,7 +94,8 @@ class TopicSubscription:
         self.mark = 0
         """Identifies the cached response in the messages of the stream."""
         self.confirmed_round = 0
-        """The round in which a server confirmed the cached response (see ``confirmations``)."""
+        """The round in which a server confirmed the cached response; 0 if none did. A round is the period in which a server remembers its
+        confirmations, normally one stream (``confirmations``)."""
         self.changed_index = 0
         """The log index of the last change that a server has reported without its content."""
         self.merged_index = 0

@@ -6,10 +6,12 @@ once its view has caught up and receives every change. This module does no I/O: 
 returns the requests to send.
 
 Topics are subscribed on demand. The first reads of a service or node are *one-shot reads*: the server responds to each once, and sends no
-changes. The response is cached, as is the view of a released service or node.
+changes. The response is cached, as is the view of a *released* (unsubscribed) service or node. A *pinned* topic has waiting readers or
+other users.
 
-The server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0).
-It still gets one-shot reads, because it may be the only server left. Its response counts only as a cached one, and does not replace a newer
+``history`` tracks the servers' log; its name changes with a rollback or rebuild, and ``view.history`` is the name of the view's log. The
+server *lags* while it has not reached the log index that this process has already seen (``history.unconfirmed_index`` is then not 0). It
+still gets one-shot reads, because it may be the only server left. Its response counts only as a cached one, and does not replace a newer
 one. But it may lack a new name or token, so after an empty response or a refusal, the read waits for the server to catch up.
 
 A topic's *visible set* names what its readers may see. Any ACL token with that visible set can be used to request it.
@@ -65,9 +67,11 @@ class Subscriptions:
         self._topics: dict[Topic, TopicSubscription] = {}
         self._cache = ResponseCache(cache_bytes)
         self.confirmations = Confirmations()
+        """Tracks which cached responses the server has confirmed. Only those are served in an outage."""
         self._evictor = Evictor(self._topics, self._release, self._refuse, max_topics=max_topics, view_bytes=view_bytes)
         self.clock: Callable[[], float] = lambda: 0.0
         self._missing_subscribed = 0
+        """How many nonexistent names were subscribed since the last sweep. ``MAX_MISSING`` limits it."""
         self._resuming_lists: set[TopicSubscription] = set()
         """The lists of nodes and services that have not been resumed on this stream yet."""
         self._by_number: dict[int, TopicSubscription] = {}
@@ -75,6 +79,7 @@ class Subscriptions:
         self.token_of: Callable[[Topic, Container[str]], str] = lambda topic, refused: ""
         """Returns the secret of a token that may see the topic, other than the given ones."""
         self.translate: Callable[[Entry], Entry] | None = None
+        """If set, rewrites each entry before a view stores it."""
         self.dropped: deque[TopicSubscription] = deque()
         """Topics that were removed because of their token's permissions, or with a ``refusal``. The driver fails their waiting reads."""
         self.to_wake: deque[TopicSubscription] = deque()
@@ -229,8 +234,9 @@ class Subscriptions:
     def open(self, cluster_id: str, relation: Relation = Relation.SAME, *, has_change_notices: bool = False) -> None:
         """Starts a stream, and subscribes to every topic, the lists first. A topic is resumed if its view comes from the server's log.
 
-        ``relation`` says how the server's log relates to the last log position that this process has seen. Raises ``Resync`` if the server
-        would take a view back in time.
+        ``relation`` says how the server's log relates to the last log position that this process has seen: the log has that entry
+        (``SAME``), has not reached it (``AHEAD``), no longer knows it (``UNKNOWN``), or is a different log (``OTHER``). Raises ``Resync``
+        if the server would take a view back in time.
         """
         if cluster_id != self.cluster_id or relation is Relation.OTHER:
             self.invalidate_all()
@@ -356,6 +362,7 @@ class Subscriptions:
         return None if part.more or not subscription.number else self._load(subscription, part)
 
     def _first_response(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
+        """Stores the first response for a name as a ``OneShotView``, which is cheaper than a full view, and completes the one-shot read."""
         size = estimate_response_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
         subscription.view = OneShotView(subscription.topic, self.history.name, part.index, entries, size)
         subscription.view.hides = part.hides
@@ -366,7 +373,8 @@ class Subscriptions:
         sending entries."""
         view, index, identical = subscription.ensure_full_view(), last.index, self._by_number.get(last.like)
         if (subscription.loaded or subscription.cached_at is not None) and view.history != self.history.name:
-            # the server is ahead of the view, and the topic had the same content then, so the index need not go back
+            # The view comes from a log with an earlier name. The server is ahead of the view, so the topic had this content at the view's
+            # index too, and the index need not go back.
             index = max(index, view.index)
         if last.like and (
             identical is None or (identical.view.history, identical.view.index, index) != (self.history.name, index, last.index)
@@ -458,7 +466,8 @@ class Subscriptions:
         return subscription
 
     def on_cache_notice(self, notice: KeptNotice) -> None:
-        """Handles a notice in which the server confirms or invalidates cached responses."""
+        """Handles a notice in which the server confirms or invalidates cached responses. Its ``mark`` is the number of one response;
+        ``ALL_MARKS`` invalidates all confirmations."""
         if notice.mark == ALL_MARKS:
             self.confirmations.start_round((*self._cache, *self._topics.values()), has_change_notices=True)
             return
@@ -522,7 +531,7 @@ class Subscriptions:
         once, may_share = subscription.is_one_shot, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.sent_to_lagging_server = True, once and self.history.unconfirmed_index > 0
         limit = 0 if subscription.loaded else self._evictor.view_bytes
-        # only a barrier reveals whether the log was rolled back
+        # A lagging server gets only stale one-shot reads, because only a barrier reveals whether its log was rolled back.
         if not (once and self.fresh_responses) or subscription.sent_to_lagging_server:
             subscription.consistency = Consistency.STALE
         return Subscribe(
@@ -589,6 +598,7 @@ class Subscriptions:
         return subscription
 
     def _postpone(self, subscription: TopicSubscription) -> None:
+        """Withdraws a request, and sends it again when the server no longer lags."""
         self._unsubscribe(subscription)
         self._outbox.postpone(subscription)
 
