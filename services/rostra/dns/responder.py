@@ -409,11 +409,11 @@ class Responder:
 
     def _report_unusable(self) -> None:
         """Logs unusable addresses: each node and each instance once, no matter how often it is queried or registered."""
-        for query_results in self._unusable:
-            key = (query_results.node, query_results.service_id)
+        for unusable in self._unusable:
+            key = (unusable.node, unusable.service_id)
             if key not in self._reported and len(self._reported) < MAX_REPORTED:
                 self._reported.add(key)
-                about = {"node": query_results.node, "service_id": query_results.service_id, "address": query_results.address}
+                about = {"node": unusable.node, "service_id": unusable.service_id, "address": unusable.address}
                 _log.warning("DNS leaves out an address that is neither an IP address nor a host name", extra=about)
         self._unusable.clear()
 

@@ -114,15 +114,15 @@ class CheckRuns:
         else:
             dialer = replace(self._dialer, is_for_other_host=True) if is_for_other_host else self._dialer
             runner = kinds.runner_for(check.definition, dialer, output_max_size)
-        on_alias_result = _ActiveCheck(check.definition, check.type, runner)
+        active = _ActiveCheck(check.definition, check.type, runner)
         if runner is not None:
-            self._checks[check_id] = on_alias_result
+            self._checks[check_id] = active
             self._schedule.add(check_id, check.definition.interval_s, asyncio.get_running_loop().time())
             self._changed.set()
         elif check.definition.alias_node and check.definition.alias_node.lower() != self._node.lower():
-            self._checks[check_id] = on_alias_result
+            self._checks[check_id] = active
             if self._group is not None:
-                self._start_watch(check_id, on_alias_result)
+                self._start_watch(check_id, active)
 
     def refresh_alias_tokens(self, check_ids: Iterable[str]) -> None:
         """Restarts those of the checks that are aliases of other nodes, and whose token has changed."""

@@ -246,12 +246,12 @@ class SmallReads:
                 if not batch:
                     batch, self._next_batches[queue] = self._next_batches[queue], {}
                 queries = _next_queries(batch)
-                selector, tokens = zip(*queries, strict=True)
+                selectors, tokens = zip(*queries, strict=True)
                 TRACES.set([pending.cycle.trace for each in queries for pending in batch[each] if pending.cycle.trace][:MAX_KEYS])
                 with acting_for(tokens[0]):
-                    found = await self._keys.find(selector, queue[0], tokens)
+                    found = await self._keys.find(selectors, queue[0], tokens)
                 if queue == (Consistency.DEFAULT, False) and self._read_hint():
-                    self._count_reads(selector, found)
+                    self._count_reads(selectors, found)
                 await _serve_batch(batch, queries, found)
                 await asyncio.sleep(0)  # pipelined requests join immediately, and would block the event loop
         except Exception as error:

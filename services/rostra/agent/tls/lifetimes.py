@@ -53,8 +53,8 @@ def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Se
     Omits a CA that was renewed under the same name and key. Also omits one that had expired before it was loaded, as some in a system
     bundle have, unless it issued ``chain`` or no valid CA is left.
     """
-    expires_at = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
-    latest = {identity: end for end, identity in expires_at}
+    expirations = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
+    latest = {identity: end for end, identity in expirations}
     issuers = {each.issuer for each in chain}
     has_valid = any(end > now for end in latest.values())
     for key, file, each in found:

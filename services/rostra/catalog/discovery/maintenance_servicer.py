@@ -74,10 +74,10 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
             service_id, name = (service.id, service.name) if service is not None else ("", "")
             order = MaintenanceOrder(secrets.token_bytes(ID_BYTES), service_id, name, request.enable, request.reason)
             # The log index before the agent's change, after which ``_attribute_to_caller`` searches for it.
-            reset_token = self._state.applied_index
+            index_before = self._state.applied_index
             await self._orders.deliver(node.name, order)
             recording.outcome = CommandOutcome(self._state.applied_index)
-        await self._attribute_to_caller(caller, node.name, order, reset_token)
+        await self._attribute_to_caller(caller, node.name, order, index_before)
         return maintenance_pb2.OrderMaintenanceResponse(index=recording.outcome.index)
 
     @in_any_datacenter(MaintenanceServiceStub)

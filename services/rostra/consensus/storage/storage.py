@@ -1,8 +1,8 @@
 """The interface of the log store (Raft thesis, figure 3.1: log, term, vote, configurations), and a store in memory for ``-dev``.
 
 A store performs the core's ``Write`` values. ``perform`` returns only when they are on disk. One thread calls it with all waiting writes,
-so that one fsync serves them all. Reads come from another thread, and only request entries whose writes have completed. ``LmdbStore`` is
-the durable store; the same tests run with both.
+so that one fsync serves them all. Reads come from another thread, and only request entries whose writes have completed. ``DiskStore``,
+which wraps ``LmdbStore``, is the durable store; the same tests run with both.
 """
 
 from __future__ import annotations

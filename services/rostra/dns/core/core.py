@@ -129,10 +129,10 @@ class _AnswerCache:
         self._size = 0
 
     def get(self, key: _Key) -> _CachedAnswer | None:
-        query_results = self._young.get(key)
-        if query_results is None and (query_results := self._old.get(key)) is not None:
-            self.put(key, query_results)
-        return query_results
+        cached = self._young.get(key)
+        if cached is None and (cached := self._old.get(key)) is not None:
+            self.put(key, cached)
+        return cached
 
     def put(self, key: _Key, cached: _CachedAnswer) -> None:
         held = self._young.get(key)

@@ -144,7 +144,7 @@ class _ContainerCache:
         container = self.containers.get(container_id)
         name = container.name.removeprefix("/") if container is not None else ""
         sharers = ((key, each.network_owner_id) for key, each in self.containers.items() if each.network_owner_id)
-        return [key for key, current_groups in sharers if current_groups == name or container_id.startswith(current_groups)]
+        return [key for key, owner in sharers if owner == name or container_id.startswith(owner)]
 
     def deliver(self) -> None:
         """Passes all groups to the receiver, and records that the engine responds."""

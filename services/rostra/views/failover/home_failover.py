@@ -70,7 +70,6 @@ class HomeFailover(Failover):
 
     def _back_off(self) -> None:
         """Does nothing: the timeouts do not grow after a suspicion."""
-        pass
 
     def _rank(self, address: str) -> bytes:
         return b"" if address == self._home else super()._rank(address)
