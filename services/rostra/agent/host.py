@@ -53,7 +53,7 @@ def host_facts(directory: str) -> dict[str, Any]:
         facts = dict.fromkeys(("Memory", "CPU", "Host"))
         errors.append("Memory, CPU and Host require Linux")
     else:
-        facts = {"Memory": read(_memory), "CPU": read(_cpus), "Host": read(_host)}
+        facts = {"Memory": read(_memory), "CPU": read(_processors), "Host": read(_host)}
     return {**facts, "Disk": read(lambda: _disk(directory)), "CollectionTime": time.time_ns(), "Errors": errors or None}
 
 
@@ -66,7 +66,7 @@ def _memory() -> Mapping[str, Any]:
     return found | {"usedPercent": 100 * found["used"] / found["total"]}
 
 
-def _cpus() -> list[Mapping[str, Any]]:
+def _processors() -> list[Mapping[str, Any]]:
     found: list[Mapping[str, Any]] = []
     for block in Path("/proc/cpuinfo").read_text().split("\n\n"):
         known = {key.strip(): value.strip() for key, _, value in (line.partition(":") for line in block.splitlines())}

@@ -97,11 +97,12 @@ class Registration:
     """An application registered in the catalog. Returned by ``registered``. A ``Program`` is the application's whole state: its node, its
     service and the results of its checks."""
 
-    def __init__(self, program: Program, server_settings: Sequence[Settings]) -> None:
+    def __init__(self, program: Program, ways: Sequence[Settings]) -> None:
+        """``ways`` has the connection settings of each server."""
         self._desired = self._confirmed = program
         """The state that the application wants in the catalog, and the last one that a server has confirmed."""
-        self._server_settings = server_settings
-        self._timeout = server_settings[0].timeout
+        self._server_settings = ways
+        self._timeout = ways[0].timeout
         self._changed = asyncio.Event()
         self._waiting: list[asyncio.Future[None]] = []
         """One future for each caller whose change is not in the catalog yet, in order."""

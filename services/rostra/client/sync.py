@@ -54,7 +54,7 @@ class Blocking(Generic[Parameters, Result]):
         return blocking
 
 
-class BlockingIterator(Generic[Parameters, Result]):
+class Looping(Generic[Parameters, Result]):
     """A descriptor that turns an async generator method into an ordinary generator. A watch that was waiting at a fork restarts in the
     child."""
 
@@ -98,7 +98,7 @@ def _by_identity(change: KeyChange | ServiceChange) -> dict[object, Any]:
     return {instance.identity: instance for instance in change.instances}
 
 
-class WrappingResult(Generic[Parameters, Result]):
+class Making(Generic[Parameters, Result]):
     """A descriptor that calls a method of the async object, and wraps the result in a synchronous wrapper, such as ``Lock``."""
 
     def __init__(self, method: Callable[Concatenate[Any, Parameters], Any], part: Callable[[Any], Result]) -> None:
@@ -139,7 +139,7 @@ class Health(Part[health.Health]):
     known = Blocking(health.Health.known)
     avoid = Blocking(health.Health.avoid)
     checks = Blocking(health.Health.checks)
-    watch = BlockingIterator(health.Health.watch)
+    watch = Looping(health.Health.watch)
 
     @checked
     def choose(self, service: str, *, tag: str = "", timeout: float | None = None) -> Instance:
@@ -160,8 +160,8 @@ class Keys(Part[keys.Keys]):
     history = Blocking(keys.Keys.history)
     diff = Blocking(keys.Keys.diff)
     rollback = Blocking(keys.Keys.rollback)
-    watch = BlockingIterator(keys.Keys.watch)
-    watch_one = BlockingIterator(keys.Keys.watch_one)
+    watch = Looping(keys.Keys.watch)
+    watch_one = Looping(keys.Keys.watch_one)
 
 
 class Sessions(Part[sessions.Sessions]):
@@ -231,8 +231,8 @@ class Client(Part[client.Client]):
         self.keys = Keys(inner.keys)
         self.sessions = Sessions(inner.sessions)
 
-    lock = WrappingResult(client.Client.lock, Lock)
-    election = WrappingResult(client.Client.election, Election)
+    lock = Making(client.Client.lock, Lock)
+    election = Making(client.Client.election, Election)
     close = Blocking(client.Client.close)
 
     def __enter__(self) -> Self:

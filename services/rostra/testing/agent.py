@@ -54,7 +54,7 @@ class Agent:
     object carry, if access control is on.
     """
 
-    def __init__(self, fork: Fork, directory: Path, name: str, host: str, flags: Sequence[str], token: str = "") -> None:
+    def __init__(self, fork: Fork, folder: Path, name: str, host: str, flags: Sequence[str], token: str = "") -> None:
         """Starts the agent, and does not wait for it. Tests use the fixture ``rostra_agent``."""
         self.name = name
         self._reservation = ExitStack()
@@ -68,13 +68,13 @@ class Agent:
         self.host = host
         self.token = token
         self._fork = fork
-        self._directory = directory
+        self._directory = folder
         self._client: Client | None = None
         self._faults: dict[tuple[str, ...], Mapping[str, object]] = {}
         """The last fault command of each kind, to be sent again after a restart."""
-        self._log = directory / "log"
+        self._log = folder / "log"
         self._arguments = ["agent", f"-node={name}", f"-bind={host}", f"-client={host}", *self.ports.flags(), *flags]
-        directory.mkdir()
+        folder.mkdir()
         self._launch()
 
     def __repr__(self) -> str:

@@ -64,5 +64,17 @@ def names() -> Iterator[tuple[str, list[Any]]]:
         yield f"rostra.client.{name}.registered", call(importlib.import_module(f"rostra.client.{name}").registered)
 
 
+def definitions() -> Iterator[tuple[str, list[Any]]]:
+    """Yields each function and constructor that a public module defines or exports, whether or not the reference shows it."""
+    for path in (*PACKAGES, *(f"rostra.client.{name}" for name in WITH_REGISTERED)):
+        module = importlib.import_module(path)
+        own = [name for name, value in vars(module).items() if getattr(value, "__module__", "") == path and not name.startswith("_")]
+        for name in (*own, *getattr(module, "__all__", ())):
+            value = getattr(module, name)
+            if inspect.isfunction(function := value.__init__ if inspect.isclass(value) else value):
+                yield f"{path}.{name}", call(function)
+
+
 if __name__ == "__main__":
-    print(json.dumps({"file": importlib.import_module("rostra.client").__file__, "names": dict(names())}))
+    file = importlib.import_module("rostra.client").__file__
+    print(json.dumps({"file": file, "names": dict(names()), "definitions": dict(definitions())}))

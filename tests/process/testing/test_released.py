@@ -81,11 +81,11 @@ def git(*arguments: str) -> str:
     return subprocess.run(["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=True).stdout
 
 
-def interface(environment: dict[str, str], directory: Path) -> dict[str, Any]:
+def interface(environment: dict[str, str], directory: Path, part: str = "names") -> dict[str, Any]:
     printed = subprocess.run([sys.executable, "-P", INTERFACE], env={**os.environ, **environment}, stdout=subprocess.PIPE, check=True)
     found = json.loads(printed.stdout)
     assert Path(found["file"]).is_relative_to(directory)
-    return found["names"]
+    return found[part]
 
 
 def keeps_default(name: str, old: str | None, new: str | None) -> bool:
@@ -109,6 +109,15 @@ def accepts(new: list[Any], old: list[Any]) -> bool:
 def test_each_released_name_is_there_and_takes_the_same_arguments(version: str, tmp_path: Path) -> None:
     old, new = interface(dict(program_of(version, tmp_path).environment), tmp_path), interface({}, ROOT)
     assert {"rostra.client.Client()", "rostra.client.sync.Client.keys.put", "rostra.testing.Agent.add_service"} <= old.keys()
+    assert {name: (was, new.get(name)) for name, was in old.items() if name not in new or not accepts(new[name], was)} == {}
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("version", [LAST], indirect=True)
+def test_undocumented_definitions_of_public_modules_stay_too(version: str, tmp_path: Path) -> None:
+    old = interface(dict(program_of(version, tmp_path).environment), tmp_path, "definitions")
+    new = interface({}, ROOT, "definitions")
+    assert {"rostra.testing.Agent", "rostra.client.stream.Registration"} <= old.keys()
     assert {name: (was, new.get(name)) for name, was in old.items() if name not in new or not accepts(new[name], was)} == {}
 
 

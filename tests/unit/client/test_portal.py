@@ -70,7 +70,7 @@ def test_a_watch_that_was_waiting_at_a_fork_restarts():
         raise portal.Forked("the process has forked")
 
     class Part(SimpleNamespace):
-        values = sync.BlockingIterator(watch)
+        values = sync.Looping(watch)
 
     values = Part(_inner=None).values()
     assert [next(values), next(values)] == ["parent", "child"]
