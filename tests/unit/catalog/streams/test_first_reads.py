@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import struct
 
+import dns.message
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -48,6 +50,14 @@ QUESTIONS = st.tuples(
 READS = st.tuples(st.sampled_from(("web", "DB")), st.sampled_from(((), ("v2",))), st.booleans(), st.sampled_from(Consistency))
 
 
+def without_serial(response: bytes) -> bytes:
+    """The SOA serial is the index of a view. A new view can have a higher one than an old view with the same visible records."""
+    for records in dns.message.from_wire(response).authority:
+        soa = records[0]
+        response = response.replace(struct.pack("!III", soa.serial, soa.refresh, soa.retry), b"")
+    return response
+
+
 @pytest.mark.small_tables
 @pytest.mark.parametrize("location", LOCATIONS)
 @settings(max_examples=sized(20, full=500))
@@ -70,7 +80,7 @@ def test_answers_with_and_without_a_view_are_the_same(location: str, stored: lis
                 await watching.catch_up()
                 assert all(view.is_full_view for view in (await watching.reader.read(TOPICS, Consistency.DEFAULT)).views)
                 assert replies == [await watching.health(*read)] * 2
-                assert responses == [await watching.dns(*question)] * 2
+                assert [*map(without_serial, responses)] == [without_serial(await watching.dns(*question))] * 2
 
     run(compare())
 
