@@ -152,7 +152,7 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
     visitor.click("Delete …")
     visitor.click("Delete")
     expect(visitor.page.get_by_role("link", name="reader", exact=True)).to_be_visible()
-    assert guarded.api.get(path).status_code == 403
+    assert guarded.api.get(path).status_code == 404
 
 
 def test_the_addresses_of_consuls_console(visitor: Visitor) -> None:
