@@ -33,6 +33,7 @@ FURTHER = (
 
 LEFT_OUT = (
     # These patch the process of the command, or a private name of the client.
+    "process/client/serving/test_gevent.py",
     "process/client/test_fork.py::test_a_fork_at_a_difficult_moment[child_does_not_keep_a_worker_registered",
     "unit/cli/test_changes.py::test_follow_goes_on",
     "unit/cli/test_commands.py::test_ctrl_c",
@@ -46,6 +47,7 @@ LEFT_OUT = (
     "unit/cli/test_status.py::test_a_backup_that_is_due",
     "unit/cli/test_status.py::test_a_dead_gateway",
     "unit/cli/test_status.py::test_a_script_finds_the_roles",
+    "unit/client/test_locks.py::test_a_lock_can_be_used_again_after_its_cleanup",
     "unit/client/test_watching.py::test_a_stale_read_replaces",
     "unit/client/test_watching.py::test_more_first_calls_than_copies",
     "unit/client/test_watching.py::test_settings_outlast_a_refused_token",
