@@ -10,8 +10,9 @@ from tests.support.waiting import eventually
 
 from ...unit.common.backup.consul_files import consuls_file, key
 from ..harness.fleet import AGENTS, Fleet, Node
+from ..harness.machines import site_in
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, commit_of, prepared_version, since
+from .previous import LAST, NoHistory, commit_of, prepared_version, since
 from .replacing import SOON_S, replace
 
 pytestmark = pytest.mark.process
@@ -71,3 +72,29 @@ def test_there_and_back(tmp_path: Path, version) -> None:
     finally:
         for node in fleet.nodes.values():
             node.stop()
+
+
+def test_a_secure_cluster_goes_there_and_back(tmp_path: Path) -> None:
+    """Each version uses the other one's credentials, secrets and encrypted backups, and admits the other one's nodes."""
+    try:
+        old, new = prepared_version(commit_of(LAST)), prepared_rostra()
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    with site_in(tmp_path) as site:
+        site.program = old
+        first = site.first("s1")
+        for name in ("s2", "s3"):
+            site.machine(name).start(f"-invite={first.invite(Server=True)}").serves()
+        site.machine("c1").start(f"-invite={first.invite()}", "-hcl=leave_on_terminate = false").serves()
+        members = list(site.machines)
+        for stage, program, other in (("new", new, old), ("back", old, new)):
+            backup = str(tmp_path / f"before-{stage}.snap")
+            first.cli("snapshot", "save", backup)
+            for machine in members:
+                eventually(lambda: first.voters() == {"s1", "s2", "s3"}, SOON_S)
+                machine.stop().start(program=program).serves()
+                eventually(lambda at=machine, stage=stage: at.api.put(f"/v1/kv/{stage}/{at.name}").json() is True, SOON_S)
+            assert len(first.api.get(f"/v1/kv/{stage}?keys").json()) == len(members)
+            site.machine(f"joins-{stage}").start(f"-invite={first.invite()}", program=other).serves()
+            first.cli("snapshot", "restore", backup)
+            assert first.api.get(f"/v1/kv/{stage}?keys").status_code == 404
