@@ -32,7 +32,7 @@ def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
     assert [node["Node"] for node in ask(one, "dc2", "/v1/catalog/nodes?dc=dc2").json()] == ["node-dc2"]
     assert ask(one, "dc2", "/v1/kv/there?dc=dc2", "y", method="PUT").status_code == 200
     assert ask(one, "dc2", "/v1/acl/policy?dc=dc2", {"Name": "there"}, method="PUT").status_code == 200
-    assert [two.api.get("/v1/acl/policy/name/there").status_code, one.api.get("/v1/acl/policy/name/there").status_code] == [200, REFUSED]
+    assert [two.api.get("/v1/acl/policy/name/there").status_code, one.api.get("/v1/acl/policy/name/there").status_code] == [200, 404]
     for path in ELSEWHERE:
         assert (status(one, "dc1", f"/v1/{path}?dc=dc2"), status(one, "dc2", f"/v1/{path}")) == (REFUSED, REFUSED), path
     assert {path: status(one, "dc2", f"/v1/{path}?dc=dc2") for path in HERE} == dict.fromkeys(HERE, REFUSED)
