@@ -148,7 +148,7 @@ def test_every_package_says_what_it_is_for_and_that_it_is_typed() -> None:
 MAPPED = (
     *ROLES, "xds", "agent", "config", "client", "views",
     *(f"common/{name}" for name in ("rpc", "listener", "loop", "files", "net", "text", "model", "access")),
-    *(f"cli/{name}" for name in ("acl", "kv", "explain", "operations", "moving", "processes")),
+    *(f"cli/{name}" for name in ("acl", "kv", "explain", "operations", "migration", "processes")),
 )  # fmt: skip
 
 
