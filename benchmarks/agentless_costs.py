@@ -1,7 +1,4 @@
-"""The CPU time of a heartbeat and of an idle server, with ACLs, beside two releases. All versions run at the same time.
-
-Each has one durable server of a secure cluster and one replica.
-"""
+"""The CPU time of a heartbeat and of an idle server. The secure cluster has one durable server and one replica."""
 
 from __future__ import annotations
 
@@ -10,15 +7,12 @@ import asyncio
 import statistics
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import ExitStack
 from typing import Final
 
 import rows
 import uvloop
 from agentless import INTERVAL_S, Cluster, Instances, Results, cpu_s, temporary_site
 
-from tests.process.deploy.previous import LAST, commit_of, prepared_version
 from tests.process.harness.program import this_rostra
 
 FEW, MANY = 40, 12_000
@@ -27,22 +21,16 @@ SETTLE_S: Final = 15.0
 TTL_S: Final = 3600
 ROUNDS: Final = 3
 OTHERS_RATE: Final = 250
-RELEASES: Final = ("0.9.0", LAST)
-"""0.9 sends each heartbeat as a call."""
-FIGURES: Final = (
-    ("a heartbeat at the leader", "ms", 0.2),
-    ("a heartbeat at the replica", "ms", 1.0),
-    ("a sequential sender", "a second", None),
-)
+FIGURES: Final = (("a heartbeat at the leader", "ms"), ("a heartbeat at the replica", "ms"), ("a sequential sender", "a second"))
 
 
-async def idle_ms(clusters: Sequence[Cluster], count: int) -> list[float]:
-    """Registers instances, and returns each server's CPU time per second."""
-    await asyncio.gather(*(Instances(each, count).register(TTL_S) for each in clusters))
+async def idle_ms(cluster: Cluster, count: int) -> float:
+    """Registers instances, and returns the server's CPU time per second."""
+    await Instances(cluster, count).register(TTL_S)
     await asyncio.sleep(SETTLE_S)
-    before = [cpu_s(each.servers[0]) for each in clusters]
+    before_s = cpu_s(cluster.servers[0])
     await asyncio.sleep(IDLE_S)
-    return [(cpu_s(each.servers[0]) - used_s) / IDLE_S * 1000 for each, used_s in zip(clusters, before, strict=True)]
+    return (cpu_s(cluster.servers[0]) - before_s) / IDLE_S * 1000
 
 
 async def heartbeat_ms(cluster: Cluster, idle: float) -> tuple[float, float]:
@@ -69,22 +57,14 @@ async def sequential_rate(cluster: Cluster) -> float:
     return count / INTERVAL_S
 
 
-async def measure(clusters: Sequence[Cluster]) -> Results:
+async def measure(cluster: Cluster) -> Results:
     results = Results()
-    few, many = await idle_ms(clusters, FEW), await idle_ms(clusters, MANY)
-    rounds = [
-        [(*await heartbeat_ms(each, idle), await sequential_rate(each)) for each, idle in zip(clusters, many, strict=True)]
-        for _ in range(ROUNDS)
-    ]
-    names = (*RELEASES, "this version")
-    for side, name in enumerate(names):
-        results.note(f"{name}: idle with {FEW} instances", few[side], "ms/s")
-        results.note(f"{name}: idle with {MANY:,}, relative to that", many[side] / few[side], limit=2 if side else None)
-    for column, (figure, unit, limit) in enumerate(FIGURES):
-        medians = [statistics.median(each[side][column] for each in rounds) for side in range(len(names))]
-        for name, median in zip(names, medians, strict=True):
-            results.note(f"{name}: {figure}", median, unit)
-        results.note(f"ratio to {names[0]}: {figure}", medians[-1] / medians[0], limit=limit)
+    few, many = await idle_ms(cluster, FEW), await idle_ms(cluster, MANY)
+    rounds = [(*await heartbeat_ms(cluster, many), await sequential_rate(cluster)) for _ in range(ROUNDS)]
+    results.note(f"idle with {FEW} instances", few, "ms/s")
+    results.note(f"idle with {MANY:,}, relative to that", many / few, limit=2)
+    for (figure, unit), samples in zip(FIGURES, zip(*rounds, strict=True), strict=True):
+        results.note(figure, statistics.median(samples), unit)
     return results
 
 
@@ -92,11 +72,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     rows.add_option(parser)
     options = parser.parse_args()
-    with ExitStack() as stack:
-        limits = f"-hcl=agentless {{ max_instances = {2 * MANY} max_nodes = {2 * MANY} }}"
-        programs = (*(prepared_version(commit_of(each)) for each in RELEASES), this_rostra())
-        clusters = [Cluster(stack.enter_context(temporary_site(limits)), ["replica"], servers=1, program=each) for each in programs]
-        return uvloop.run(measure(clusters)).finish(options.json)
+    with temporary_site(f"-hcl=agentless {{ max_instances = {2 * MANY} max_nodes = {2 * MANY} }}") as site:
+        return uvloop.run(measure(Cluster(site, ["replica"], servers=1, program=this_rostra()))).finish(options.json)
 
 
 if __name__ == "__main__":

@@ -287,7 +287,7 @@ def report(
         middle = statistics.median(measured.median_ms for measured, _ in samples)
         p99 = statistics.median(measured.p99_ms for measured, _ in samples)
         cost = statistics.median(cost for _, cost in samples)
-        print(f"{what}: {name:7} {rates[name]:8.0f}/s ({each})  median {middle:.2f} ms  p99 {p99:.2f} ms  {cost:.0f} us of processor each")
+        print(f"{what}: {name:7} {rates[name]:8.0f}/s ({each})  median {middle:.2f} ms  p99 {p99:.2f} ms  {cost:.0f} us of CPU time each")
     for name in rates.keys() - {Rostra.name}:
         print(f"{what}: {Rostra.name} / {name} = {rates[Rostra.name] / rates[name]:.2f}", flush=True)
     per_second = {name: [measured.per_second for measured, _ in samples] for name, samples in found.items()}

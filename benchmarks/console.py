@@ -193,7 +193,7 @@ def measure(agent: Agent, browser: Browser, rounds: int, rest_s: float) -> list[
     tab = Tab(browser, agent.url)
     tab.open("dc1/services")
     note("services, the first list after a start: readable", "ms", "readable", tab.readable_ms())
-    note("services, the first list after a start: server's processor time", "ms", "", (agent.cpu_s() - before) * 1000)
+    note("services, the first list after a start: server's CPU time", "ms", "", (agent.cpu_s() - before) * 1000)
     tab.close()
     for _ in range(rounds):
         for path in ("", "dc1/services", "dc1/nodes"):
@@ -218,7 +218,7 @@ def measure(agent: Agent, browser: Browser, rounds: int, rest_s: float) -> list[
     note("all pages: memory of the tab", "MB", "tab", tab_mb(browser))
     tab.close()
     time.sleep(2.0)
-    note("no console open: more processor time than before the first", "% of a core", "rest", max(0.0, cpu_percent(agent, rest_s) - rest))
+    note("no console open: more CPU time than before the first", "% of a core", "rest", max(0.0, cpu_percent(agent, rest_s) - rest))
     return [
         Row(name=name, unit=unit, ours=values, more_is_better=False, limit=LIMITS.get(limit))
         for (name, unit, limit), values in found.items()

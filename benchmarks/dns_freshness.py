@@ -65,7 +65,7 @@ class Cluster:
             raise OSError(f"registration refused: {response.status}")
 
     def answers(self, server: int, service: str) -> int:
-        """How many addresses one question gets; -1 when there is no answer."""
+        """How many addresses one question gets; -1 when there is no response."""
         name = b"".join(bytes((len(label),)) + label for label in (service.encode(), b"service", b"consul")) + b"\0"
         asker = self._dns[server]
         self._id = (self._id + 1) % 65536
@@ -121,7 +121,7 @@ def _rows(taken: dict[str, tuple[list[float], list[int]]]) -> list[Row]:
     peers, their_questions = theirs[0] if theirs else ([], [])
     shares = [[100.0 * sum(count == 1 for count in each) / len(each)] for each in (our_questions, their_questions) if each]
     return [
-        Row(name="a change is in the others' answers", unit="ms", ours=ours, peers=peers, more_is_better=False),
+        Row(name="a change is in the other servers' responses", unit="ms", ours=ours, peers=peers, more_is_better=False),
         Row(
             name="the same, the longest",
             unit="ms",
@@ -131,7 +131,7 @@ def _rows(taken: dict[str, tuple[list[float], list[int]]]) -> list[Row]:
             limit=100.0,
         ),
         Row(
-            name="a change is in the first answer of the same server",
+            name="a change is in the first response of the same server",
             unit="%",
             ours=shares[0],
             peers=shares[1] if peers else [],

@@ -1,4 +1,4 @@
-"""What preloading gains and costs, and mixed traffic: a server as five services, beside 0.10, a single process and Consul."""
+"""What preloading gains and costs, and mixed traffic: a server as five services, beside a single process and Consul."""
 
 from __future__ import annotations
 
@@ -30,11 +30,8 @@ from layout_nodes import COMMANDS, Node, running_node
 from row_names import CONTAINERS, ONE_PROCESS
 from rows import CONSUL, Row
 
-from tests.process.deploy.previous import RELEASES, commit_of, program_of
-
 FIVE: Final = "five services"
-RELEASE: Final = "0.10.0"
-CONTENDERS: Final = (FIVE, RELEASE, ONE_PROCESS, CONSUL)
+CONTENDERS: Final = (FIVE, ONE_PROCESS, CONSUL)
 NETWORK: Final = "127.31.1"
 LOOKUP_ROUNDS: Final = 11
 REGISTRATION_ROUNDS: Final = 7
@@ -141,24 +138,21 @@ async def dns_memory(nodes: Sequence[Node]) -> Figures:
 PARTS: Final[dict[str, tuple[Callable[[Sequence[Node]], Awaitable[Figures]], Sequence[str]]]] = {
     "lookups": (first_lookups, CONTENDERS),
     "registrations": (registrations, CONTENDERS),
-    "writes": (busy_writes, (FIVE, "0.11.0", ONE_PROCESS, CONSUL)),
+    "writes": (busy_writes, CONTENDERS),
     "mixed": (mixed, CONTENDERS),
-    "memory": (dns_memory, (FIVE, RELEASE)),
+    "memory": (dns_memory, (FIVE,)),
 }
 
 
 @contextmanager
 def running(names: Sequence[str]) -> Iterator[list[Node]]:
-    """Starts a new durable server for each contender."""
+    """Starts a new durable server for each contender. An unknown name is the path of another ``rostra`` command."""
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack, ThreadPoolExecutor() as pool:
         ours, consul = programs()
         commands = {FIVE: ours.command, ONE_PROCESS: ours.command}
-        for release in RELEASES.keys() & names:
-            old = program_of(commit_of(release), Path(directory, release))
-            commands[release] = ["env", *(f"{name}={value}" for name, value in old.environment.items()), *old.command]
         starts = []
         for host, name in enumerate(names, 1):
-            program = Program("rostra", commands[name], host) if name in commands else consul
+            program = consul if name == CONSUL else Program("rostra", commands.get(name, [name]), host)
             starts.append(running_node(program, ONE_PROCESS if name == ONE_PROCESS else CONTAINERS, Path(directory, str(host)), NETWORK))
         yield list(pool.map(stack.enter_context, starts))
 
@@ -172,19 +166,21 @@ async def measure(part: Callable[[Sequence[Node]], Awaitable[Figures]], nodes: S
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-parts", nargs="+", choices=PARTS, default=list(PARTS))
+    parser.add_argument("-beside", nargs="+", default=[], metavar="PATH", help="also run these rostra commands, as five services")
     rows.add_option(parser)
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers are stopped
     found: list[Row] = []
-    for part, names in map(PARTS.__getitem__, options.parts):
+    for part, contenders in map(PARTS.__getitem__, options.parts):
+        names = [*contenders, *options.beside]
         with running(names) as nodes:
             figures = uvloop.run(measure(part, nodes))
         for (name, unit), (ours, *others) in figures.items():
             row_beside = partial(Row, name=name, unit=unit, ours=ours, more_is_better=False)
             beside = [row_beside(peer=peer, peers=samples) for peer, samples in zip(names[1:], others, strict=True)]
-            peers = "; ".join(f"{row.peer} {row.peer_value:.1f} (ratio {row.ratio:.2f})" for row in beside)
-            print(f"{name}: {statistics.median(ours):.1f} {unit}; {peers}", flush=True)
-            found += beside
+            peers = [f"{row.peer} {row.peer_value:.1f} (ratio {row.ratio:.2f})" for row in beside]
+            print(f"{name}: {statistics.median(ours):.1f} {unit}", *peers, sep="; ", flush=True)
+            found += beside or [row_beside()]
     rows.write(options.json, found)
     return 0
 

@@ -144,13 +144,13 @@ def main() -> int:
             samples[program.name].append(sample)
             print(f"{program.name:8}", describe([sample]), flush=True)
     print(f"\n{options.watchers} watchers, medians of {options.rounds} rounds\n")
-    print("|  | last answer, ms | median answer, ms | KiB each |\n| --- | --- | --- | --- |")
+    print("|  | last response, ms | median response, ms | KiB each |\n| --- | --- | --- | --- |")
     for name, taken in samples.items():
         values = [statistics.median(getattr(each, field) for each in taken) for field in ("last_ms", "median_ms", "kib_each")]
         print("|", " | ".join([name, *(f"{value:.1f}" for value in values)]), "|")
     wanted = (
-        ("last answer", "ms", "last_ms", 100.0),
-        ("median answer", "ms", "median_ms", None),
+        ("last response", "ms", "last_ms", 100.0),
+        ("median response", "ms", "median_ms", None),
         ("memory of each", "KiB", "kib_each", 8.0),
     )
     of = "" if options.of == "service" else f" of one {options.of}"

@@ -82,7 +82,7 @@ def _ask(host: Host, method: str, path: str, body: object = None) -> httpx.Respo
         with suppress(httpx.HTTPError):
             return httpx.request(method, f"http://{host.client_address}:8500/v1/{path}", json=body, trust_env=False).raise_for_status()
         time.sleep(0.5)
-    raise SystemExit(f"{host.name} does not answer {method} /v1/{path}")
+    raise SystemExit(f"{host.name} does not respond to {method} /v1/{path}")
 
 
 def measure(consul: str, rest_s: float, seconds: float) -> list[Row]:

@@ -111,7 +111,7 @@ class Large:
             failed = [server.name for server, (_, is_whole) in results.items() if not is_whole]
             unanswered.update(failed)
             if failed:
-                yield cost_row(f"`{wanted.target}`: no answer of {failed[0]}", "ms", costs_ms[0], turn_ms=results[ours][0].turn_ms)
+                yield cost_row(f"`{wanted.target}`: no response from {failed[0]}", "ms", costs_ms[0], turn_ms=results[ours][0].turn_ms)
             else:
                 yield cost_row(f"`{wanted.target}`", "ms", *costs_ms, turn_ms=results[ours][0].turn_ms)
         yield cost_row("failed list requests", "lists", [unanswered[ours.name]], [unanswered[consul.name]])
@@ -173,7 +173,7 @@ async def _successive_reads_ms(server: Server, size: Size) -> list[float]:
         wanted = List(f"/v1/health/service/{WIDE}?{query}", b'"Service":"wide"', at_least)
         began = time.perf_counter()
         if not await is_answered(server, wanted):
-            raise RuntimeError(f"{server.name} did not answer {wanted.target}")
+            raise RuntimeError(f"{server.name} did not respond to {wanted.target}")
         times_ms.append((time.perf_counter() - began) * 1000)
     return times_ms
 

@@ -90,7 +90,7 @@ async def is_answered(server: Server, wanted: List | GrpcList) -> bool:
         if (count := await asyncio.wait_for(wanted.items(server), LIST_S)) < wanted.at_least:
             raise WrongResponse(f"{count} items instead of {wanted.at_least}")
     except FAILURES as error:
-        print(f"{server.name} did not answer {wanted.target}: {error!r}", flush=True)
+        print(f"{server.name} did not respond to {wanted.target}: {error!r}", flush=True)
         return False
     return True
 

@@ -89,7 +89,7 @@ class Simulation:
     def _answers(self, method: str) -> list[Any]:
         if not all(pipe.poll(PATIENCE_S) for pipe in self._pipes):
             self.lateness_s = PATIENCE_S
-            raise Stuck(f"a process of the agents did not answer {method!r} within {PATIENCE_S:g} s")
+            raise Stuck(f"a process of the agents did not respond to {method!r} within {PATIENCE_S:g} s")
         return [pipe.recv() for pipe in self._pipes]
 
     def total(self, method: str) -> Counter[str]:

@@ -97,7 +97,7 @@ class Report:
     async def _ask(self, kind: str | None) -> Any:
         self._pipe.send(kind)
         if not await asyncio.to_thread(self._pipe.poll, PATIENCE_S):
-            raise SystemExit("a DNS or health read got no answer")
+            raise SystemExit("a DNS or health read got no response")
         return self._pipe.recv()
 
     def _processor_s(self) -> float:

@@ -37,7 +37,7 @@ from tests.support.ports import Ports, free_port
 STARTED_WITHIN_S = 30.0
 DEV, PEER, SIX = "rostra agent -dev", "consul agent -dev", "rostra, six processes"
 LIMITS = {
-    "first answer, s": 1.0,
+    "first response, s": 1.0,
     "memory at rest (PSS), MiB": 80 * 1_000_000 / 2**20,
     "CPU at rest, % of a core": 2.0,
     "`members`, s": 0.1,
@@ -79,7 +79,7 @@ def agent(commands: Sequence[Sequence[str]], http_port: int) -> Iterator[Running
     try:
         while not answered(url):
             if time.perf_counter() - begin > STARTED_WITHIN_S:
-                raise SystemExit(f"no answer within {STARTED_WITHIN_S:g} s: {' '.join(commands[-1])}")
+                raise SystemExit(f"no response within {STARTED_WITHIN_S:g} s: {' '.join(commands[-1])}")
             time.sleep(0.005)
         started_s, processes = time.perf_counter() - begin, [psutil.Process(each.pid) for each in started]
         yield Running(processes, f"127.0.0.1:{http_port}", started_s, cpu_s(processes))
@@ -166,8 +166,8 @@ def measure(name: str, commands: Sequence[Sequence[str]], http: int, program: Se
         time.sleep(3.0)
         asked = [members_s(program, running.http) for _ in range(5)]
         sample = {
-            "first answer, s": running.started_s,
-            "first answer, s of a core": running.started_cpu_s,
+            "first response, s": running.started_s,
+            "first response, s of a core": running.started_cpu_s,
             "memory at rest (PSS), MiB": pss_mib(running.processes),
             "CPU at rest, % of a core": cpu_percent(running.processes, idle_s),
             "`members`, s": statistics.median(clock for clock, _ in asked),

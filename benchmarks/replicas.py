@@ -35,7 +35,7 @@ from tests.process.harness.running import Running
 
 PEER: Final = "client agent"
 SERVER: Final = "server"
-FIGURES: Final = (("first answer", "ms"), ("processor time until then", "ms"), ("memory at rest", "MB"))
+FIGURES: Final = (("first response", "ms"), ("CPU time until then", "ms"), ("memory at rest", "MB"))
 LIMIT_S: Final = 60.0
 POLL_INTERVAL_S: Final = 0.005
 
@@ -89,7 +89,7 @@ def _wait_for(responses: Callable[[], bool], running: Running) -> None:
                 return
             time.sleep(3 * POLL_INTERVAL_S)
         time.sleep(POLL_INTERVAL_S)
-    raise SystemExit(f"rostra {running.arguments[0]} does not answer:\n{running.output}")
+    raise SystemExit(f"rostra {running.arguments[0]} does not respond:\n{running.output}")
 
 
 def measure(mode: str, role: str, pairs: int, rest_s: float) -> list[Row]:
@@ -110,7 +110,7 @@ def measure(mode: str, role: str, pairs: int, rest_s: float) -> list[Row]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-pairs", type=int, default=5, choices=range(1, 101), metavar="N", help="for each row, 1 to 100")
-    parser.add_argument("-rest", type=float, default=1.0, metavar="SECONDS", help="from the first answer until the memory is read")
+    parser.add_argument("-rest", type=float, default=1.0, metavar="SECONDS", help="from the first response until the memory is read")
     rows.add_option(parser)
     options = parser.parse_args()
     print(*(f"{what}: {value}" for what, value in machine.describe(os.defpath).items() if what != "Consul"), "", sep="\n")

@@ -43,7 +43,7 @@ def main() -> None:
             print(f"{program.name}: {series} series")
             for target in (TEXT, JSON):
                 cost_ms = statistics.median(scrape_ms(agent, connection, target) for _ in range(ROUNDS))
-                print(f"  {target}: {cost_ms:.2f} ms of processor time")
+                print(f"  {target}: {cost_ms:.2f} ms of CPU time")
             for target in FLOODED if options.flood else ():
                 waits = waits_ms(agent, connection, target, options.flood)
                 print(f"  flood of {target}: a write waits {statistics.median(waits):.0f} ms, at most {max(waits):.0f}")

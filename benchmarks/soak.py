@@ -327,7 +327,7 @@ async def soak(directory: Path, agents: Sequence[Agent], rounds: int, round_s: f
                 say(f"{(time.monotonic() - began) / 60:6.1f} {done * AT_ONCE:6} {failures.total():6}  {latest}")
         visits.cancel()
     used_s = sum(sum(process.cpu_times()[:4]) for process in (*processes.values(), psutil.Process()))
-    say(f"{used_s:.0f} s of processor time in all, {used_s / (time.monotonic() - began):.2f} cores; failed: {dict(failures) or 'nothing'}")
+    say(f"{used_s:.0f} s of CPU time in all, {used_s / (time.monotonic() - began):.2f} cores; failed: {dict(failures) or 'nothing'}")
     return samples
 
 

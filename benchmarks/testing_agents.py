@@ -91,7 +91,7 @@ def main() -> None:
     machine = describe(os.environ["PATH"])
     print(", ".join(f"{title} {machine[title]}" for title in ("machine", "system", "Python", "load before", "rostra", "Consul")))
     print(f"\n| {TESTS} tests, median of {PAIRS} runs | rostra | consul agent -dev |\n| --- | --- | --- |")
-    for title, field in (("the whole run", "wall_s"), ("its processor time", "processor_s"), ("until a test has its agent", "setup_s")):
+    for title, field in (("the whole run", "wall_s"), ("its CPU time", "processor_s"), ("until a test has its agent", "setup_s")):
         figures = [statistics.median(getattr(sample, field) for sample in samples[name]) for name in ("rostra", "consul")]
         print(f"| {title} | {' | '.join(f'{figure:.2f} s' if figure >= 1 else f'{figure * 1000:.0f} ms' for figure in figures)} |")
 

@@ -30,7 +30,6 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import fleet_data as data
 import rows
 import uvloop
-from acl_writes import FLAGS as WITH_ACLS
 from five_services import catalog_registration
 from fleet import turns
 from fleet_load import Http, Listener, Sender, senders, store_all
@@ -45,6 +44,8 @@ TARGETS: Final = ("servers", "distant")
 FIGURES: Final = ("lone write, median", "moderate, write p99", "moderate, read p99", "busy, write p99", "busy, read p99")
 PATIENT: Final = ("-log-level=warn", "-hcl=performance { raft_multiplier = 6 } gossip_lan { suspicion_mult = 600 }")
 """A cluster has a low priority between its rounds, which must not cause an election."""
+TOKENS: Final = f'initial_management = "{data.MANAGEMENT}" agent = "{data.MANAGEMENT}"'
+WITH_ACLS: Final = (f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {TOKENS} }} }}',)
 ONE_WAY_S: Final = 0.015
 KEYS: Final = 2000
 CONNECTIONS: Final = 64

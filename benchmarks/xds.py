@@ -159,7 +159,7 @@ def main() -> int:
     found = [
         Row(name="gRPC client (xDS) calls another instance", unit="ms", ours=one, more_is_better=False, limit=50.0),
         Row(name=f"last of {options.clients} gRPC clients (xDS) has a change", unit="ms", ours=last, more_is_better=False, limit=1000.0),
-        Row(name="processor time of the agent for each of them", unit="ms", ours=processor, more_is_better=False),
+        Row(name="CPU time of the agent for each of them", unit="ms", ours=processor, more_is_better=False),
         Row(name="memory of the agent for each of them", unit="KiB", ours=[each], more_is_better=False, limit=60.0),
     ]
     print("|  | median | worst |\n| --- | --- | --- |")
