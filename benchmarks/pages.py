@@ -43,12 +43,10 @@ HEADLINES: Final = {
     "`NAME.node.consul`": ("`NAME.node.consul`", RATE),
     "KV reads": ("KV read", RATE),
     "KV writes": ("KV write", RATE),
-    "DNS, new names": ("DNS, new service names", RATE),
-    "Member list": ("members", RATE),
     "Idle memory": ("anonymous memory", FOOTPRINT),
 }
 """The rows of README.md: the name and the measure in the part ``LAYOUTS``, by title."""
-HEADLINE_LAYOUTS: Final = (ONE_PROCESS, SEPARATE, CONTAINERS)
+HEADLINE_LAYOUTS: Final = (ONE_PROCESS, CONTAINERS)
 
 
 class Part(msgspec.Struct):

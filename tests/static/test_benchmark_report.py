@@ -81,9 +81,9 @@ def test_rows_are_written_but_for_what_never_ended(benchmarks: Any, tmp_path: Pa
 def test_the_readme_shows_each_layout_in_its_own_column(benchmarks, found):
     names = benchmarks.row_names
     part = found[names.LAYOUTS]
-    part.add(msgspec.structs.replace(part.find(names.layout_row(names.SEPARATE, "KV read")), ours=[1000.0]))
+    part.add(msgspec.structs.replace(part.find(names.layout_row(names.ONE_PROCESS, "KV read")), ours=[1000.0]))
     part.rows.remove(part.find(names.layout_row(names.CONTAINERS, "KV read")))
-    assert table(benchmarks, found)[2] == ["KV reads", "2", "**0.25**", "not measured"]
+    assert table(benchmarks, found)[2] == ["KV reads", "**0.25**", "not measured"]
 
 
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:

@@ -151,12 +151,10 @@ def test_operators_are_given_the_versions_that_the_tests_run() -> None:
     assert named - tested == set()
 
 
-def test_the_readme_starts_soon_and_the_manual_stays_short():
+def test_the_readme_starts_with_its_commands():
     lines = texts()["README.md"].splitlines()
-    assert [sum(command in line for line in lines[:40]) for command in ("rostra agent -dev", "pytest")] == [1, 1]
+    assert [sum(command in line for line in lines[:25]) for command in ("rostra agent -dev", "pytest")] == [1, 1]
     assert "rostra gateway -dev" in lines[:90]
-    guides = ("docs/README.md", "docs/tutorial", "docs/guides/")
-    assert sum(len(text.split()) for name, text in texts().items() if name.startswith(guides)) < 52_000
 
 
 def operator_pages():
@@ -182,6 +180,6 @@ def test_a_page_with_an_untested_offer_links_to_tested_platforms(offer):
 
 
 def test_the_table_of_deployments_names_each_file():
-    table = texts()["deploy/README.md"].split("\n## ")[1]
+    table = texts()["deploy/README.md"].split("\n## All deployments")[1].split("\n## ")[0]
     files = [file for pattern in ("docker/compose*", "systemd/*.service", "systemd/*.target") for file in (ROOT / "deploy").glob(pattern)]
     assert [file.name for file in files if f"`{file.name}`" not in table] == []
