@@ -26,7 +26,7 @@ WAIT_S: Final = 600
 """How long the login may take. The servers accept no later response."""
 MAX_LINE: Final = 65_536
 RECEIVED: Final = "rostra has received the login response. Close this page, and return to the terminal."
-NOT_THIS_LOGIN: Final = "This address is not the answer to this login."
+NOT_THIS_LOGIN: Final = "This URL is not the callback for the current login."
 
 
 def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, str]) -> ApiResponse:
@@ -36,7 +36,7 @@ def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, 
     """
     host, _, port = address.rpartition(":")
     if not (host and port.isdecimal() and 0 < int(port) < 65536):
-        raise BadRequest("-oidc-callback-listen-addr must have a host and a port", field="oidc-callback-listen-addr")
+        raise BadRequest("-oidc-callback-listen-addr must have the form HOST:PORT", field="oidc-callback-listen-addr")
     nonce = secrets.token_urlsafe(32)
     body = {"AuthMethod": method, "RedirectURI": f"http://{address}/oidc/callback", "ClientNonce": nonce, "Meta": meta}
     url = json.loads(api.request("POST", "/v1/acl/oidc/auth-url", "logging in", body=json.dumps(body).encode()).body)["AuthURL"]
@@ -45,11 +45,9 @@ def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, 
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         _start_thread(receiver.listen, socket.create_server((host.strip("[]"), int(port)), family=family))
     except OSError as error:
-        print_error(f"Cannot listen at {address}, so you must paste the address: {reason_of(error)}")
+        print_error(f"Cannot listen on {address}, so you must paste the redirect URL: {reason_of(error)}")
     print_error(
-        "Log in with a browser at:\n\n"
-        f"    {url}\n\n"
-        "If the browser is redirected to an address that it cannot load, paste that address here."
+        f"Log in with a browser at:\n\n    {url}\n\nIf the browser is redirected to a URL that it cannot load, paste that URL here."
     )
     _start_thread(receiver.read_pasted)
     # otherwise a text browser may take over the terminal
@@ -58,7 +56,7 @@ def log_in_with_browser(api: Api, method: str, address: str, meta: Mapping[str, 
     try:
         response = receiver.responses.get(timeout=WAIT_S)
     except queue.Empty:
-        raise Timeout(f"Error logging in: no answer of the provider within {WAIT_S // 60} minutes") from None
+        raise Timeout(f"Error logging in: no response from the provider within {WAIT_S // 60} minutes") from None
     return _send_callback(
         api, {"AuthMethod": method, "State": response["state"], "Code": response.get("code", ""), "ClientNonce": nonce}, response
     )
@@ -77,11 +75,11 @@ def _send_callback(api: Api, body: Mapping[str, str], response: Mapping[str, str
         # The provider's error is reported, unless the server has rejected the issuer (``Iss``, RFC 9207).
         if error and not refusal.reason.startswith("Iss "):
             raise PermissionDenied(
-                f"Error logging in: the provider answered {error} {response.get('error_description', '')}".rstrip()
+                f"Error logging in: the provider returned {error} {response.get('error_description', '')}".rstrip()
             ) from None
         if refusal.code != 400 or 'unknown field "Iss"' not in refusal.reason:
             raise
-    print_error("Warning: the agent has version 0.4, which does not verify that the response comes from the expected provider.")
+    print_error("Warning: the agent does not support verifying that the response comes from the expected provider.")
     return send()
 
 

@@ -100,7 +100,7 @@ def list_all(kind: Kind, arguments: Sequence[str]) -> int:
     """Runs the ``list`` command for a kind of object."""
     parser = new_parser(kind, "list", f"Lists all {kind.name}s." if kind is not POLICIES else "Lists all policies.")
     if kind is BINDING_RULES:
-        parser.value("method", "Only the rules of this auth method.", metavar="name")
+        parser.value("method", "List only the rules of this auth method.", metavar="name")
     add_output_flags(parser)
     options = parser.parse(arguments)
     query = {"authmethod": options.method} if getattr(options, "method", "") else {}

@@ -43,7 +43,7 @@ def add_append_flags(parser: Parser) -> None:
     for name, (_, metavar) in FLAGS.items():
         parser.values(f"append-{name}", f"Like -{name}, but adds to the token's existing entries.", metavar=metavar)
     parser.value("append-templated-policy", "Like -templated-policy, but adds to the token's existing entries.", metavar="name")
-    parser.value("append-templated-policy-file", "The same for -templated-policy-file.", metavar="path")
+    parser.value("append-templated-policy-file", "Like -templated-policy-file, but adds to the token's existing entries.", metavar="path")
 
 
 def links(options: Namespace, api: Api, prefix: str = "") -> Links:
@@ -116,13 +116,13 @@ def templates_in(path: str) -> list[Object]:
         for name, inner in (entry for table in blocks(node) for entry in table.entries):
             found += [_template(name, {key.capitalize(): value.plain() for key, value in each.entries}) for each in blocks(inner)]
     if not found:
-        raise BadRequest(f"{path}: there is no TemplatedPolicy in it", field="file")
+        raise BadRequest(f"{path}: no TemplatedPolicy block found", field="file")
     return found
 
 
 def _templated(options: Namespace, prefix: str) -> list[Object]:
     if options.var and not (options.templated_policy or getattr(options, "append_templated_policy", "")):
-        raise BadRequest("Error! -var needs -templated-policy", field="var")
+        raise BadRequest("Error! -var requires -templated-policy", field="var")
     name, path = getattr(options, f"{prefix}templated_policy"), getattr(options, f"{prefix}templated_policy_file")
     return [*([_template(name, dict(options.var))] if name else ()), *(templates_in(path) if path else ())]
 

@@ -85,15 +85,15 @@ _TERRAFORM: Final = Program(
 
 PROGRAMS: Final[Mapping[str, Program]] = {
     "external-checks": Program(
-        parameters={"for": Parameter("the prefix of the external nodes' names")},
+        parameters={"for": Parameter("the name prefix of the external nodes")},
         write=('node_prefix "$for"', _RUNNERS),
         read=(_NODES, _SERVICES),
-        extra_permissions="change or remove any node whose name begins with $for",
+        extra_permissions="change or remove any node whose name starts with $for",
         file="the agent's configuration",
         settings="""
             external_checks {
               enabled = true
-              allow   = ["NETWORK"] # the addresses that this agent may call, such as 10.20.0.0/16
+              allow   = ["NETWORK"] # the addresses that this agent may connect to, such as 10.20.0.0/16
               token   = "TOKEN"
             }""",
     ),
@@ -101,7 +101,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         parameters={},
         write=(_SERVICES,),
         read=(_NODES, _AGENTS, _RUNNERS),
-        extra_permissions=f"register or remove any service but rostra-external-checks; {_READ_AGENTS}",
+        extra_permissions=f"register or remove any service except rostra-external-checks; {_READ_AGENTS}",
         file="nomad.hcl",
         settings="""
             consul {
@@ -152,7 +152,7 @@ PROGRAMS: Final[Mapping[str, Program]] = {
             cluster_formation.consul.svc = $for""",
     ),
     "service": Program(
-        parameters={"for": Parameter("the name of your own service"), "nodes": Parameter("the prefix of its nodes' names (optional)")},
+        parameters={"for": Parameter("the name of your own service"), "nodes": Parameter("the name prefix of its nodes (optional)")},
         write=('service "$for"', 'key_prefix "$for/locks/"', _SESSIONS),
         listed=('key_prefix "$for/"',),
         read=(_SERVICES, _NODES),
@@ -160,8 +160,8 @@ PROGRAMS: Final[Mapping[str, Program]] = {
         file="your application, as needed",
         settings="""
             app = registered(app, "$for")
-            settings = await client.keys.settings("$for/")  # it may read the keys below $for/
-            election = client.election("$for/locks/leader")  # and write those below $for/locks/""",
+            settings = await client.keys.settings("$for/")  # it may read the keys under $for/
+            election = client.election("$for/locks/leader")  # and write those under $for/locks/""",
     ),
     "terraform": _TERRAFORM,
     "traefik": Program(
@@ -213,7 +213,7 @@ _WITH_FLAG: Final[Mapping[tuple[str, str], Program]] = {
 _WIDE_TERRAFORM: Final = _TERRAFORM._replace(
     parameters={"for": _TERRAFORM.parameters["for"]._replace(keeps_last_slash=False)},
     write=('key "$for"', 'key_prefix "$for/"', 'key_prefix "$for-env:"', _SESSIONS),
-    extra_permissions=f"read and delete every state below $for/; {_RELEASE_LOCKS}",
+    extra_permissions=f"read and delete every state under $for/; {_RELEASE_LOCKS}",
 )
 _WIDE: Final[Mapping[str, Program]] = {
     "nomad": PROGRAMS["nomad"]._replace(
@@ -235,7 +235,7 @@ def recipe_of(name: str, flags: Mapping[str, str], agent: AgentAddress, *, is_wi
         if flag not in program.parameters:
             raise BadRequest(f"-program {name} takes no -{flag}", field=flag)
     if (agent.is_tls or agent.socket_path) and {"address", "host"} & {*Template(program.settings).get_identifiers()}:
-        raise BadRequest(f"-addr: the settings for {name} need the HTTP port on its own machine, such as {LOCAL_AGENT}", field="addr")
+        raise BadRequest(f"-addr: the settings for {name} require an HTTP address on the same machine, such as {LOCAL_AGENT}", field="addr")
     values = {
         flag: _checked(name, flag, each, flags.get(flag, each.default))
         for flag, each in program.parameters.items()
@@ -271,5 +271,8 @@ def _checked(name: str, flag: str, parameter: Parameter, value: str) -> str:
         raise BadRequest(f"-program {name} needs -{flag} with {parameter.meaning}", field=flag)
     if len(value) > _VALUE_MAX or not _VALUE.fullmatch(value) or ("/" in value and not parameter.is_path):
         signs = ". - _ /" if parameter.is_path else ". - _"
-        raise BadRequest(f"-{flag}: {parameter.meaning} may have at most {_VALUE_MAX} letters, digits and {signs}", field=flag)
+        raise BadRequest(
+            f"-{flag}: {parameter.meaning} must be at most {_VALUE_MAX} characters long, and contain only letters, digits and {signs}",
+            field=flag,
+        )
     return value + ending

@@ -25,7 +25,7 @@ def run_create(arguments: Sequence[str]) -> int:
         AUTH_METHODS,
         "create",
         """
-        Creates an auth method: it verifies credentials of another system, for which "rostra login" then issues tokens.
+        Creates an auth method, which verifies credentials from another system so that "rostra login" can exchange them for tokens.
 
             rostra acl auth-method create -name ci -type jwt -max-token-ttl 1h -config @ci.json
         """,
@@ -46,7 +46,9 @@ def run_create(arguments: Sequence[str]) -> int:
 
 
 def run_update(arguments: Sequence[str]) -> int:
-    parser = new_parser(AUTH_METHODS, "update", "Updates an auth method. Omitted fields are unchanged. -config replaces the whole one.")
+    parser = new_parser(
+        AUTH_METHODS, "update", "Updates an auth method. Omitted fields are unchanged. -config replaces the entire configuration."
+    )
     add_key_flags(parser, AUTH_METHODS)
     parser.switch("no-merge", "Replace the whole auth method: omitted fields are cleared.")
     _add_content_flags(parser)
@@ -72,7 +74,7 @@ def _add_content_flags(parser: Parser) -> None:
         metavar="locality",
         choices=("local", "global"),
     )
-    parser.value("token-name-format", "The name of the tokens, such as '${auth_method_name}-${value.user}'.", metavar="text")
+    parser.value("token-name-format", "The name format for new tokens, such as '${auth_method_name}-${value.user}'.", metavar="text")
     parser.value("kubernetes-host", "The address of the Kubernetes API, for the type kubernetes.", metavar="address")
     parser.value("kubernetes-ca-cert", "The CA certificate of the Kubernetes API, in PEM; @FILE reads it from a file.", metavar="pem")
     parser.value("kubernetes-service-account-jwt", "The service account token that is used to review other tokens.", metavar="jwt")

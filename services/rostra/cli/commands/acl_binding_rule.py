@@ -66,7 +66,7 @@ def _add_content_flags(parser: Parser) -> None:
     parser.value("bind-name", "The name of the service or role. ${NAME} stands for an attribute of the login.", metavar="name")
     parser.value(
         "bind-type",
-        "What the token gets: service or node (an identity), role, policy or templated-policy. A role or policy that does not exist "
+        "What to bind to the token: service or node (an identity), role, policy or templated-policy. A role or policy that does not exist "
         "grants nothing. Default: service.",
         metavar="type",
     )
@@ -74,7 +74,7 @@ def _add_content_flags(parser: Parser) -> None:
     parser.value("description", "A description of the rule.", metavar="text")
     parser.value(
         "selector",
-        "A filter expression on the attributes of the login; every login matches without it.",
+        "A filter expression on the login attributes. If omitted, every login matches.",
         default=None,
         metavar="expression",
     )

@@ -22,7 +22,7 @@ def run(arguments: Sequence[str]) -> int:
         Creates the initial management token, which has full permissions. This works only once. Keep the secret ID in a safe place: the
         other "rostra acl" commands need it, as CONSUL_HTTP_TOKEN or with -token.
 
-        FILE contains the secret ID to use, a UUID; "-" reads it from standard input. Without FILE, it is random.
+        FILE contains the secret ID to use, a UUID; "-" reads it from standard input. Without FILE, a random one is generated.
         """,
         arguments="[FILE]",
         arguments_max=1,
@@ -36,7 +36,8 @@ def run(arguments: Sequence[str]) -> int:
     code = show(options, TOKENS, token)
     if secret and token.get("SecretID") != secret:
         raise Unsupported(
-            "The agent is too old to take a secret. Bootstrap cannot be repeated: keep the generated secret ID that is shown above"
+            "The agent ignored the given secret, and may be too old to support it. Bootstrap cannot be repeated: "
+            "save the generated secret ID shown above"
         )
     return code
 

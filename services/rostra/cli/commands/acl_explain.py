@@ -18,7 +18,7 @@ def run(arguments: Sequence[str]) -> int:
     parser = Parser(
         "acl explain",
         """
-        Shows whether a token allows a request, and which rule of which policy decides. The request itself is not made. TOKEN is a secret
+        Shows whether a token allows a request, and which policy and rule apply. The request itself is not sent. TOKEN is a secret
         ID; without it, the command's own token is used.
 
             rostra acl explain PUT /v1/kv/app/color
@@ -72,7 +72,7 @@ def _format_decision(decision: Mapping[str, Any], *, request_is_allowed: bool) -
     else:
         lines.append("   no rule is for it: the default policy decides")
     if request_is_allowed and not decision["Allowed"]:
-        lines.append("   the answer lacks these entries" if decision.get("Hides") else "   not needed: another permission is sufficient")
+        lines.append("   the answer lacks these entries" if decision.get("Hides") else "   not required: another permission is sufficient")
     return "\n".join(lines) + "\n"
 
 

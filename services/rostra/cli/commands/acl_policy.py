@@ -21,14 +21,14 @@ def run_create(arguments: Sequence[str]) -> int:
         POLICIES,
         "create",
         """
-        Creates a policy: a named set of rules, which tokens and roles are linked to.
+        Creates a policy: a named set of rules that can be linked to tokens and roles.
 
             rostra acl policy create -name kv-read -rules 'key_prefix "app/" { policy = "read" }'
 
             rostra acl policy create -name web -rules @web.hcl
         """,
     )
-    parser.value("name", "The name: letters, digits, -, _ and one /.", metavar="name")
+    parser.value("name", "The policy name. May contain letters, digits, -, _ and one /.", metavar="name")
     _add_content_flags(parser)
     options = parser.parse(arguments)
     policy: Object = {
@@ -45,7 +45,7 @@ def run_update(arguments: Sequence[str]) -> int:
         POLICIES,
         "update",
         """
-        Updates a policy. Omitted fields are unchanged. With -id, -name gives the policy a new name.
+        Updates a policy. Omitted fields are unchanged. With -id, -name renames the policy.
 
             rostra acl policy update -name web -rules @web.hcl
         """,

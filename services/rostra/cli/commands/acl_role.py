@@ -39,7 +39,7 @@ def run_update(arguments: Sequence[str]) -> int:
     parser = new_parser(
         ROLES,
         "update",
-        "Updates a role. Omitted fields are unchanged; policies and identities are added. With -id, -name gives the role a new name.",
+        "Updates a role. Omitted fields are unchanged; policies and identities are added. With -id, -name renames the role.",
     )
     parser.value("id", "The ID of the role, or a unique prefix of it.", metavar="id")
     parser.switch("no-merge", "Replace the whole role: omitted fields are cleared.")
@@ -60,7 +60,7 @@ def run_update(arguments: Sequence[str]) -> int:
 
 
 def _add_content_flags(parser: Parser) -> None:
-    parser.value("name", "The name: letters, digits, - and _.", metavar="name")
+    parser.value("name", "The role name. May contain letters, digits, - and _.", metavar="name")
     parser.value("description", "A description of the role.", metavar="text")
     add_link_flags(parser, has_roles=False)
     add_output_flags(parser)

@@ -26,20 +26,20 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "acl set-agent-token",
         """
-        Sets one of the agent's own tokens. An empty TOKEN clears it. The agent keeps the token across restarts only with the setting
+        Sets one of the agent's own tokens. An empty TOKEN clears it. The token persists across restarts only with the setting
         acl.enable_token_persistence. TYPE is one of:
 
-            default      for requests and DNS queries without a token, and for everything below that has no token of its own
+            default      for requests and DNS queries without a token, and as the fallback for the types below
 
             agent        to register the node, and to deregister services
 
-            recovery     opens the agent's own API while no server can be reached; Consul before 1.11 calls it master
+            recovery     to access the agent's own API while no server is reachable; Consul before 1.11 calls it master
 
-            replication  to copy tokens and policies from the primary datacenter
+            replication  to replicate tokens and policies from the primary datacenter
 
             dns          for DNS queries
 
-            config_file_service_registration  for services of the configuration files
+            config_file_service_registration  for services defined in configuration files
         """,
         arguments="TYPE TOKEN",
         has_data=True,

@@ -16,9 +16,7 @@ from rostra.errors import BadRequest
 
 
 def run_list(arguments: Sequence[str]) -> None:
-    options = _parser("list", "Lists the templates that tokens and roles can get permissions from, with -templated-policy.").parse(
-        arguments
-    )
+    options = _parser("list", "Lists the policy templates that can be applied to tokens and roles with -templated-policy.").parse(arguments)
     found = Api(options).get("/v1/acl/templated-policies", "Failed to retrieve the templated policy list", dict)
     if options.format == "json":
         print_json(found)
@@ -27,7 +25,7 @@ def run_list(arguments: Sequence[str]) -> None:
 
 
 def run_read(arguments: Sequence[str]) -> None:
-    parser = _parser("read", "Shows the rules of a template. {{.Name}} stands for the variable name.")
+    parser = _parser("read", "Shows the rules of a template. {{.Name}} is the placeholder for the name variable.")
     parser.value("name", "The name of the template.", metavar="name")
     options = parser.parse(arguments)
     name = required(options, "name")
@@ -54,7 +52,7 @@ def run_preview(arguments: Sequence[str]) -> int:
     if options.file:
         first, *more = templates_in(options.file)
         if more or options.name or options.var:
-            raise BadRequest("Error! A preview is of one template: specify a file with one template, or -name and -var", field="file")
+            raise BadRequest("Error! Only one template can be previewed: specify a file with one template, or -name and -var", field="file")
         name, variables = first["TemplateName"], first.get("TemplateVariables", {})
     else:
         name, variables = required(options, "name"), dict(options.var)

@@ -68,7 +68,7 @@ def run_read(arguments: Sequence[str]) -> int:
     parser = new_parser(TOKENS, "read", "Shows one token.")
     add_key_flags(parser, TOKENS)
     parser.switch("expanded", "Also show the rules of its policies, and its roles.")
-    parser.switch("self", "The token that this command itself uses.")
+    parser.switch("self", "Read the token that this command uses.")
     add_output_flags(parser)
     options = parser.parse(arguments)
     client = objects(options, TOKENS)
@@ -77,12 +77,12 @@ def run_read(arguments: Sequence[str]) -> int:
         return show(options, TOKENS, client.read(key))
     token = client.read(client.read(key)["AccessorID"] if options.self else key, {"expanded": "true"})
     if "ResolvedByAgent" not in token:
-        raise Unsupported("The agent is too old to expand a token")
+        raise Unsupported("The agent did not return an expanded token, and may be too old to support -expanded")
     return show(options, TOKENS, token)
 
 
 def run_clone(arguments: Sequence[str]) -> int:
-    parser = new_parser(TOKENS, "clone", "Creates a token with the permissions of another one, and with new IDs.")
+    parser = new_parser(TOKENS, "clone", "Creates a token with the same permissions as an existing one, and with new IDs.")
     add_key_flags(parser, TOKENS)
     parser.value("description", "A description of the new token. Defaults to the original's description.", metavar="text")
     parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -97,9 +97,9 @@ def run_update(arguments: Sequence[str]) -> int:
         TOKENS,
         "update",
         """
-        Changes a token. Its policies, roles and identities are replaced by those given, unless the flag that merges them is given too:
+        Updates a token. Its policies, roles and identities are replaced by those given, unless the matching -merge flag is set:
         without -merge-policies and without a policy, the token has no policy afterwards. The -append flags only add entries. With one of
-        them or with -name, the token also keeps the kinds that no flag names.
+        them or with -name, the token also keeps the types of entries that are not specified.
 
             rostra acl token update -id 5acc -append-policy-name kv-write
         """,
@@ -108,7 +108,7 @@ def run_update(arguments: Sequence[str]) -> int:
     parser.value("description", "A description of the token.", metavar="text")
     parser.value("name", "A human-readable name; it need not be unique.", metavar="name")
     for field, flag in MERGE_FLAGS.items():
-        parser.switch(flag, f"Keep the {_in_words(field)} that the token has, and add those given.")
+        parser.switch(flag, f"Keep the token's existing {_in_words(field)}, and add the specified ones.")
     add_link_flags(parser, has_roles=True)
     add_append_flags(parser)
     add_output_flags(parser)

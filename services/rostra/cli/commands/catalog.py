@@ -34,10 +34,10 @@ def run_nodes(arguments: Sequence[str]) -> None:
     add_server_flags(parser)
     parser.switch("detailed", "Show full IDs, all addresses, and metadata.")
     parser.value("filter", "A filter expression.", metavar="expression")
-    parser.value("near", "Sort by round-trip time from this node; _agent is the agent's own.", metavar="node")
-    parser.values("node-meta", "Only nodes with this metadata; may be repeated.", metavar="key=value", convert=key_value)
-    parser.value("service", "Only nodes that run this service.", metavar="name")
-    parser.value("format", "json: the API's objects, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("near", "Sort by round-trip time from this node. Use _agent for the agent's node.", metavar="node")
+    parser.values("node-meta", "List only nodes with this metadata; may be repeated.", metavar="key=value", convert=key_value)
+    parser.value("service", "List only nodes that run this service.", metavar="name")
+    parser.value("format", "json: print the API objects, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     nodes = _nodes(options)
     if options.format == "json":
@@ -78,10 +78,10 @@ def _pairs(values: Mapping[str, str] | None) -> str:
 def run_services(arguments: Sequence[str]) -> None:
     parser = Parser("catalog services", "Lists the services in the catalog of a datacenter, or those of one node.")
     add_server_flags(parser)
-    parser.value("node", "Only services of this node, by name or ID.", metavar="node")
-    parser.values("node-meta", "Only services on nodes with this metadata; may be repeated.", metavar="key=value", convert=key_value)
+    parser.value("node", "List only the services on this node, by name or ID.", metavar="node")
+    parser.values("node-meta", "List only services on nodes with this metadata; may be repeated.", metavar="key=value", convert=key_value)
     parser.switch("tags", "Also show each service's tags.")
-    parser.value("format", "json: names and tags, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "json: print names and tags, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     services = dict(sorted(_services(options).items()))
     if options.format == "json":

@@ -27,15 +27,15 @@ RETRY_S: Final = 5.0
 OVERLAP_MS: Final = 5000
 """Each poll starts this long before the time of the previous one, because the clocks of two leaders can differ slightly."""
 KINDS: Final = ("node", "service", "check", "key")
-AUTHORS: Final = {"anonymous": "by anonymous", "agent": "by the agent", "leader": "by the leader", "expiry": "by the expiry of a session"}
+AUTHORS: Final = {"anonymous": "by anonymous", "agent": "by the agent", "leader": "by the leader", "expiry": "by session expiry"}
 
 
 def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "changes",
         """
-        Shows what happened to nodes, services, checks and keys, the newest last. With TEXT, only changes to objects whose name contains it.
-        The servers remember only the latest changes, and never the values of keys. Each line shows who made the change, if the token has
+        Lists changes to nodes, services, checks and keys, oldest first. With TEXT, lists only objects whose name contains it.
+        The servers retain only recent changes, and never the values of keys. Each line shows who made the change, if the token has
         acl:read.
 
             rostra changes -last 10m
@@ -49,20 +49,20 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")
     parser.duration("last", "How far to go back: 10m, 2h. Defaults to one hour unless -since is set.")
     parser.value("since", "Start time: 14:02, 2026-12-18, 2026-12-18T14:02:07 or 2026-12-18T14:02:07Z.", metavar="time")
-    parser.value("service", "Only changes of this service and its instances.", metavar="name")
-    parser.value("node", "Only changes to this node, its services and its checks.", metavar="name")
-    parser.value("kind", "Only changes of this kind.", metavar="kind", choices=KINDS)
+    parser.value("service", "Show only changes to this service and its instances.", metavar="name")
+    parser.value("node", "Show only changes to this node, its services and its checks.", metavar="name")
+    parser.value("kind", "Show only changes of this kind.", metavar="kind", choices=KINDS)
     parser.switch("follow", "Stream new changes until Ctrl-C.")
     parser.value(
         "format",
-        "json: the API's objects, for scripts; with -follow, one per line.",
+        "json: print the API objects, for scripts; with -follow, one per line.",
         default="pretty",
         metavar="format",
         choices=("pretty", "json"),
     )
     options = parser.parse(arguments)
     if options.last < 0 or (options.last and options.since):
-        raise BadRequest("rostra changes: -last is a positive duration, and cannot be used with -since", field="last")
+        raise BadRequest("rostra changes: -last must be a positive duration, and cannot be used with -since", field="last")
     with suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to stop -follow
         _show(Api(options), options)
 
@@ -84,7 +84,7 @@ def _show(api: Api, options: Namespace) -> None:
         print_error(text)
     rows = _in_order(pages)
     if rows and newest.get("hides_authors"):
-        print_error("Who made the changes is hidden: the token lacks acl:read.")
+        print_error("The authors of the changes are hidden: the token lacks acl:read.")
     if (restore := newest.get("restore")) and restore["index"] and restore["time_ms"] >= from_ms:
         _print_restore(restore, options.format)
     elif not rows and not options.follow and options.format == "pretty":
@@ -105,7 +105,7 @@ def _follow(api: Api, filters: Mapping[str, str], newest: Mapping[str, Any], for
         try:
             pages = _fetch_changes(api, {**filters, "since": str(seen_ms - OVERLAP_MS)})
         except RostraError as error:
-            print_error(f"{error}; next attempt in {RETRY_S:g} s")
+            print_error(f"{error}; retrying in {RETRY_S:g} s")
             time.sleep(RETRY_S)
             continue
         before, warnings = warnings, caveats(pages[0])

@@ -27,10 +27,10 @@ def run(arguments: Sequence[str]) -> None:
     )
     options = parser.parse(arguments)
     if not options.arguments:
-        raise BadRequest(f"Which shell? One of {', '.join(SHELLS)}: rostra completion bash")
+        raise BadRequest(f"Missing shell argument. Must be one of: {', '.join(SHELLS)}. Example: rostra completion bash")
     (shell,) = options.arguments
     if shell not in SHELLS:
-        raise BadRequest(f'There is no completion for "{shell}"{did_you_mean(shell, SHELLS)}; supported shells: {", ".join(SHELLS)}')
+        raise BadRequest(f'Unsupported shell "{shell}"{did_you_mean(shell, SHELLS)}; supported shells: {", ".join(SHELLS)}')
     from rostra.cli.command_metadata import commands
 
     script: str = importlib.import_module(f"rostra.cli.completions.{shell}").script(list(commands()))

@@ -18,7 +18,7 @@ def run(arguments: Sequence[str]) -> None:
         "event",
         """
         Sends an event to all agents of a datacenter, or to those that the filters match.
-        The agents keep the event for rostra watch -type=event and for /v1/event/list.
+        The agents store the event for rostra watch -type=event and for /v1/event/list.
 
         A filter is a regular expression that may match anywhere in a name. Name, payload and filters are limited to about 430 bytes
         together.
@@ -27,11 +27,11 @@ def run(arguments: Sequence[str]) -> None:
         arguments_max=1,
     )
     add_http_flags(parser)
-    parser.value("datacenter", "The datacenter to send the event to; the agent's own by default.", metavar="name")
+    parser.value("datacenter", "The datacenter to send the event to. Defaults to the agent's datacenter.", metavar="name")
     parser.value("name", "The name of the event.", metavar="name")
-    parser.value("node", "Only agents on nodes with a matching name.", metavar="regexp")
-    parser.value("service", "Only agents with a matching service ID or name.", metavar="regexp")
-    parser.value("tag", "Only agents with a matching tag on that service. Needs -service.", metavar="regexp")
+    parser.value("node", "Send only to agents with a matching node name.", metavar="regexp")
+    parser.value("service", "Send only to agents with a matching service ID or name.", metavar="regexp")
+    parser.value("tag", "Send only to agents with a matching tag on that service. Requires -service.", metavar="regexp")
     options = parser.parse(arguments)
     if not options.name:
         raise BadRequest("Event name must be specified", field="name")

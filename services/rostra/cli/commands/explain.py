@@ -38,12 +38,12 @@ REASONS: Final = {
     "no_address": 'the address "{detail}" is neither an IP address nor a host name',
     "name": "no DNS question can name the service",
     "hidden": "the agent's token for DNS may not read it, or the agent has yet to hear of it",
-    "down": "the dns service of the agent's node is down; see rostra status",
-    "port": "another process uses the agent's DNS port; see rostra status",
-    FAILING: "the result of a DNS query is {detail}",
-    TAG: 'it lacks the tag "{detail}"',
+    "down": "the dns service on the agent's node is down; see rostra status",
+    "port": "the agent's DNS port is in use by another process; see rostra status",
+    FAILING: "a test DNS query returned {detail}",
+    TAG: 'it does not have the tag "{detail}"',
     UNKNOWN: "the agent's DNS did not tell",
-    "host_name": "its address is a host name, so only SRV answers always have it",
+    "host_name": "its address is a host name, so only SRV responses always include it",
     "address_type": "it has no {detail} record, and others have one",
     "weight": "its weight is 0, so it comes after all others",
     LIMIT: "{detail}",
@@ -56,16 +56,16 @@ def run(arguments: Sequence[str]) -> int:
     parser = Parser(
         "explain",
         """
-        Shows how many instances of a service are in DNS responses, and why the others are left out: the check, since when, and the first
-        line of its output. The queried agent explains its own responses, and lists what it could not register.
+        Shows how many instances of a service are in DNS responses, and why the others are excluded: the failing check, since when, and the
+        first line of its output. The queried agent explains its own responses, and lists what it could not register.
 
             rostra explain web
             rostra explain web.service.consul
 
-        It takes the name of a service, or any DNS name in the agent's domains, and tests it with a query.
+        The argument is a service name, or any DNS name in the agent's domains. It is tested with a DNS query.
 
-        The exit code is 0 if DNS has at least one instance, and 2 if it has none or fails. Only instances that the token may read
-        count, and a line on standard error says if it may hide some. To see why a token may not do something, use rostra acl explain.
+        The exit code is 0 if DNS returns at least one instance, and 2 if it returns none or fails. Only instances that the token may read
+        are counted; a warning on standard error shows if some may be hidden. To see why a token is denied access, use rostra acl explain.
         """,
         arguments="SERVICE|DNS_NAME",
         arguments_max=1,
@@ -73,10 +73,10 @@ def run(arguments: Sequence[str]) -> int:
     add_http_flags(parser)
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")
     parser.switch("all", "Also show the instances that are in every DNS response.")
-    parser.value("format", "json: the API's objects, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "json: print the API objects, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     if not options.arguments or not options.arguments[0]:
-        raise BadRequest("rostra explain: the name of a service is missing; see rostra explain -h", field="service")
+        raise BadRequest("rostra explain: a service name is required; see rostra explain -h", field="service")
     return _explain(Api(options), options.arguments[0], options)
 
 
@@ -110,7 +110,7 @@ def _explain(api: Api, name: str, options: Namespace) -> int:
     if found["kind"] == "service":
         return _show(api, _service_for_dns_name(api, name, found), options, found["datacenter"])
     if found["kind"] == "outside":
-        print_error(f"The agent's DNS has only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
+        print_error(f"The agent's DNS serves only names that end in {' or '.join(f'.{each}' for each in found['domains'])}.")
     if found["kind"] in ("outside", "invalid"):
         return _show(api, service, options)
     return explain_other(name, found, as_json=options.format == "json")
@@ -130,7 +130,7 @@ def _service_for_dns_name(api: Api, name: str, found: Lookup) -> _Service:
     if not service.exists and found["tag"] and (dotted := _fetch_service(api, f"{found['tag']}.{found['subject']}", datacenter)).exists:
         return dotted
     if found["port"]:
-        print_error(f'Responses have only those of these instances that have a port named "{found["port"]}".')
+        print_error(f'DNS responses include only the instances that have a port named "{found["port"]}".')
     first_page = {**service.first_page, "dns_name": name.removesuffix(".").lower()}
     return service._replace(first_page=first_page, rows=as_resolved(with_tag(service.rows, found["tag"]), found))
 
@@ -142,7 +142,7 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
     if not found.exists:
         raise NotFound(f'No instance of "{service}" is visible' if warnings else _unknown_service_message(api, service, datacenter))
     if first_page.get("dns_service") == UNKNOWN:
-        print_error("It is unknown whether the dns service of the agent's node runs. This is what it would return.")
+        print_error("Cannot determine whether the dns service is running on the agent's node. The output shows what it would return.")
     rows.sort(key=lambda row: (_is_in_dns(row), not _reason(row)))
     in_dns_count = sum(map(_is_in_dns, rows))
     shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT) or _runner_notes(row)]
@@ -175,7 +175,7 @@ def _fetch_explained_pages(api: Api, query: Mapping[str, str]) -> Sequence[Mappi
         if all(not part["rows"] or any(row["dns"] for row in part["rows"]) for part in pages):
             return pages
         time.sleep(PAUSE_S)
-    raise Unavailable("Error explaining the service: the agent does not know yet what DNS answers; try again")
+    raise Unavailable("Error explaining the service: the agent has not computed the DNS results yet; try again")
 
 
 def _unknown_service_message(api: Api, service: str, datacenter: str) -> str:
@@ -220,7 +220,7 @@ def _runner_notes(row: Row, shown: str = "") -> list[str]:
         f"{runner} runs {'the check' if len(checks) == 1 else 'the checks'} {', '.join(checks)}{'' if reason in shown else f' ({reason})'}"
         for (runner, reason), checks in names.items()
     ]
-    return [*notes, "rostra sends no pings for external-probe"] if row.get("not_pinged") else notes
+    return [*notes, "external-probe is not supported: rostra does not ping nodes"] if row.get("not_pinged") else notes
 
 
 def _cells(row: Row, now_ms: int) -> list[str]:

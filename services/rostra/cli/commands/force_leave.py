@@ -23,7 +23,8 @@ def run(arguments: Sequence[str]) -> None:
         Marks a failed member as left, and removes its node, services and checks from the catalog. A member that is still alive refutes this
         and stays.
 
-        In a secure cluster, the node stays a member, and gets the current secrets when it starts again. rostra node remove removes it.
+        In a secure cluster, the node remains a member, and receives the current secrets when it restarts. To remove it, use rostra node
+        remove.
         """,
         arguments="NAME",
     )
@@ -38,7 +39,7 @@ def run(arguments: Sequence[str]) -> None:
     api.put(path_of("agent", "force-leave", name), "force leaving", query)
     if not options.wan and (is_member := _is_member(api, name)) is not False:
         stays = f"{name} stays a member of this secure cluster" if is_member else f"If this is a secure cluster, {name} stays a member"
-        print_error(f"{stays}, and gets the current secrets when it starts again. Remove it with: rostra node remove {name}")
+        print_error(f"{stays}, and receives the current secrets when it restarts. Remove it with: rostra node remove {name}")
 
 
 def _is_member(api: Api, name: str) -> bool | None:

@@ -41,11 +41,11 @@ HTTPS_PORT: Final = 8501
 NOT_SERVED: Final = 501
 PROBE_TIMEOUT_S: Final = 3.0
 NO_HTTPS: Final = f"""\
-No agent was found that offers HTTPS to other machines. Add these flags to the servers, and restart them one at a time:
+No agent was found that serves HTTPS to other machines. Add these flags to the servers, and restart them one at a time:
 
     -https-bind 0.0.0.0 -https-port {HTTPS_PORT} -ui
 
-If another agent or port offers it, specify it with -addr. To run commands on a cluster node, use -addr http://127.0.0.1:8500."""
+If another agent or port serves it, specify it with -addr. To run commands on a cluster node, use -addr http://127.0.0.1:8500."""
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 
 
@@ -83,15 +83,15 @@ def _parser() -> Parser:
             . ./alice.env && rostra members
 
         With -program, the token has the permissions that the application needs, in the policy program-PROGRAM-NAME. The address is the
-        agent on the application's machine. The output has the lines for the application's configuration:
+        agent on the application's machine. The output includes the lines for the application's configuration:
 
             rostra grant shop-db -program patroni -for shop
 
-        The program "service" is a service of your own. It may register itself, find others, read the keys below its name, and take locks:
+        Use -program service for your own service. It may register itself, discover others, read the keys under its name, and acquire locks:
 
             rostra grant orders -program service -for orders
 
-        To undo it, delete the token. The output and the file have the command for that.
+        To undo it, delete the token. The command for that is shown in the output and in the file.
         """,
         arguments="NAME",
         arguments_max=1,
@@ -113,8 +113,8 @@ def _parser() -> Parser:
                  metavar="name", choices=(*PROGRAMS, "list"))  # fmt: skip
     parser.value("for", "With -program: what the application owns, such as Patroni's scope or the path of Terraform's state.", default=None)
     parser.value("prefix", "With -program: Patroni's namespace, Vault's path or RabbitMQ's lock_prefix.", default=None, metavar="path")
-    parser.value("nodes", "With -program service: allows sessions, and so locks, only on nodes whose names have this prefix.", default=None,
-                 metavar="prefix")  # fmt: skip
+    parser.value("nodes", "With -program service: allow sessions, and therefore locks, only on nodes whose names have this prefix.",
+                 default=None, metavar="prefix")  # fmt: skip
     parser.switch("wide", "With -program: use the broader legacy rules for Nomad, Terraform and OpenTofu.")
     parser.switch("dry-run", "With -program: print the application's rules without creating anything.")
     return parser
@@ -122,13 +122,13 @@ def _parser() -> Parser:
 
 def _grant_to_user(name: str, options: Namespace) -> None:
     if options.wide:
-        raise BadRequest("-wide needs -program", field="wide")
+        raise BadRequest("-wide requires -program", field="wide")
     if misplaced_flag := "dry-run" if options.dry_run else next(iter(_parameters(options)), ""):
         raise BadRequest(f"-{misplaced_flag} needs -program", field=misplaced_flag)
     if not re.fullmatch(r"\w[\w.@+-]{0,63}", name):
-        raise BadRequest("Specify the user's NAME: at most 64 letters, digits and inner . - _ + @", field="NAME")
+        raise BadRequest("Specify the user's NAME: up to 64 letters, digits or . - _ + @, starting with a letter, digit or _", field="NAME")
     if options.admin and options.read_only:
-        raise BadRequest("-admin contradicts -read-only: leave one of them out", field="admin")
+        raise BadRequest("Cannot specify both -admin and -read-only", field="admin")
     path = _new_path(name, options)
     api = Api(options)
     endpoint = _find_endpoint(api, _parse_address(options.addr) if options.addr else None)
@@ -143,9 +143,9 @@ def _grant_to_user(name: str, options: Namespace) -> None:
 
 def _grant_to_application(name: str, options: Namespace) -> None:
     if options.admin or options.read_only:
-        raise BadRequest("-program contradicts -admin and -read-only: add permissions with -policy or -role", field="program")
+        raise BadRequest("Cannot use -program with -admin or -read-only: add permissions with -policy or -role", field="program")
     if (name or not options.dry_run) and not re.fullmatch(r"\w[\w-]{0,63}", name, re.ASCII):
-        raise BadRequest("Specify a NAME for the token and its policy: at most 64 letters, digits and inner - _", field="NAME")
+        raise BadRequest("Specify a NAME for the token and its policy: up to 64 letters, digits, - or _, not starting with -", field="NAME")
     agent = _parse_address(options.addr or LOCAL_AGENT)
     recipe = recipe_of(options.program, _parameters(options), agent, is_wide=options.wide)
     if options.dry_run:
@@ -165,10 +165,14 @@ def _grant_to_application(name: str, options: Namespace) -> None:
             recipe = recipe_of(options.program, _parameters(options), agent, is_wide=True)
             if rules != recipe.rules:
                 raise Conflict(
-                    f"The policy {policy} exists with other rules. Choose another NAME, or view the rules: rostra acl policy read -name "
+                    f"The policy {policy} already exists with different rules. Choose another NAME, or view the rules: "
+                    "rostra acl policy read -name "
                     f"{policy}"
                 )
-            print_error(f"Warning: the policy {policy} keeps the wider rules of version 0.5. For narrower ones, choose another NAME")
+            print_error(
+                f"Warning: the existing policy {policy} has the broader legacy rules (as with -wide). "
+                "For narrower rules, choose another NAME"
+            )
         facts = _issue(api, _token_request(name, [policy, *options.policy], options), name, endpoint, path)
         rollback.pop_all()
     print_line(f"Wrote {path}. It is a secret.")
@@ -199,7 +203,7 @@ def _issue(api: Api, token_request: Object, name: str, endpoint: Endpoint, path:
         raise
     permissions = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
     until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if "ExpirationTTL" in token_request else "the token is deleted"
-    return {"Rights": permissions, "Valid until": until, "To undo": undo}
+    return {"Permissions": permissions, "Valid until": until, "To undo": undo}
 
 
 def _print_facts(facts: Mapping[str, str]) -> None:
@@ -208,7 +212,11 @@ def _print_facts(facts: Mapping[str, str]) -> None:
 
 
 def _print_settings(recipe: Recipe, path: str) -> None:
-    token = f"Replace {PLACEHOLDER} with CONSUL_HTTP_TOKEN of {path}" if PLACEHOLDER in recipe.settings else f"Load {path} before each run"
+    token = (
+        f"Replace {PLACEHOLDER} with the value of CONSUL_HTTP_TOKEN in {path}"
+        if PLACEHOLDER in recipe.settings
+        else f"Load {path} before each run"
+    )
     print_line(f"\nAdd these lines to {recipe.file}. {token}.\n\n{recipe.settings}")
 
 
@@ -228,7 +236,9 @@ def _ensure_read_only_policy(api: Api) -> None:
     if rules is None:
         policies.create({"Name": READ_ONLY, "Description": "The default of rostra grant", "Rules": RULES})
     elif rules != RULES:
-        print_error(f"Warning: the policy {READ_ONLY} was changed: rostra acl policy read -name {READ_ONLY} shows what it permits")
+        print_error(
+            f"Warning: the policy {READ_ONLY} has been modified. To see what it permits, run: rostra acl policy read -name {READ_ONLY}"
+        )
 
 
 def _rules_of(policies: AccessObjects, name: str) -> str | None:
@@ -242,9 +252,9 @@ def _parse_address(address: str) -> AgentAddress:
     except BadSetting as error:
         raise BadRequest(str(error).replace("address", "-addr", 1), field="addr") from None
     if not agent.url.isprintable():
-        raise BadRequest("-addr has a control character", field="addr")
+        raise BadRequest("-addr must not contain control characters", field="addr")
     if not (agent.is_tls or agent.socket_path or _is_loopback(agent.host)):
-        raise BadRequest(f"-addr {address}: the token would cross the network in plain text: use https://", field="addr")
+        raise BadRequest(f"-addr {address}: the token would be sent over the network in plain text: use https://", field="addr")
     return agent
 
 
@@ -278,7 +288,7 @@ def _ca_certificates(api: Api) -> str:
     That file is skipped if an earlier grant wrote it, because it may contain a retired CA. Everything but certificates is removed, because
     the text goes into a shell script.
     """
-    response = api.request("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
+    response = api.request("GET", "/v1/connect/ca/roots", "reading the CA certificates", accepted=(OK, NOT_FOUND, NOT_SERVED))
     texts = [each["RootCert"] for each in json.loads(response.body)["Roots"]] if response.status == OK else []
     if api.settings.ca_file and not (texts and f"/{CA_DIRECTORY}/authority-" in api.settings.ca_file):
         texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
@@ -317,9 +327,9 @@ def _probe(endpoint: Endpoint, server_names: Sequence[str]) -> Endpoint:
         for name in dict.fromkeys(server_names):
             api = Api(Namespace(http_addr=endpoint.url, ca_file=endpoint.ca_certificates and file.name, tls_server_name=name), {})
             try:
-                api.request("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_TIMEOUT_S)
+                api.request("GET", "/ui/", "testing HTTPS", timeout_s=PROBE_TIMEOUT_S)
             except Refused:
-                return endpoint._replace(server_name=name, console="none at /ui/: start that agent with -ui")
+                return endpoint._replace(server_name=name, console="not available at /ui/: start that agent with -ui")
             except Unavailable as error:
                 failures.append(error)
                 if type(error.__cause__).__module__ != "ssl":

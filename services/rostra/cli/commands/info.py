@@ -24,4 +24,4 @@ def run(arguments: Sequence[str]) -> None:
             for name, value in sorted(values.items()):
                 print_line(f"\t{name} = {value}")
     if missed := sections.get("missed"):
-        raise RostraError(f"these processes of the node have not given their numbers: {', '.join(sorted(missed))}")
+        raise RostraError(f"failed to get statistics from these processes of the node: {', '.join(sorted(missed))}")

@@ -31,13 +31,13 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "init",
         """
-        Writes the secrets of a new cluster into the directory DIR. It needs no agent, and overwrites no file.
+        Writes the secrets of a new cluster into the directory DIR. It does not need an agent, and never overwrites a file.
 
             cluster.json   for every server: rostra agent -init-from cluster.json
             invite         for every client: rostra agent -invite-file invite
-            admin.env      a token that may do everything
-            authority.pem  verifies the certificates of the agents
-            backup.key     opens the backups; it belongs on no server
+            admin.env      the management token, with full permissions
+            authority.pem  the CA certificate, which verifies the agents' certificates
+            backup.key     decrypts backups; do not store it on a server
         """,
         arguments="DIR",
         arguments_max=1,
@@ -88,7 +88,7 @@ def _address(text: str) -> str:
         host, port = split(text, ADMISSION_PORT)
         if re.fullmatch(r"[\w.-]{1,253}|[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", host, re.ASCII):
             return host_port(host, port)
-    raise BadRequest(f"-servers: {text!r} is not NAME or NAME:PORT", field="servers")
+    raise BadRequest(f"-servers: invalid address {text!r}: expected NAME or NAME:PORT", field="servers")
 
 
 def _validated_names(datacenter: str, domain: str) -> tuple[str, str]:
@@ -99,7 +99,7 @@ def _validated_names(datacenter: str, domain: str) -> tuple[str, str]:
     settings = load(["-dev", f"-datacenter={datacenter}", f"-domain={domain}"], {}).settings
     datacenter, domain = settings.identity.datacenter, settings.dns.domain
     if len(name := CertificateNames.of(datacenter, domain).server) > NAME_MAX:
-        raise BadRequest(f"-datacenter, -domain: {name} is too long for a certificate: at most {NAME_MAX} characters", field="domain")
+        raise BadRequest(f"-datacenter, -domain: {name} exceeds the limit of {NAME_MAX} characters for a certificate name", field="domain")
     return datacenter, domain
 
 
@@ -107,7 +107,9 @@ def _write_all(directory: str, files: Mapping[str, str]) -> None:
     """Writes all files, or leaves none."""
     paths = {os.path.join(directory, name): text for name, text in files.items()}
     if existing := next(filter(os.path.lexists, paths), None):
-        raise Conflict(f"{existing} already exists: choose an empty directory. New secrets would not fit a cluster that has these")
+        raise Conflict(
+            f"{existing} already exists: choose an empty directory. New secrets would not work with a cluster that uses the existing ones"
+        )
     with contextlib.ExitStack() as undo:
         try:
             if not os.path.isdir(directory):
@@ -132,7 +134,7 @@ def _next_steps(directory: str, cluster: ClusterFile) -> str:
     backups = (
         "Store backup.key securely, away from the servers: backups cannot be restored without it."
         if cluster.cluster_secrets.seal_to
-        else "Backups are not sealed: anyone who can read a backup can impersonate a server."
+        else "Backups are not sealed (not encrypted): anyone who can read a backup can impersonate a server."
     )
     return f"""\
 Wrote the secrets of a new cluster to {directory}

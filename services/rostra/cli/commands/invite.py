@@ -26,7 +26,7 @@ def run(arguments: Sequence[str]) -> None:
 
             rostra agent -invite INVITATION -data-dir DIR
 
-        An invitation is a secret. A server invitation gives full control of the cluster. Only a secure cluster has invitations.
+        An invitation is a secret. A server invitation gives full control of the cluster. Invitations require a secure cluster.
         "rostra invite list" and "rostra invite revoke" manage invitations.
         """,
     )
@@ -38,7 +38,9 @@ def run(arguments: Sequence[str]) -> None:
     )
     parser.unsigned("uses", "Admit at most this many machines. Unlimited by default.")
     parser.value("ttl", "How long the invitation is valid, such as 10m or 24h, or never for no expiry.", default="1h", metavar="duration")
-    parser.values("policy", "Give each machine this policy, so that its files, containers and pods need no token.", metavar="name")
+    parser.values(
+        "policy", "Attach this policy to each machine, so that its service files, containers and pods need no token.", metavar="name"
+    )
     options = parser.parse(arguments)
     api, request_body = Api(options), {"Server": options.server, "Uses": options.uses, "TTL": options.ttl}
     if options.edge:
@@ -51,9 +53,13 @@ def run(arguments: Sequence[str]) -> None:
         )
     except Refused as error:
         if options.edge and (error.code == NOT_IMPLEMENTED or 'unknown field "Edge"' in error.reason):
-            raise Unsupported("-edge needs version 0.6 on this agent and on all servers") from None
+            raise Unsupported(
+                "-edge is not supported by this agent or by some servers. Upgrade them, or check that all servers are running"
+            ) from None
         if options.policy and (error.code == NOT_IMPLEMENTED or 'unknown field "Policies"' in error.reason):
-            raise Unsupported("-policy needs version 0.5 on this agent and on all servers") from None
+            raise Unsupported(
+                "-policy is not supported by this agent or by some servers. Upgrade them, or check that all servers are running"
+            ) from None
         raise
     validity = f"valid until {_time(created['ExpirationTime'])}" if created["ExpirationTime"] else "valid until it is revoked"
     print_error(f"Invitation {created['ID']} for {kind_of(request_body)}s, {validity}")
@@ -102,10 +108,10 @@ def run_revoke(arguments: Sequence[str]) -> None:
         print_line("Revoked the invitation")
         return
     path = path_of("acl", "token", node_accessor(options.node))
-    found = api.request("GET", path, "reading the token of the node", accepted=(OK, FORBIDDEN, NOT_FOUND))
+    found = api.request("GET", path, "reading the node's token", accepted=(OK, FORBIDDEN, NOT_FOUND))
     if found.status != OK and b"ACL not found" in found.body:
-        api.get("/v1/acl/invitations", "reading the token of the node", list)  # the caller's own token may be the unknown one
-        raise NotFound(f"No admitted node has the name {options.node}")
+        api.get("/v1/acl/invitations", "reading the node's token", list)  # the caller's own token may be the unknown one
+        raise NotFound(f"No admitted node is named {options.node}")
     node = api.get(path_of("catalog", "node", options.node), "reading the node", dict)
     if "consul" in (node.get("Services") or {}):
         raise BadRequest(f"{options.node} is a server: remove it with rostra node remove", field="node")
@@ -114,7 +120,7 @@ def run_revoke(arguments: Sequence[str]) -> None:
         for line in removal_advice(json.loads(removal.body)):
             print_error(line)
     else:  # the agent or the server has version 0.3
-        api.change("DELETE", path, "deleting the token of the node")
+        api.change("DELETE", path, "deleting the node's token")
     print_line(f"Revoked the token of {options.node}")
 
 

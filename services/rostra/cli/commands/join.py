@@ -12,7 +12,7 @@ from rostra.errors import BadRequest
 
 
 def run(arguments: Sequence[str]) -> int:
-    parser = Parser("join", "Tells the running agent to join a cluster through the members at the given addresses.", arguments="ADDRESS...")
+    parser = Parser("join", "Joins the running agent to a cluster through the members at the given addresses.", arguments="ADDRESS...")
     add_http_flags(parser)
     parser.switch("wan", "Join the servers of another datacenter.")
     options = parser.parse(arguments)

@@ -14,6 +14,6 @@ KEY_SIZE = 32
 
 
 def run(arguments: Sequence[str]) -> None:
-    parser = Parser("keygen", "Generates a random 32-byte key for -encrypt and prints it in base64. It contacts no agent.")
+    parser = Parser("keygen", "Generates a random 32-byte key for -encrypt and prints it in base64. It does not contact an agent.")
     parser.parse(arguments)
     print_line(b64encode(os.urandom(KEY_SIZE)).decode())

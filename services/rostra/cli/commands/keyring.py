@@ -24,15 +24,15 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "keyring",
         """
-        Manages the gossip encryption keys on all members of both pools. To rotate keys without losing a member, -install the new key, -use
-        it, then -remove the old one. After each step, check with -list that every member has applied it. A client agent lists only its LAN
-        pool. Exit code 0 means that every member responded successfully.
+        Manages the gossip encryption keys on all members of the LAN and WAN pools. To rotate keys without losing a member, -install the new
+        key, -use it, then -remove the old one. After each step, check with -list that every member has applied it. A client agent lists
+        only its LAN pool. Exit code 0 means that every member responded successfully.
         """,
     )
     add_http_flags(parser)
     parser.value("install", "Install this key on every member.", metavar="key")
     parser.switch("list", "List all keys, and how many members have them.")
-    parser.switch("list-primary", "List the keys that members encrypt with.")
+    parser.switch("list-primary", "List the primary keys, which members use for encryption.")
     parser.switch("local-only", "With -list and -list-primary: exclude the WAN pool.")
     parser.number("relay-factor", "Also relay each response through this many other members, 0 to 5.")
     parser.value("remove", "Remove this key from every member. It must not be the primary key.", metavar="key")
@@ -52,7 +52,9 @@ def run(arguments: Sequence[str]) -> None:
 
 def _change(options: Namespace, action: str) -> None:
     if options.local_only:
-        raise BadRequest("-local-only is for -list and -list-primary: a key is changed in both pools", field="local-only")
+        raise BadRequest(
+            "-local-only is for -list and -list-primary only: key changes always apply to both the LAN and WAN pools", field="local-only"
+        )
     method, announcement, doing = CHANGES[action]
     print_line(announcement)
     Api(options).change(method, PATH, doing, _query(options), {"Key": vars(options)[action]})

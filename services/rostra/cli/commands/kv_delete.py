@@ -22,7 +22,7 @@ def run(arguments: Sequence[str]) -> None:
     )
     add_server_flags(parser)
     parser.switch("cas", "Delete only if the key's modify index equals -modify-index.")
-    parser.unsigned("modify-index", "The modify index for -cas, as kv get -detailed shows it.")
+    parser.unsigned("modify-index", "The modify index for -cas, as shown by kv get -detailed.")
     parser.switch("recurse", "Delete all keys with the prefix.")
     options = parser.parse(arguments)
     argument = key_argument(options.arguments)
@@ -67,4 +67,4 @@ def _confirmation_prompt(store: KeyStore, prefix: str) -> str:
     if f"{prefix}/" not in names or not others:
         return ""
     more = f" and {len(others) - 1} more" if len(others) > 1 else ""
-    return f"This also deletes {others[0]}{more}: without a slash at the end, {prefix} is also a prefix of other names. Go on?"
+    return f"This also deletes {others[0]}{more}: without a trailing slash, the prefix {prefix} also matches other keys. Continue?"

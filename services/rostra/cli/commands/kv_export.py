@@ -56,7 +56,7 @@ def _entries(response: bytes) -> list[str]:
     except ValueError:
         entries = None
     if not isinstance(entries, list):
-        raise Unavailable(f"Error {QUERYING}: the answer is not a list of keys: is that Consul's HTTP API?")
+        raise Unavailable(f"Error {QUERYING}: the response is not a list of keys; check that the address is a Consul HTTP API")
     return entries
 
 

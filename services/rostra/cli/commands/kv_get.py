@@ -25,7 +25,7 @@ def run(arguments: Sequence[str]) -> None:
         arguments="[KEY_OR_PREFIX]",
     )
     add_server_flags(parser)
-    parser.value("at", "Show the data at this index or time; see kv history.", default=None, metavar="moment")
+    parser.value("at", "Show the data at this index or time; see kv history.", default=None, metavar="index-or-time")
     parser.switch("base64", "Show values in base64.")
     parser.switch("detailed", "Show the indexes, the flags and the session too.")
     parser.switch("keys", "List the key names with the prefix, truncated after the next separator.")

@@ -22,12 +22,14 @@ PREFIXES_PATH = "/v1/operator/kv-history"
 
 def run(arguments: Sequence[str]) -> None:
     text = """
-        Lists the versions of a key, the newest first. Only keys with an enabled prefix have versions: see kv history enable, disable, list
+        Lists the versions of a key, newest first. Only keys with an enabled prefix have versions: see kv history enable, disable, list
         and purge. For a key with one of these four names, put -- before it.
         """
     parser = _parser("kv history", text, "KEY_OR_PREFIX")
     parser.switch("recurse", "List the versions of all keys with the prefix, including deleted ones.")
-    parser.value("format", "json: the API response, with the values.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value(
+        "format", "json: print the API response, including the values.", default="pretty", metavar="format", choices=("pretty", "json")
+    )
     options = parser.parse(arguments)
     api = Api(options)
     found, _ = run_dialogue(
@@ -48,7 +50,7 @@ def _row(version: Version, size: int) -> Sequence[str]:
 
 
 def run_enable(arguments: Sequence[str]) -> None:
-    text = 'Keeps the versions of all keys with the prefix; "" means all keys. Old values are as visible as the current one.'
+    text = 'Enables key history for all keys with the prefix; "" means all keys. Anyone who can read a key can also read its old values.'
     parser = _parser("kv history enable", text, "PREFIX")
     parser.unsigned("keep", "How many versions of each key to keep, from 1 to 1000.", default=20)
     options = parser.parse(arguments)
@@ -58,11 +60,11 @@ def run_enable(arguments: Sequence[str]) -> None:
 def run_disable(arguments: Sequence[str]) -> None:
     parser = _parser(
         "kv history disable",
-        "Disables key history for a prefix, and deletes its versions. On a terminal it asks for confirmation.",
+        "Disables key history for a prefix, and deletes its versions. On a terminal it prompts for confirmation.",
         "PREFIX",
     )
     options = parser.parse(arguments)
-    if options.arguments and can_prompt() and not confirm("This deletes all old versions of the prefix. Go on?"):
+    if options.arguments and can_prompt() and not confirm("This deletes all old versions of the keys with this prefix. Continue?"):
         raise Conflict("Nothing was changed")
     _change(options, "DELETE", PREFIXES_PATH, "Disabled the history of prefix", {})
 
@@ -79,7 +81,7 @@ def run_list(arguments: Sequence[str]) -> None:
     found = json.loads(run_dialogue(api, history.request("GET", PREFIXES_PATH, {})).body)
     rows = [(each["Prefix"] or '""', str(each["Keep"]), str(each["CompleteFrom"])) for each in found["Prefixes"]]
     print_table([("Prefix", "Keep", "Complete from"), *rows])
-    print_error(f"The versions take {found['Bytes'] / 2**20:.1f} of {found['MaxBytes'] / 2**20:g} MiB.")
+    print_error(f"Key history uses {found['Bytes'] / 2**20:.1f} of {found['MaxBytes'] / 2**20:g} MiB.")
 
 
 def _parser(command: str, text: str, arguments: str) -> Parser:

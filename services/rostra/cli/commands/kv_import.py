@@ -38,7 +38,7 @@ def run(arguments: Sequence[str]) -> None:
     entries = _entries(options.arguments)
     if prefix := options.prefix.strip("/"):
         if prefix.encode(errors="replace").decode() != prefix:
-            raise BadRequest("Error! -prefix is not UTF-8", field="prefix")
+            raise BadRequest("Error! -prefix is not valid UTF-8", field="prefix")
         entries = [entry._replace(key=f"{prefix}/{entry.key.removeprefix('/')}") for entry in entries]
     api = Api(options)
     steps = list(batches(entries, OPERATIONS_MAX))
@@ -50,7 +50,7 @@ def run(arguments: Sequence[str]) -> None:
     # Unusual names only cause a warning, because every export must be importable in full.
     if unusual := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
         more = f" and {len(unusual) - 1} more" if len(unusual) > 1 else ""
-        print_error(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {unusual[0]!r}{more}")
+        print_error(f"Warning: a leading slash or a non-printable character is now part of a name: {unusual[0]!r}{more}")
 
 
 def _entries(arguments: Sequence[str]) -> list[Write]:
@@ -90,7 +90,7 @@ def _entry(number: int, item: Any) -> Write:
         raise BadRequest(f'Cannot unmarshal data: the "value" of key {key} is not a text in base64')
     for scope in ("namespace", "partition"):
         if fields.get(scope) not in (None, "", "default"):
-            raise BadRequest(f'Cannot unmarshal data: key {key} has a "{scope}"; there is only one {scope}, "default"')
+            raise BadRequest(f'Cannot unmarshal data: key {key} has a "{scope}"; only the "default" {scope} is supported')
     try:
         return Write(key, flags, decode_base64(value))
     except ValueError as error:

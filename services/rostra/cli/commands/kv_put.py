@@ -28,12 +28,14 @@ def run(arguments: Sequence[str]) -> None:
         has_data=True,
     )
     add_server_flags(parser)
-    parser.switch("acquire", "Lock the key for the session, unless another one holds it.")
+    parser.switch("acquire", "Acquire the lock on the key for the session, unless another session holds it.")
     parser.switch("base64", "Decode the data from base64 before storing it.")
     parser.switch("cas", "Write only if the key's modify index equals -modify-index.")
     parser.unsigned("flags", "A number to store with the value, for your own use.")
-    parser.unsigned("modify-index", "The modify index for -cas, as kv get -detailed shows it; 0: the key must not exist.", default=None)
-    parser.switch("release", "Unlock the key, which the session must hold.")
+    parser.unsigned(
+        "modify-index", "The modify index for -cas, as shown by kv get -detailed. 0 means that the key must not exist.", default=None
+    )
+    parser.switch("release", "Release the lock on the key. The session must hold it.")
     parser.value("session", "The ID of the session for -acquire and -release.", metavar="id")
     options = parser.parse(arguments)
     key, value = _key_and_value(options)
@@ -41,7 +43,7 @@ def run(arguments: Sequence[str]) -> None:
     query = {**condition, **({"flags": str(options.flags)} if options.flags else {})}
     store = KeyStore(Api(options))
     if has_hidden_characters(key) and store.get(key) is None:
-        raise BadRequest(f"{WRITING}: Invalid key. Key must not have a character that cannot be printed: {key!r}")
+        raise BadRequest(f"{WRITING}: Invalid key. Key must not contain non-printable characters: {key!r}")
     if not store.put(key, value, query, doing).is_done:
         raise Conflict(refusal)
     print_line(done)

@@ -18,14 +18,14 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv rollback",
         """
-        Restores a key's value and flags from an earlier time, or deletes the key if it did not exist then. Shows the changes and asks for
-        confirmation. Stops at a key that is locked or modified concurrently.
+        Restores a key's value and flags from an earlier time, or deletes the key if it did not exist then. Shows the changes and prompts
+        for confirmation. Stops at a key that is locked or modified concurrently.
         """,
         arguments="KEY_OR_PREFIX",
     )
     add_http_flags(parser)
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")
-    parser.value("to", "The index or time to roll back to, like 1234, 14:02 or 2026-12-18T14:02:07Z. Required.", metavar="moment")
+    parser.value("to", "The index or time to roll back to, such as 1234, 14:02 or 2026-12-18T14:02:07Z. Required.", metavar="index-or-time")
     parser.switch("recurse", "Restore all keys with the prefix.")
     parser.switch("yes", "Skip the confirmation prompt. Without this flag and without a terminal, nothing is changed.")
     options = parser.parse(arguments)

@@ -23,6 +23,9 @@ def run(arguments: Sequence[str]) -> None:
     except Refused as refused:
         if refused.code != FORBIDDEN or api.has_token:
             raise
-        advice = "Use a token with agent:write (-token, CONSUL_HTTP_TOKEN), or stop a client agent with Ctrl-C or SIGTERM: it then leaves"
+        advice = (
+            "Use a token with agent:write (-token, CONSUL_HTTP_TOKEN), or stop a client agent with Ctrl-C or SIGTERM, which also "
+            "makes it leave"
+        )
         raise PermissionDenied(f"{refused}. {advice}") from None
     print_line("Graceful leave complete")

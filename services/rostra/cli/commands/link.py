@@ -24,12 +24,15 @@ def run_invite(arguments: Sequence[str]) -> None:
         Prints an invitation that lets another secure cluster discover this cluster's services. NAME identifies the other cluster here.
         Pass the invitation to "rostra link add" in that cluster.
 
-        The invitation is a secret, and works once. It replaces earlier invitations for NAME. When it is used, it replaces the link NAME.
+        The invitation is a secret, and can be used once. It replaces earlier invitations for NAME. Using it replaces any existing link
+        NAME.
         """,
         arguments="NAME",
         arguments_max=1,
     )
-    parser.values("policy", "A policy that selects the visible nodes and services. Required. It may only read or deny.", metavar="name")
+    parser.values(
+        "policy", "A policy that selects the visible nodes and services. Required. It may contain only read and deny rules.", metavar="name"
+    )
     parser.value("ttl", "How long the invitation is valid. The link itself does not expire.", default="1h", metavar="duration")
     add_http_flags(parser)
     options = parser.parse(arguments)
@@ -57,7 +60,9 @@ def run_add(arguments: Sequence[str]) -> None:
         arguments_max=1,
     )
     parser.value("name", "The datacenter name to use here. By default, the other cluster's own datacenter name.", metavar="name")
-    parser.value("servers", "Comma-separated hosts to dial instead of the announced addresses, for example behind NAT.", metavar="hosts")
+    parser.value(
+        "servers", "Comma-separated hosts to connect to instead of the advertised addresses, for example behind NAT.", metavar="hosts"
+    )
     add_http_flags(parser)
     options = parser.parse(arguments)
     invitation = _read_invitation(_argument(options, "the file that contains the invitation, or - for standard input"))
@@ -70,7 +75,7 @@ def run_add(arguments: Sequence[str]) -> None:
 
 
 def run_revoke(arguments: Sequence[str]) -> None:
-    parser = Parser("link revoke", "Ends another cluster's access, and deletes its invitation.", arguments="NAME", arguments_max=1)
+    parser = Parser("link revoke", "Revokes another cluster's access, and deletes its invitation.", arguments="NAME", arguments_max=1)
     add_http_flags(parser)
     options = parser.parse(arguments)
     name = _argument(options, "the name of an inbound link; rostra link list shows the names")
@@ -126,7 +131,9 @@ def _request(options: Namespace, method: str, path: str, doing: str, body: objec
         return json.loads(Api(options).request(method, path, doing, body=data).body)
     except Refused as error:
         if error.code == NOT_IMPLEMENTED or (error.code == NOT_FOUND and (method != "DELETE" or not error.reason)):
-            raise Unsupported(f"{error}. Links need version 0.7 on this agent and on all servers") from None
+            raise Unsupported(
+                f"{error}. This agent and all servers must support links: upgrade them, or check that all servers are running"
+            ) from None
         raise
 
 

@@ -106,7 +106,8 @@ def _options(arguments: Sequence[str]) -> Namespace:
     parser.switch("child-exit-code", "Exit with 2 if the program fails, or the lock is lost while it runs.")
     parser.number(
         "monitor-retry",
-        "Consecutive failed reads, a second apart, to tolerate before the lock is considered lost. Default: 8, or 3 with -n above 1.",
+        "How many consecutive failed reads, one second apart, to tolerate before the lock is considered lost. Default: "
+        "8, or 3 with -n above 1.",
         default=None,
     )
     parser.number("n", "Maximum number of concurrent lock holders. All holders must use the same value.", default=1)
@@ -114,7 +115,7 @@ def _options(arguments: Sequence[str]) -> Namespace:
     parser.switch("pass-stdin", "Pass this command's standard input to the program.")
     parser.switch("shell", "Run the program in a shell ($SHELL, or /bin/sh).", default=True)
     parser.duration("timeout", "How long to wait for another holder, such as 30s; indefinitely by default. A free lock is always acquired.")
-    parser.duration("try", "The old name of -timeout.")
+    parser.duration("try", "Legacy alias for -timeout.")
     parser.switch("verbose", "Print each step.")
     options = parser.parse(arguments)
     if len(options.arguments) < 2:
@@ -267,7 +268,7 @@ def _wait_for_lock(events: Events, timeout_s: float) -> str:
         if event is Event.HELD:
             return ""
         if event is Event.LOST:
-            return "Lock acquisition failed: the session has ended"
+            return "Lock acquisition failed: the session was invalidated"
         if event is Event.STOP:
             return "Shutdown triggered or timeout during lock acquisition"
         if isinstance(event, RostraError):
@@ -300,7 +301,7 @@ def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals,
         how = f"exit status {code}" if code > 0 else f"signal: {(signal.strsignal(-code) or str(-code)).lower()}"
         print_error(f"Error running handler: {how}")
     elif event is Event.LOST:
-        print_error("Error running handler: it was ended because the lock was lost")
+        print_error("Error running handler: terminated because the lock was lost")
     return failed if event is Event.LOST or (event is Event.CHILD_EXITED and code) else exits.OK
 
 

@@ -21,24 +21,24 @@ def run(arguments: Sequence[str]) -> None:
         "login",
         """
         Exchanges the credentials of another system, such as a JWT, for a new token, and writes its secret ID to a file. Pass this file to
-        other commands with -token-file, and to "rostra logout" when the token is not needed any more.
+        other commands with -token-file, and to "rostra logout" when the token is no longer needed.
 
             rostra login -method ci -bearer-token-file job.jwt -token-sink-file token
 
-        With -type oidc, a user logs in with a browser. If the browser is on another machine, it is redirected to an address that it cannot
-        load: paste this address.
+        With -type oidc, a user logs in with a browser. If the browser is on another machine, it is redirected to a URL that it cannot
+        load: paste that URL into the terminal.
 
             rostra login -method company -type oidc -token-sink-file token
         """,
     )
     add_server_flags(parser)
-    parser.value("bearer-token-file", "The file with the credentials.", metavar="path")
+    parser.value("bearer-token-file", "The file that contains the credentials.", metavar="path")
     parser.values("meta", "Metadata to store in the token's description; may be repeated.", metavar="key=value", convert=key_value)
     parser.value("method", "The auth method that verifies the credentials.", metavar="name")
     parser.value(
         "oidc-callback-listen-addr", "The callback address for the browser, with -type oidc.", default="localhost:8550", metavar="host:port"
     )
-    parser.value("token-sink-file", "The file for the secret ID of the new token. Only its owner can read it.", metavar="path")
+    parser.value("token-sink-file", "The file to write the new token's secret ID to. Only its owner can read it.", metavar="path")
     parser.value("type", "The type of the auth method; needed only for oidc.", metavar="type")
     options = parser.parse(arguments)
     for name in ("method", "token-sink-file"):

@@ -9,6 +9,6 @@ from rostra.cli.http_api import Api
 
 
 def run(arguments: Sequence[str]) -> None:
-    parser = Parser("logout", 'Deletes the token of the request, which "rostra login" has created: pass it with -token-file.')
+    parser = Parser("logout", 'Deletes a token that was created by "rostra login". Pass the token with -token-file.')
     add_server_flags(parser)
     Api(parser.parse(arguments)).change("POST", "/v1/acl/logout", "destroying token")

@@ -28,7 +28,7 @@ def look_up(api: Api, name: str) -> Lookup | None:
     except Refused as refused:
         if refused.code not in (FORBIDDEN, NOT_FOUND):
             raise
-        print_error(f"It is unknown whether DNS responds: the agent refuses the test with status {refused.code}.")
+        print_error(f"Cannot determine whether DNS responds: the agent rejected the test with status {refused.code}.")
         return None
     return found
 

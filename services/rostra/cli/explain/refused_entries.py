@@ -18,10 +18,10 @@ def refused_entries(api: Api, service: str) -> Sequence[Mapping[str, str]]:
     An agent before version 0.5 reports none. A replica, which is a gateway without a node of its own, has none.
     """
     try:
-        return list(api.get("/v1/agent/refused", "asking for refused entries", list, {"service": service}, hints=False))
+        return list(api.get("/v1/agent/refused", "listing rejected registrations", list, {"service": service}, hints=False))
     except Refused as error:
         if error.code not in (NOT_FOUND, NOT_SERVED):
-            print_error(f"It is unknown whether the agent has instances that it could not register: it answered {error.code}.")
+            print_error(f"It is unknown whether the agent has instances that it could not register: it returned status {error.code}.")
         return []
 
 

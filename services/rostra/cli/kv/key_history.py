@@ -57,9 +57,14 @@ def parse_index_or_time(flag: str, text: str) -> Moment:
         time = parse_time(text)
         first, second = (time.replace(fold=fold).astimezone(UTC) for fold in (0, 1))
     except (ValueError, OverflowError):
-        raise BadRequest(f'Error! -{flag} "{text}" is no index and no time, like 14:02 or 2026-12-18T14:02:07', field=flag) from None
+        raise BadRequest(
+            f'Error! -{flag} "{text}" is no index and no time: expected a Raft index, or a time such as 14:02 or 2026-12-18T14:02:07',
+            field=flag,
+        ) from None
     if first != second:
-        raise BadRequest(f'Error! -{flag} "{text}" is skipped or repeated when the clocks change: add its offset, like +01:00', field=flag)
+        raise BadRequest(
+            f'Error! -{flag} "{text}" is skipped or repeated by a daylight saving time change: add its offset, such as +01:00', field=flag
+        )
     return first
 
 

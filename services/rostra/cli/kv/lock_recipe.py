@@ -59,7 +59,7 @@ class Session:
         self._api.request("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RENEW_TIMEOUT_S)
 
     def destroy(self) -> None:
-        self._api.request("PUT", path_of("session", "destroy", self.id), "ending the session")
+        self._api.request("PUT", path_of("session", "destroy", self.id), "destroying the session")
 
 
 class Lock(ABC):
@@ -115,7 +115,7 @@ class Lock(ABC):
         """Writes a key for ``acquire``. Raises ``Conflict`` after ``release`` has been called."""
         with self._claiming:
             if self._is_released:
-                raise Conflict("the lock was given up")
+                raise Conflict("the lock was already released")
             written = self._store.put(key, value, query)
             self.was_held |= written.is_done and key == self.key
             return written
