@@ -13,7 +13,7 @@ from rostra.cli.main import COMMANDS, SERVERS, function_of
 from rostra.config.key import Kind
 from rostra.config.keys import GROUPS
 
-FILE_METAVARS = ("path", "FILE", "DIR", "PLACE")
+FILE_METAVARS = ("path", "FILE", "DIR", "DESTINATION")
 """Placeholders in a usage text which indicate that the value is a path."""
 FILE_FLAGS = ("config-file", "config-dir", "data-dir", "log-file", "pid-file")
 

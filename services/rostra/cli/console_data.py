@@ -28,7 +28,10 @@ def fetch_pages(api: Api, name: str, query: Mapping[str, str], doing: str, *, cu
             response = json.loads(api.request("GET", f"/v1/console/{name}", doing, parameters).body)
         except Refused as refused:
             if refused.code in _UNKNOWN_PATH:
-                raise Unavailable(f"Error {doing}: the agent is of a version without /v1/console/{name}; use rostra 0.2 or later") from None
+                raise Unavailable(
+                    f"Error {doing}: the agent is Consul, or a version without /v1/console/{name}; "
+                    "use a rostra agent that provides this endpoint"
+                ) from None
             raise
         yield response
         if not response["next"]:
@@ -76,7 +79,9 @@ def parse_since_ms(text: str) -> int:
     try:
         return round(parse_time(text).astimezone().timestamp() * 1000)
     except (ValueError, OverflowError):
-        raise BadRequest(f'rostra changes: -since "{text}" is not a time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
+        raise BadRequest(
+            f'rostra changes: -since "{text}" is not a time; use a format such as 14:02 or 2026-12-18T14:02:07', field="since"
+        ) from None
 
 
 def format_duration(duration_ms: int) -> str:

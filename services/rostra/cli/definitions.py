@@ -63,7 +63,7 @@ def _services(path: Path, diagnostics: Diagnostics) -> Iterator[Registration]:
     for written, node in read(decode(path.read_bytes())).entries:
         key = written.lower()
         if key in ("check", "checks") and node.value:
-            print_error(f"Warning: {path}:{node.line}: checks outside of a service are left out")
+            print_error(f"Warning: {path}:{node.line}: checks outside a service are ignored")
         elif key in ("service", "services"):
             for definition in read_definitions(SETTINGS[key], node, str(path), diagnostics):
                 service: Registration = _with_api_keys("", definition)

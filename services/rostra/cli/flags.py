@@ -174,9 +174,7 @@ class Parser:
                 break
         rest += words
         if rest and self._ignores_arguments:
-            print_error(
-                f"Warning: {self.prog} takes no arguments, so the last {len(rest)} words of the line are ignored. Is a quote missing?"
-            )
+            print_error(f"Warning: {self.prog} takes no arguments, so the last {len(rest)} words are ignored. Is a quote missing?")
             rest = []
         return flags, rest
 
@@ -187,7 +185,7 @@ class Parser:
         if not self._has_data or len(words) != 1:
             return self._ignores_arguments
         if words[0].startswith("-") and (name := _split(words[0])[0]) in self.flags:
-            print_error(f"Warning: the last word looks like the flag -{name}, but is taken as data. Put flags before the arguments.")
+            print_error(f"Warning: the last word looks like the flag -{name}, but is treated as data. Put flags before the arguments.")
         return True
 
     def _parse_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> tuple[Flag, str]:
@@ -299,17 +297,21 @@ def add_http_flags(parser: Parser) -> None:
     parser.section(HTTP_SECTION)
     parser.value(
         "http-addr",
-        "The address of the agent's HTTP API: host:port, http://host:port, https://host:port or unix://path. Also CONSUL_HTTP_ADDR; "
-        "http://127.0.0.1:8500 if neither is given. CONSUL_HTTP_SSL=true makes an address without a scheme HTTPS.",
+        "The address of the agent's HTTP API: host:port, http://host:port, https://host:port or unix://path. "
+        "Defaults to CONSUL_HTTP_ADDR, or else http://127.0.0.1:8500. With CONSUL_HTTP_SSL=true, an address without a scheme uses HTTPS.",
         metavar="address",
     )
-    parser.value("token", "The ACL token to send. Also CONSUL_HTTP_TOKEN. A flag overrides both variables.")
-    parser.value("token-file", "A file with the ACL token to send; it overrides -token. Also CONSUL_HTTP_TOKEN_FILE.", metavar="path")
-    parser.value("ca-file", "A file of CA certificates for verifying the agent's certificate. Also CONSUL_CACERT.", metavar="path")
-    parser.value("ca-path", "A directory of CA certificates for verifying the agent's certificate. Also CONSUL_CAPATH.", metavar="path")
-    parser.value("client-cert", "The client certificate to present to the agent. Also CONSUL_CLIENT_CERT.", metavar="path")
-    parser.value("client-key", "The private key of the client certificate. Also CONSUL_CLIENT_KEY.", metavar="path")
-    parser.value("tls-server-name", "The name to expect in the agent's certificate. Also CONSUL_TLS_SERVER_NAME.", metavar="name")
+    parser.value("token", "The ACL token to send. Defaults to CONSUL_HTTP_TOKEN. Either token flag overrides both variables.")
+    parser.value(
+        "token-file", "A file with the ACL token to send; it overrides -token. Defaults to CONSUL_HTTP_TOKEN_FILE.", metavar="path"
+    )
+    parser.value("ca-file", "A file of CA certificates for verifying the agent's certificate. Defaults to CONSUL_CACERT.", metavar="path")
+    parser.value(
+        "ca-path", "A directory of CA certificates for verifying the agent's certificate. Defaults to CONSUL_CAPATH.", metavar="path"
+    )
+    parser.value("client-cert", "The client certificate to present to the agent. Defaults to CONSUL_CLIENT_CERT.", metavar="path")
+    parser.value("client-key", "The private key of the client certificate. Defaults to CONSUL_CLIENT_KEY.", metavar="path")
+    parser.value("tls-server-name", "The name to expect in the agent's certificate. Defaults to CONSUL_TLS_SERVER_NAME.", metavar="name")
     parser.section(_COMMAND_SECTION)
 
 

@@ -107,7 +107,7 @@ class Api:
         self._agent = self._settings.agent
         token, source = self._settings.find_token(_read_token_file)
         if not http_wire.is_header_value(token):
-            raise BadRequest(f"{_CONNECTING}: the token has a line end or another control character in it", field="token")
+            raise BadRequest(f"{_CONNECTING}: the token contains a line break or another control character", field="token")
         self._headers = self._settings.headers(token)
         self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
         """The flag or variable that gave the token, or empty if there is none."""
@@ -244,7 +244,7 @@ class Api:
         return http_wire.Connection(self._tls.wrap_socket(plain, server_hostname=self._settings.server_name) if self._tls else plain)
 
     def _not_consul(self, doing: str) -> Unavailable:
-        return Unavailable(f"{_error_prefix(doing)}: {self._agent.url} answered with something else: is that Consul's HTTP API?")
+        return Unavailable(f"{_error_prefix(doing)}: {self._agent.url} returned an unexpected response: is that Consul's HTTP API?")
 
     def _response_body(self, method: str, path: str, doing: str, query: Query | None, body: bytes | None = None) -> bytes:
         return self.request(method, path, doing, query, body).body
@@ -279,7 +279,7 @@ class Api:
             if self._may_be_elsewhere and isinstance(error, ConnectionRefusedError):
                 roles = _roles_in(self._data_dir)
                 if not roles:
-                    hint = " (from another container of Compose: gateway:8500)"
+                    hint = " (from another Compose container: gateway:8500)"
                 elif "gateway" not in roles:
                     raise GatewayElsewhere(f"{failure}. {GatewayElsewhere.ADVICE}") from error
             raise Unavailable(f"{failure}; {_advice(error)}{hint}") from error
@@ -332,7 +332,7 @@ def _advice(error: OSError) -> str:
     if isinstance(error, (ConnectionRefusedError, FileNotFoundError)):
         return "is the agent running there? Set its address with -http-addr or CONSUL_HTTP_ADDR"
     if type(error).__module__ == "ssl":
-        return "does that port speak HTTPS, with a certificate that fits -ca-file and -tls-server-name?"
+        return "does that port serve HTTPS, with a certificate that matches -ca-file and -tls-server-name?"
     return "check the address (-http-addr, CONSUL_HTTP_ADDR) and the agent's log"
 
 

@@ -52,7 +52,7 @@ class Response:
         while size:
             part = self._reader.read1(min(size, PART_SIZE_MAX))
             if not part:
-                raise NotHttp("the answer ends too early")
+                raise NotHttp("truncated response")
             size -= len(part)
             yield part
 
@@ -123,7 +123,7 @@ def _read_head(reader: BufferedReader) -> tuple[int, dict[str, str]]:
 def _read_line(reader: BufferedReader) -> bytes:
     line = reader.readline(LINE_SIZE_MAX)
     if not line.endswith(b"\n"):
-        raise NotHttp("the answer ends too early" if len(line) < LINE_SIZE_MAX else "a line is too long")
+        raise NotHttp("truncated response" if len(line) < LINE_SIZE_MAX else "line too long")
     return line.rstrip(b"\r\n")
 
 
@@ -133,5 +133,5 @@ def _number(digits: bytes, base: int) -> int:
     except ValueError:
         number = -1
     if number < 0:
-        raise NotHttp(f"a number is wrong: {digits[:20]!r}")
+        raise NotHttp(f"invalid number: {digits[:20]!r}")
     return number

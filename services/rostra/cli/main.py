@@ -25,7 +25,7 @@ from rostra.errors import RostraError
 SERVERS = {
     "agent": "Run an agent: all roles of a node in one process",
     "gossip": "Run only the gossip role: membership and failure detection",
-    "consensus": "Run only the consensus role: the replicated log",
+    "consensus": "Run only the consensus role: the Raft log",
     "catalog": "Run only the catalog role: nodes, services, checks",
     "dns": "Run only the dns role: the DNS server",
     "gateway": "Run only the gateway role: the HTTP API",
@@ -68,7 +68,7 @@ CLIENTS = {
     "catalog datacenters": "List the known datacenters",
     "catalog nodes": "List the nodes of a datacenter",
     "catalog services": "List the services of a datacenter",
-    "changes": "Show what happened to nodes, services, checks and keys",
+    "changes": "Show recent changes to nodes, services, checks and keys",
     "event": "Send an event to the agents of a datacenter",
     "explain": "Show why instances of a service are not in DNS",
     "force-leave": "Mark a failed member as left",
@@ -80,7 +80,7 @@ CLIENTS = {
     "join": "Join an agent to a cluster",
     "keyring": "List and change the gossip encryption keys",
     "kv delete": "Delete a key, or all keys with a prefix",
-    "kv diff": "Show what changed in a key or a prefix with a history",
+    "kv diff": "Show the changes to a key or a prefix that has key history",
     "kv export": "Export keys as JSON",
     "kv get": "Show a key, or all keys with a prefix",
     "kv history": "List the versions of a key, with time and author",
@@ -96,7 +96,7 @@ CLIENTS = {
     "link invite": "Print an invitation that lets another cluster discover services here",
     "link list": "List the links to and from other clusters",
     "link remove": "Remove a linked datacenter",
-    "link revoke": "End another cluster's access to this one",
+    "link revoke": "Revoke another cluster's access to this one",
     "lock": "Run a program while holding a lock",
     "login": "Exchange credentials from another system for a token",
     "logout": "Delete the token that rostra login created",
@@ -118,7 +118,7 @@ CLIENTS = {
     "query create": "Create a prepared query, which finds healthy instances",
     "query delete": "Delete a prepared query",
     "query execute": "List the instances that a prepared query finds",
-    "query explain": "Show the prepared query that a name selects",
+    "query explain": "Show the prepared query that matches a name",
     "query list": "List the prepared queries",
     "query read": "Show a prepared query",
     "query update": "Replace a prepared query",
@@ -131,7 +131,7 @@ CLIENTS = {
     "rotate token": "Replace the management token",
     "rtt": "Estimate the round-trip time between two nodes",
     "secrets export": "Write the files of rostra init again, with the current secrets",
-    "services deregister": "Remove services from an agent",
+    "services deregister": "Deregister services from an agent",
     "services register": "Register services with an agent",
     "snapshot restore": "Restore the catalog from a snapshot",
     "snapshot save": "Save a snapshot of the catalog to a file",
@@ -158,7 +158,7 @@ TOOLS = {
 MISSING = {
     "config": "configuration entries",
     "connect": "the service mesh",
-    "debug": "debugging archives",
+    "debug": "debug archives",
     "exec": "remote execution",
     "intention": "the service mesh",
     "peering": "cluster peering",
@@ -272,7 +272,7 @@ def _leading_words(arguments: Sequence[str]) -> list[str]:
 
 def _run_command(command: str, arguments: Sequence[str]) -> int:
     if sys.platform == "win32" and command in NOT_ON_WINDOWS:
-        raise RostraError(f"rostra {command}: this command does not run on Windows")
+        raise RostraError(f"rostra {command}: this command is not supported on Windows")
     try:
         return function_of(command)(arguments) or exits.OK
     except HelpRequested as help_request:
@@ -347,7 +347,7 @@ def overview() -> str:
             f"Servers, which run until they are stopped:\n\n{_format_commands(SERVERS, SERVERS)}",
             f"Clients, which connect to a running agent (rostra's or Consul's):\n\n{_format_commands(clients, clients)}",
             f"Tools, which need no agent:\n\n{_format_commands(TOOLS, TOOLS)}",
-            _wrap(f"Consul's commands that this version lacks: {', '.join(command for command in MISSING if ' ' not in command)}."),
+            _wrap(f"Consul commands that are not supported: {', '.join(command for command in MISSING if ' ' not in command)}."),
             _wrap("For help on a command, run rostra <command> -h. Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."),
             f"Exit codes:\n\n{_format_commands(codes, codes, gap=1)}",
         ]

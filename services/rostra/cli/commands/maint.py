@@ -33,8 +33,8 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("reason", "The reason for the maintenance, shown in the check.", metavar="text")
     parser.value("service", "The ID of one service. Defaults to the whole node.", metavar="id")
     parser.value("node", "Any node in the cluster; requires a leader. Defaults to the agent's node.", default=None, metavar="name")
-    parser.switch("restored", "List the agentless instances that a restore holds back. With -disable, confirm all of them.")
-    parser.value("datacenter", "The datacenter of -node or -restored; the agent's own by default.", metavar="name")
+    parser.switch("restored", "List the agentless instances that a restore has put into maintenance. With -disable, confirm all of them.")
+    parser.value("datacenter", "The datacenter of -node or -restored. Defaults to the agent's datacenter.", metavar="name")
     options = parser.parse(arguments)
     _check(options)
     if options.restored:
@@ -57,7 +57,7 @@ def _check(options: Namespace) -> None:
     if options.node == "":
         raise BadRequest("-node is empty: specify a node, or omit the flag", field="node")
     if options.datacenter and options.node is None and not options.restored:
-        raise BadRequest("-datacenter needs -node", field="datacenter")
+        raise BadRequest("-datacenter requires -node", field="datacenter")
 
 
 def _change(options: Namespace) -> None:
@@ -82,7 +82,7 @@ def _change_on_node(options: Namespace, query: Mapping[str, str], doing: str) ->
         Api(options).put(path_of("catalog", "maintenance", options.node), doing, query)
     except Refused as refused:
         if refused.code == 404 and not refused.reason:  # the path is unknown
-            raise Unavailable(f"Error {doing}: -node needs an agent of version 0.3 or later") from None
+            raise Unavailable(f"Error {doing}: the agent does not support -node; it may be Consul, or may need an upgrade") from None
         raise
 
 
@@ -113,7 +113,7 @@ def _confirm(api: Api, check: Mapping[str, str]) -> bool:
 def _checks_of(api: Api, node: str) -> dict[str, Any]:
     checks = api.get(path_of("health", "node", node), "getting checks", list)
     if not checks:  # the node of an agent has at least serfHealth
-        raise NotFound(f'Node "{node}" is unknown, has no agent, or is hidden from the token')
+        raise NotFound(f'Node "{node}" does not exist, has no agent, or is not visible to this token')
     return {check["CheckID"]: check for check in checks}
 
 

@@ -26,14 +26,14 @@ OLDEST_BUILD = "< 0.3"
 
 
 def run(arguments: Sequence[str]) -> int:
-    parser = Parser("members", "Lists the members of the cluster that this agent is in, with their state.")
+    parser = Parser("members", "Lists the members of the agent's cluster, and their status.")
     add_http_flags(parser)
     parser.switch("detailed", "Show each member's tags.")
     parser.value("filter", "A filter expression, such as Tags.dc == dc2.", metavar="expression")
-    parser.value("status", "Only members whose status matches this regular expression, anywhere in it.", metavar="expression")
+    parser.value("status", "Only members whose status contains a match for this regular expression.", metavar="expression")
     parser.switch("wan", "List the servers of all datacenters. The agent must be a server.")
     parser.value("segment", "Only members of this network segment.", default="_all", metavar="name")
-    parser.value("format", "json: the API's objects, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json lists the API objects.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     try:
         status = re.compile(options.status)

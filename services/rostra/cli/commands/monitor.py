@@ -22,5 +22,5 @@ def run(arguments: Sequence[str]) -> int:
             print_bytes(chunk)
     except KeyboardInterrupt:
         return exits.OK  # Ctrl-C is the normal way to stop
-    print_error("The agent ended the log: it has stopped, or it crashed.")
+    print_error("The log stream was closed: the agent has stopped or crashed.")
     return exits.FAILED

@@ -16,7 +16,7 @@ def run(arguments: Sequence[str]) -> None:
         "move back",
         """
         Prepares a data directory that rostra has taken over, so that Consul can start from it again. It replaces the services, checks,
-        maintenance and agent tokens in Consul's files with those that rostra has now. Then it renames rostra's part of the directory, so
+        maintenance and agent tokens in Consul's files with rostra's current ones. Then it renames rostra's part of the directory, so
         that a later migration starts from scratch. The replaced files are kept there. Both agents must be stopped.
 
         Keys, sessions and access control are not in these files: migrate them back with a snapshot.
@@ -30,7 +30,7 @@ def run(arguments: Sequence[str]) -> None:
     result = give_back(Path(options.arguments[0]))
     for check_id, fields in result.newer.items():
         print_error(
-            f"Warning: check {check_id!r} has {', '.join(fields)}. A Consul version that does not know this, such as 1.8, ignores the "
-            "check."
+            f"Warning: check {check_id!r} uses {', '.join(fields)}. "
+            "Consul versions that do not support this, such as 1.8, ignore the check."
         )
-    print_line(f"Consul's files now have {result.services} services and {result.checks} checks. rostra's data is in {result.kept_at}")
+    print_line(f"Consul's files now contain {result.services} services and {result.checks} checks. rostra's data is in {result.kept_at}")

@@ -54,18 +54,18 @@ def run(arguments: Sequence[str]) -> int:
         are addresses, it also compares the tokens' permissions. It prints no values and no secrets.
 
         The exit code is 0 if they are equal, 2 if a record differs or cannot be compared, and 1 if
-        a side cannot be read.
+        either cannot be read.
         """,
         arguments="FIRST SECOND",
         arguments_max=2,
     )
     parser.switch(
         "allow-expired",
-        "Do not count what has expired in SECOND: sessions with a TTL and their locks, TTL checks and their sessions, and tokens.",
+        "Ignore what has expired in SECOND: sessions with a TTL and their locks, TTL checks and their sessions, and tokens.",
     )
     add_key_flag(parser)
     parser.value("datacenter", "The datacenter to query. Defaults to the agent's datacenter.", metavar="name")
-    parser.value("format", "json: one object, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is a single object.", default="pretty", metavar="format", choices=("pretty", "json"))
     for side in SIDES:
         add_source_flags(parser, side)
     options = parser.parse(arguments)
@@ -76,7 +76,7 @@ def run(arguments: Sequence[str]) -> int:
         with closing(sqlite3.connect("")) as database:  # a temporary file without a name, which only this user can read
             report = _compare(database, sources, allows_expired=options.allow_expired)
     except sqlite3.Error as error:
-        raise RostraError(f"Error using a temporary file: {error}; TMPDIR names its directory") from None
+        raise RostraError(f"Error using a temporary file: {error}; set TMPDIR to choose its directory") from None
     if options.format == "json":
         print_json(msgspec.to_builtins(report))
     else:

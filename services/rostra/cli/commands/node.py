@@ -25,7 +25,7 @@ TOO_OLD_STATUSES = (405, 501)
 def run_list(arguments: Sequence[str]) -> None:
     parser = Parser("node list", "Lists the nodes, replicas and links that the cluster has admitted, including offline ones.")
     add_http_flags(parser)
-    parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is the API response.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     found = Api(options).get("/v1/acl/nodes", "listing the nodes", list)
     if options.format == "json":
@@ -57,7 +57,7 @@ def run_grant(arguments: Sequence[str]) -> None:
     parser = Parser(
         "node grant",
         """
-        Replaces the policies of a node's own token. The node registers the services of its files, containers and pods with that token,
+        Replaces the policies of a node's own token. The node uses that token to register services from files, containers and pods,
         unless they have their own. Anyone who compromises the machine has these permissions too.
 
             rostra node grant web-1 -policy web-machines
@@ -69,7 +69,9 @@ def run_grant(arguments: Sequence[str]) -> None:
     )
     add_http_flags(parser)
     parser.values(
-        "policy", "A policy with rules only for services. For a link, one that only reads or denies nodes and services.", metavar="name"
+        "policy",
+        "A policy with service rules only. For a link, only read or deny rules for nodes and services.",
+        metavar="name",
     )
     parser.switch("no-policy", "Remove all policies.")
     options = parser.parse(arguments)
@@ -81,7 +83,9 @@ def run_grant(arguments: Sequence[str]) -> None:
     path = path_of("acl", "node", options.arguments[0])
     response = Api(options).request("PUT", path, "setting the policies of the node", body=body, accepted=(OK, *TOO_OLD_STATUSES))
     if response.status != OK:
-        raise Unsupported("rostra node grant needs version 0.5 on this agent and on the servers")
+        raise Unsupported(
+            "rostra node grant is not supported by this agent or by the servers; upgrade them, or check that all servers are running"
+        )
     node = json.loads(response.body)
     print_line(f"Policies of {node['Node']}: {_policy_names(node) or 'none'}")
 
@@ -90,8 +94,8 @@ def run_remove(arguments: Sequence[str]) -> None:
     parser = Parser(
         "node remove",
         """
-        Removes a node permanently, even while it is running. It leaves the catalog and DNS, and gets no new keys or certificates. A server
-        also leaves Raft. Then the gossip key is changed. A replica has no such key, and exits.
+        Removes a node permanently, even while it is running. The node is removed from the catalog and DNS, and gets no new keys or
+        certificates. A server is also removed from Raft. Then the gossip key is rotated. A replica has no gossip key, and exits.
 
         If the command is interrupted, run it again.
         """,
@@ -100,7 +104,10 @@ def run_remove(arguments: Sequence[str]) -> None:
     )
     add_http_flags(parser)
     parser.switch("revoke-invitation", "Also revoke the invitation that the node joined with, which may still be on its disk.")
-    parser.switch("keep-gossip-key", "Do not change the gossip key. After the last of many removals, run rostra rotate gossip-key.")
+    parser.switch(
+        "keep-gossip-key",
+        "Do not rotate the gossip key. To remove many nodes, use this flag and run rostra rotate gossip-key after the last one.",
+    )
     options = parser.parse(arguments)
     if not options.arguments or not options.arguments[0]:
         raise BadRequest("Specify the name of a node; rostra node list shows the names", field="NAME")
@@ -110,22 +117,22 @@ def run_remove(arguments: Sequence[str]) -> None:
     response = api.request("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
     if response.status != OK:
         api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
-        raise NotFound(f"No node has the name {name}. If its removal was interrupted, finish with: rostra rotate gossip-key")
+        raise NotFound(f"Node {name} not found. If its removal was interrupted, finish with: rostra rotate gossip-key")
     removal = json.loads(response.body)
     print_line(f"Removed {name}" if removal["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
     for line in removal_advice(removal):
         print_line(line)
     if options.revoke_invitation and not removal["InvitationRevoked"]:
-        print_line("Revoked no invitation: the cluster knows no valid one of this node. rostra invite list shows the others")
+        print_line("No invitation was revoked: this node has no valid invitation. rostra invite list shows the other invitations")
     if removal.get("Edge"):  # a replica or link has no gossip key
         return
     if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
-            f"The servers still accept its certificate if version 0.3 issued it, until all nodes have renewed theirs. {len(older)} "
-            f"have not, such as {older[0]}: upgrade them, or wait for half of certificate_lifetime"
+            "The servers may still accept its certificate until all nodes have renewed theirs. "
+            f"No renewal is recorded for {len(older)} of them, such as {older[0]}: upgrade them, or wait for half of certificate_lifetime"
         )
     if options.keep_gossip_key:
-        print_line("It still has the gossip key. Rotate it with: rostra rotate gossip-key")
+        print_line("The removed node still has the gossip key. Rotate it with: rostra rotate gossip-key")
         return
     rotate.rotate_secret(api, "gossip-key")
     # Marks the node as left again. If it is still running, it refuted the server's own force-leave. It cannot refute this one, because it
@@ -158,20 +165,23 @@ def removal_advice(removal: Mapping[str, Any]) -> Iterator[str]:
     if removal["InvitationRevoked"]:
         yield f"Revoked its invitation {removal['InvitationID']}"
     elif removal["InvitationID"]:
-        yield f"Its invitation can admit it again. Revoke that with: rostra invite revoke {removal['InvitationID']}"
+        yield f"The node can rejoin with its invitation. Revoke it with: rostra invite revoke {removal['InvitationID']}"
     if removal["Services"]:
-        yield f"It had the tokens of these services: {', '.join(removal['Services'])}. Replace them; rostra acl token list shows all tokens"
+        yield (
+            f"The node had the tokens of these services: {', '.join(removal['Services'])}. Replace them; "
+            "rostra acl token list shows all tokens"
+        )
     if removal["Server"]:
         yield (
-            "It was a server, and had access to every secret. If it is in the wrong hands, run rostra rotate all. "
-            "If the log is on etcd, first revoke its login there"
+            "The node was a server, and had access to every secret. If it is compromised, run rostra rotate all. "
+            "If the Raft log is stored in etcd, first revoke the node's etcd login"
         )
 
 
 def _refuse_own_agent(api: Api, name: str) -> None:
     own = api.request("GET", "/v1/agent/self", "reading the name of the agent", accepted=(OK, FORBIDDEN))
     if own.status == OK and json.loads(own.body)["Config"]["NodeName"].lower() == name.lower():
-        raise BadRequest(f"This is the agent of {name}, which could not finish its own removal: run the command on another node")
+        raise BadRequest(f"Cannot remove {name} through its own agent: run the command on another node")
 
 
 def _row(node: Mapping[str, Any]) -> tuple[str, ...]:

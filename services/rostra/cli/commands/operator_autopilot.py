@@ -56,7 +56,9 @@ def run_set_config(arguments: Sequence[str]) -> None:
     )
     parser.value("max-trailing-logs", "Maximum number of Raft log entries by which a healthy server may lag.", metavar="count")
     parser.value("min-quorum", "Minimum number of servers; autopilot removes none below it.", metavar="count")
-    parser.value("server-stabilization-time", "How long a new server must be healthy before it votes, such as 10s.", metavar="duration")
+    parser.value(
+        "server-stabilization-time", "How long a new server must be healthy before it becomes a voter, such as 10s.", metavar="duration"
+    )
     options = parser.parse(arguments)
     api = Api(options)
     configuration = api.get(PATH, "querying Autopilot configuration", dict)
@@ -87,20 +89,20 @@ def run_state(arguments: Sequence[str]) -> int:
     parser = Parser(
         "operator autopilot state",
         """
-        Shows the servers as the leader sees them, and whether each is healthy.
+        Shows the state and health of each server, as reported by the leader.
 
-        With -wait, it waits until the next server may be restarted: all expected servers vote, are healthy and have caught up, and that has
-        lasted 20 s. The queried agent may be down meanwhile. The token needs operator:read.
+        With -wait, it waits until the next server may be restarted: for 20 s, all expected servers must be voters that are healthy and have
+        caught up. The queried agent may be down meanwhile. The token needs operator:read.
 
             rostra operator autopilot state -wait 5m
 
-        The exit code is then 0 if the next server may be restarted, 2 if the time is up or the cluster is too small to tolerate a
-        failure, and 1 if the token or a flag is wrong.
+        The exit code is then 0 if the next server may be restarted, 2 on a timeout or if the cluster is too small to tolerate a failure,
+        and 1 if the token or a flag is invalid.
         """,
     )
     add_server_flags(parser)
-    parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
-    parser.value("wait", "Wait at most this long, 30s or more, until the next server may be restarted.", default=None, metavar="duration")
+    parser.value("format", "Output format; json is the API response.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("wait", "Wait until the next server may be restarted, with this timeout (at least 30s).", default=None, metavar="duration")
     options = parser.parse(arguments)
     if options.wait is not None:
         return _wait(options)
@@ -119,7 +121,7 @@ def _wait(options: Namespace) -> int:
     if limit_s < MIN_LIMIT_S:
         raise BadRequest(f"-wait: specify {MIN_LIMIT_S:.0f}s or more, because the servers must stay healthy for {STEADY_S:.0f}s")
     if options.format == "json":
-        raise BadRequest("-wait has no -format=json: use the exit code instead")
+        raise BadRequest("-wait cannot be combined with -format=json: use the exit code instead")
     return wait(Api(options), limit_s, is_own_datacenter=not options.datacenter)
 
 

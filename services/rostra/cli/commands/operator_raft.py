@@ -19,7 +19,7 @@ INDEXES_WAIT_S = 3.0
 def run_list_peers(arguments: Sequence[str]) -> None:
     parser = Parser("operator raft list-peers", "Lists the servers in the Raft configuration of a datacenter, and shows the leader.")
     add_server_flags(parser)
-    parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is the API response.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     api = Api(options)
     configuration = api.get("/v1/operator/raft/configuration", "getting peers", dict)
@@ -63,14 +63,14 @@ def run_remove_peer(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator raft remove-peer",
         """
-        Removes a server from the Raft configuration: one that will not come back, and that the cluster has not removed automatically. If
+        Removes a server from the Raft configuration. Use it for a server that has failed permanently and was not removed automatically. If
         the server still shows in "rostra members", prefer rostra force-leave; a live server is added again. In a secure cluster, use rostra
         node remove: after the other two commands, the server is still a member.
         """,
     )
     add_server_flags(parser)
-    parser.value("address", "The server with this address, IP:port.", metavar="address")
-    parser.value("id", "The server with this ID.", metavar="id")
+    parser.value("address", "The address of the server to remove, as IP:port.", metavar="address")
+    parser.value("id", "The ID of the server to remove.", metavar="id")
     options = parser.parse(arguments)
     if options.address and options.id:
         raise BadRequest("Error removing peer: cannot give both an address and id")

@@ -18,12 +18,12 @@ def run_instances(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator usage instances",
         """
-        Counts the services, their instances and the nodes. "Billable" is Consul's word for all instances but those of the servers
+        Counts the services, their instances and the nodes. "Billable" is Consul's term for all instances except those of the servers
         and of the service mesh.
         """,
     )
     add_server_flags(parser)
-    parser.switch("all-datacenters", "Count in every known datacenter.")
+    parser.switch("all-datacenters", "Include all known datacenters.")
     parser.switch("billable", "Show only the services and the nodes.")
     parser.switch("connect", "Show only the instances that are registered as parts of a service mesh.")
     options = parser.parse(arguments)

@@ -29,7 +29,7 @@ def run_list(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(queries)
     elif not queries:
-        print_error("There are no prepared queries.")
+        print_error("No prepared queries found.")
     else:
         print_table([("Name", "Service", "Failover", "ID"), *map(_cells, queries)])
 
@@ -113,7 +113,7 @@ def run_execute(arguments: Sequence[str]) -> int:
 
 
 def run_explain(arguments: Sequence[str]) -> None:
-    parser = _parser("explain", "Shows the prepared query that a name selects, as JSON, with its template filled in.", "NAME")
+    parser = _parser("explain", "Shows the prepared query that matches a name, as JSON, with its template filled in.", "NAME")
     options = parser.parse(arguments)
     (name,) = _arguments(options, "a name")
     print_json(_query_action(Api(options), name, "explain", {})["Query"])
@@ -126,7 +126,7 @@ def _parser(verb: str, description: str, arguments: str = "") -> Parser:
 
 
 def _add_format(parser: Parser) -> None:
-    parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is the API response.", default="pretty", metavar="format", choices=("pretty", "json"))
 
 
 def _arguments(options: Namespace, *names: str) -> list[str]:
@@ -142,7 +142,7 @@ def _definition(text: str) -> Query:
     try:
         definition = json_of(text_of(text, "the definition"))
     except ValueError as error:
-        raise BadRequest(f"Error! The definition is no JSON: {error}; for a file, write @FILE") from None
+        raise BadRequest(f"Error! The definition is not valid JSON: {error}; to read a file, write @FILE") from None
     if not isinstance(definition, dict):
         raise BadRequest("Error! The definition is no JSON object")
     return definition
@@ -167,7 +167,7 @@ def _find(api: Api, name: str) -> Query:
 
 
 def _query_action(api: Api, name: str, verb: str, parameters: dict[str, str]) -> Query:
-    response = api.request("GET", path_of("query", name, verb), f'asking for query "{name}"', parameters, accepted=(OK, NOT_FOUND))
+    response = api.request("GET", path_of("query", name, verb), f'requesting query "{name}"', parameters, accepted=(OK, NOT_FOUND))
     if response.status == NOT_FOUND:
         raise NotFound(f'There is no prepared query for the name "{name}"')
     found: Query = json.loads(response.body)

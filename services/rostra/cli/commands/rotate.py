@@ -33,7 +33,7 @@ _STEPS: Final = {
     "gossip-key": ("all nodes accept the new key", "all nodes encrypt with it", "all nodes remove the old key"),
     "authority": ("all nodes trust both CAs and get a certificate from the new one", "all nodes remove the old CA"),
 }
-_CONTINUES_MESSAGE: Final = "The rotation goes on in the background. To see its progress, run rostra rotate status."
+_CONTINUES_MESSAGE: Final = "The rotation continues in the background. To see its progress, run rostra rotate status."
 
 
 def run_gossip_key(arguments: Sequence[str]) -> None:
@@ -65,13 +65,15 @@ def run_authority(arguments: Sequence[str]) -> None:
     api = Api(parser.parse(arguments))
     if expiring := [name for name, left in ca_rotations_left(api).items() if 0 <= left <= 1]:
         print_error(
-            f"Warning: an invitation survives six CA rotations. This rotation or the next one invalidates {_names(expiring)}. "
+            f"Warning: an invitation is valid for six CA rotations. This rotation or the next one invalidates {_names(expiring)}. "
             "Afterwards, run rostra secrets export, or rostra invite, and replace the copies."
         )
     rotate_secret(api, "authority")
     for each in api.get("/v1/acl/invitations", "listing the invitations", list):
         if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
-            print_line(f"An invitation for servers gives the new key to its holder. To revoke it: rostra invite revoke {each['ID']}")
+            print_line(
+                f"Anyone with a server invitation can obtain the new key. To revoke the invitation: rostra invite revoke {each['ID']}"
+            )
     wait_for_backup(api)
 
 
@@ -84,29 +86,29 @@ def run_status(arguments: Sequence[str]) -> None:
         """,
     )
     add_http_flags(parser)
-    parser.value("format", "json: print the API response, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is the API response.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     status = _status(Api(options))
     if options.format == "json":
         print_json(status)
         return
-    for what, name in (("gossip-key", "Gossip key"), ("authority", "Authority")):
+    for what, name in (("gossip-key", "Gossip key"), ("authority", "CA")):
         found = status[_FIELDS[what]]
         if found["Step"] < found["Steps"]:
             print_line(f"{name}: {_progress(status, what)}")
         elif found["Waiting"]:  # the pending step may belong to the other secret
-            print_line(f"{name}: no step is left. {_waiting(status, what)}")
+            print_line(f"{name}: no steps remaining. {_waiting(status, what)}")
         else:
-            print_line(f"{name}: no change is under way.")
+            print_line(f"{name}: no rotation in progress.")
     if advice := skipped_advice(status.get("SkippedClients", ())):
         print_line(advice)
-    print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
+    print_line(f"CA fingerprint: {status['Fingerprint']}")
     if backups := status.get("Backups"):
         own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
-        print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to comes before it on {own}." if own else ""))
+        print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to overrides it on {own}." if own else ""))
         print_line(f"Backups: {_backup_progress(status)[1]}")
     if dates := status.get("Dates"):
-        for field, name in (("GossipKey", "gossip key"), ("Authority", "authority"), ("BackupKey", "backup key")):
+        for field, name in (("GossipKey", "gossip key"), ("Authority", "CA"), ("BackupKey", "backup key")):
             print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
 
 
@@ -115,10 +117,11 @@ def rotate_secret(api: Api, what: Secret) -> None:
 
     The leader limits how long it waits for each client.
     """
-    name = what.replace("-", " ")
+    name = "CA" if what == "authority" else "gossip key"
     if what == "authority" and _status(api)["Authority"]["Step"] == 1:
         print_error(
-            "Following the change under way. A server that was removed after it started has the new key. In that case, repeat this command."
+            "Waiting for the rotation that is already in progress. If a server was removed after it started, that server has the new key: "
+            "repeat this command."
         )
     status = json.loads(api.request("PUT", f"{PATH}/{what}", f"changing the {name}").body)
     try:
@@ -129,14 +132,12 @@ def rotate_secret(api: Api, what: Secret) -> None:
     if advice := skipped_advice(status.get("SkippedClients", ())):
         print_error(f"Warning: {advice}")
     if older := _names(status["OlderClients"]):
-        risk = (
-            "tell their keys to anybody who has the old one" if what == "gossip-key" else "trust the old authority until they renew again"
-        )
+        risk = "reveal their keys to anyone who has the old key" if what == "gossip-key" else "trust the old CA until their next renewal"
         print_error(
-            f"Warning: clients of version 0.3 {risk}. Upgrade {older}{', then repeat this change' if what == 'gossip-key' else ''}."
+            f"Warning: clients that run version 0.3 {risk}. Upgrade {older}{', then repeat the rotation' if what == 'gossip-key' else ''}."
         )
     print_line(
-        f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Nodes that are off follow when they return."
+        f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Offline nodes are updated when they return."
     )
 
 
@@ -145,9 +146,10 @@ def skipped_advice(names: Sequence[str]) -> str:
     if not names:
         return ""
     return (
-        f"Treated as off, for not taking the new secrets in time: {_names(names)}. Such a client is cut off until it has them. It must "
-        "reach the admission port (8303) of a server, and be able to write its data directory; its log says what fails. It then rejoins "
-        "automatically." + (" rostra rotate status -format=json lists all of them." if len(names) > MAX_LISTED_NAMES else "")
+        f"These clients did not fetch the new secrets in time, and are treated as offline: {_names(names)}. They are disconnected until "
+        "they have the secrets, and then rejoin automatically. "
+        "Each must be able to reach the admission port (8303) of a server and to write to its data directory; see its log for the cause."
+        + (" rostra rotate status -format=json lists all of them." if len(names) > MAX_LISTED_NAMES else "")
     )
 
 
@@ -181,7 +183,7 @@ def wait_for_backup(api: Api) -> bool:
         status = _next_status(api, status)
     print_line(found[1])
     if found[0] != "saved":
-        print_line("Save a backup now: a cluster that is restored from an earlier one has the previous members and secrets.")
+        print_line("Save a backup now: restoring an earlier one would bring back the previous members and secrets.")
     return found[0] == "saved"
 
 
@@ -190,18 +192,18 @@ def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiti
     whether its newest one has the ``Current`` members and secrets, whether its backups are ``Failing``, and whether it runs version 0.4
     (``Older``)."""
     if "Backups" not in status:
-        return "unsaved", "Servers of version 0.4 save only by the clock."
+        return "unsaved", "The servers do not report their backups, and may save them only on a schedule."
     saving = [each for each in status["Backups"]["Servers"] if each["Saves"]]
     behind = [each for each in saving if not each["Current"]]
     if not saving:
-        return "unsaved", "No server has -backup-to."
+        return "unsaved", "No server has -backup-to set."
     if waiting := [each["Node"] for each in behind if not (each["Older"] or each["Failing"])]:
-        return "waiting", f"Waiting for a backup by {_names(waiting)}."
+        return "waiting", f"Waiting for {_names(waiting)} to save a backup."
     if failing := [each["Node"] for each in behind if each["Failing"]]:
-        return "unsaved", f'Backups fail on {_names(failing)}: look for "scheduled backup failed" in their agent logs.'
+        return "unsaved", f'Backups are failing on {_names(failing)}: look for "scheduled backup failed" in their agent logs.'
     if behind:
-        return "unsaved", f"Version 0.4 runs on {_names([each['Node'] for each in behind])}, and saves only by the clock."
-    return "saved", "The newest backup has the present members and secrets."
+        return "unsaved", f"Version 0.4 runs on {_names([each['Node'] for each in behind])}, and saves backups only on a schedule."
+    return "saved", "The newest backup contains the current members and secrets."
 
 
 def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -255,7 +257,7 @@ def _waiting(status: Mapping[str, Any], what: str) -> str:
     if waiting:
         parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
     if offline := [each["Node"] for each in waiting if not each["Alive"]]:
-        parts.append(f"Not running: {_names(offline)}. Start these servers, or remove the lost ones with rostra node remove.")
+        parts.append(f"Not running: {_names(offline)}. Start these servers, or remove permanently failed ones with rostra node remove.")
     if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
         until = max(each["RenewsBy"] for each in older)
         parts.append(

@@ -39,10 +39,10 @@ T = TypeVar("T")
 STATE_FILE: Final = "rotation.json"
 RETRY_TIMEOUT_S: Final = 20.0
 """How long to retry a request that fails during an election. Removing the leader causes one."""
-ETCD_STEPS: Final = """Revoke the login for etcd first:
+ETCD_STEPS: Final = """Revoke the etcd login first:
   1. Give the servers a new password, or a client certificate with another name, and run rostra reload on each.
   2. Revoke the old login. For a certificate, delete the user with its name; if etcd has no users, replace its client CA.
-  3. Restart each member of etcd, one at a time. Until then, a watch that the attacker has left open receives every new secret.
+  3. Restart each etcd member, one at a time. Until then, a watch that the attacker has left open receives every new secret.
 Then add -etcd-login-revoked"""
 
 
@@ -81,7 +81,7 @@ def run(arguments: Sequence[str]) -> int:
             "rostra link revoke and rostra link invite at its provider, then rostra link remove and rostra link add here."
         )
     if inventory["Engine"]:
-        print_line("  - If a member of etcd was not restarted after the old login was revoked: restart it, and repeat this command.")
+        print_line("  - If an etcd member was not restarted after the old login was revoked: restart it, and repeat this command.")
     status = directory.api.get(rotate.PATH, "reading the state of the secrets", dict)
     if advice := rotate.skipped_advice(status.get("SkippedClients", ())):
         print_line(f"  - {advice}")
@@ -97,28 +97,28 @@ def _parse(arguments: Sequence[str]) -> Namespace:
         with acl:write or keyring:read, and removes the nodes that you do not keep. Then it changes the backup key, the management token,
         the CA and the gossip key, writes the new files into the directory DIR, and waits for a backup.
 
-        Run it against the agent of a server that you keep. It shows its plan and asks for confirmation. If it is interrupted, run it again.
-        A client that does not update within about a minute is treated as offline, and is reported. It uses the token in DIR/admin.env, or a
-        management token that you supply.
+        Run it against the agent of a server that you keep. It shows its plan and prompts for confirmation. If it is interrupted, run it
+        again. A client that does not update within about a minute is treated as offline, and is reported. It uses the token in
+        DIR/admin.env, or a management token that you supply.
         """,
         arguments="DIR",
         arguments_max=1,
     )
     add_http_flags(parser)
-    parser.values("stolen", "Nodes to remove, separated by commas.", metavar="name")
+    parser.values("stolen", "The compromised nodes to remove, separated by commas.", metavar="name")
     parser.values(
         "keep",
         "All your servers, clients, replicas and links (link-NAME), including offline ones, or @FILE. Every other node is removed.",
         metavar="names",
     )
-    parser.values("keep-auth-method", "With -yes, an auth method of yours whose logins can read secrets.", metavar="name")
+    parser.values("keep-auth-method", "With -yes: keep this auth method, although its logins can read secrets.", metavar="name")
     parser.switch(
         "etcd-login-revoked", "Confirm that the old etcd credentials are revoked, and that each etcd member has been restarted since."
     )
     parser.switch("yes", "Skip the confirmation prompt. Requires -keep.")
     options = parser.parse(arguments)
     if options.yes and not options.keep:
-        raise BadRequest("-yes needs -keep with all your nodes: an attacker may have joined under another name", field="keep")
+        raise BadRequest("-yes requires -keep with all your nodes: an attacker may have joined under another name", field="keep")
     return options
 
 
@@ -132,13 +132,15 @@ def _read_progress(file: Path) -> Progress | None:
     except FileNotFoundError:
         return None
     except (ValueError, TypeError):
-        raise BadRequest(f"{file} is damaged: delete it, and repeat the command") from None
+        raise BadRequest(f"{file} is corrupt: delete it, and repeat the command") from None
 
 
 def _require_trusted_server(api: Api, progress: Progress) -> None:
     name = api.get("/v1/agent/self", "reading the name of the agent", dict)["Config"]["NodeName"]
     if not progress.is_done and f"server {name.lower()}" not in progress.kept:
-        raise BadRequest(f"Run this at a server that you keep: the agent of {name} might pass the new token to the compromised machine")
+        raise BadRequest(
+            f"Run this command against a server that you keep: the agent of {name} might pass the new token to the compromised machine"
+        )
 
 
 def _outgoing_links(api: Api) -> list[str]:
@@ -158,14 +160,15 @@ def _confirm(options: Namespace, progress: Progress, inventory: Inventory, outgo
     to_keep = [each for each in inventory["Holders"] if progress.kept.get(key_of(each)) == each["Index"]]
     groups = (("keep", to_keep), ("remove", to_remove))
     rows = [(action, _kind(each), each["Name"], each["Details"]) for action, holders in groups for each in holders]
-    rows += [("replace", "link", name, "manual step: its provider must revoke it, and invite again") for name in outgoing]
+    rows += [("replace", "link", name, "manual step: its provider must revoke it and issue a new invitation") for name in outgoing]
     print_table([("Action", "Kind", "Name", "Details"), *rows])
     for name in sorted(_names(options.stolen) - {each["Name"].lower() for each in to_remove}):
-        print_error(f"Warning: no member has the name {name}. Check that it was removed before.")
+        print_error(f"Warning: member {name} not found. Check that it has already been removed.")
     if readers := [each["Name"] for each in inventory["Holders"] if each.get("Link")]:
         print_error(
-            f"Warning: other clusters read this one through {', '.join(readers)}. Each trusts the stolen CA until it has fetched the new "
-            "one, and the rotation does not wait for that. If a reader is cut off or not kept, remove its link there, and link again."
+            f"Warning: other clusters read this one through {', '.join(readers)}. Each trusts the compromised CA until it has fetched the "
+            "new one, and the rotation does not wait for that. "
+            "If such a cluster is partitioned or its link is not kept, remove the link in that cluster, and add it again."
         )
     if progress.has_replicas:
         print_error(
@@ -174,21 +177,24 @@ def _confirm(options: Namespace, progress: Progress, inventory: Inventory, outgo
         )
     if not inventory["BackupKey"] and progress.backup_key is None:
         print_error(
-            "Warning: backups are not sealed. First revoke the attacker's access to the backup destination, or the next backup exposes "
-            "the new secrets."
+            "Warning: backups are not sealed (not encrypted). "
+            "First revoke the attacker's access to the backup destination, or the next backup exposes the new secrets."
         )
     if inventory["Engine"] and not options.etcd_login_revoked:
         raise Conflict(f"Nothing was changed. {ETCD_STEPS}")
     if inventory["Engine"]:
         print_error(
-            "Warning: each member of etcd must have been restarted after the old login was revoked, or an open watch receives the secrets."
+            "Warning: each etcd member must have been restarted after the old login was revoked, or an open watch receives the secrets."
         )
     if options.yes:
         named = _names(options.keep_auth_method)
         if method := next((each["Name"] for each in to_keep if each["Kind"] not in NODES and each["Name"].lower() not in named), None):
-            raise Conflict(f"Nothing was changed. Logins by {method} can read secrets: delete it, or add -keep-auth-method {method}")
+            raise Conflict(
+                f"Nothing was changed. Logins through the auth method {method} can read secrets: "
+                f"delete it, or add -keep-auth-method {method}"
+            )
     elif not can_prompt():
-        raise BadRequest("Nothing was changed. Without a terminal, name all your nodes with -keep, and add -yes")
+        raise BadRequest("Nothing was changed. Without a terminal, list all your nodes with -keep, and add -yes")
     elif not confirm('Do you trust everything that is marked "keep"?'):
         raise Conflict("Nothing was changed. Specify each compromised or unknown node with -stolen")
 
@@ -228,7 +234,7 @@ def _perform_step(step: Step, directory: SecretsDirectory, progress: Progress, i
             try:
                 progress.backup_key = rotate_backup_key.change_backup_key(api, directory.path / "backup.key")
             except Conflict as error:
-                print_error(f"Warning: the backup key stays. {error}")
+                print_error(f"Warning: the backup key was not changed. {error}")
                 progress.backup_key = None
         case Step.TOKEN:
             directory.replace_token()
@@ -275,7 +281,7 @@ def _print_manual_steps(progress: Progress) -> None:
     key = "Store backup.key away from the servers, including the previous keys in it. " if progress.backup_key else ""
     print_line(
         f"""\
-Left for you:
+Remaining manual steps:
   - Replace the copies of cluster.json, invite, authority.pem and admin.env. {key}
   - Replace all other tokens (rostra acl token list), and the secrets in keys and auth methods: they are compromised.
   - Recreate the deleted tokens for the users and applications that need them.

@@ -36,7 +36,7 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("to", "An existing public key (age1…) to use instead of FILE.", metavar="key")
     options = parser.parse(arguments)
     if bool(options.arguments) == bool(options.to):
-        raise BadRequest("Expected either FILE, which gets a new key, or -to with the public half of a key")
+        raise BadRequest("Expected either FILE, to which a new key is added, or -to with a public key")
     api = Api(options)
     change_backup_key(api, Path(options.arguments[0]) if options.arguments else None, options.to or "")
     wait_for_backup(api)
@@ -55,11 +55,11 @@ def change_backup_key(api: Api, file: Path | None, to: str = "") -> str:
     else:
         before = api.get(PATH, "reading the state of the secrets", dict).get("Backups")
         if before is None:
-            raise Conflict("The backup key can be changed when the leader has version 0.5: upgrade the servers")
+            raise Conflict("The leader does not support changing the backup key: upgrade the servers")
         if own := [each["Node"] for each in before["Servers"] if each["OwnKey"]]:
-            raise Conflict(f"The setting backup.seal_to comes before the key of the cluster: remove it on {', '.join(own)}, and restart")
+            raise Conflict(f"The setting backup.seal_to overrides the cluster's backup key: remove it on {', '.join(own)}, and restart")
         to = _add_key(file)
-        print_line(f"Added a new key to {file}. Keep the whole file: earlier backups need the former keys.")
+        print_line(f"Added a new key to {file}. Keep the whole file: earlier backups need the previous keys.")
     response = api.request("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
     print_line(f"New backups are sealed to {to}.")
     if older := [each["Node"] for each in json.loads(response.body)["Backups"]["Servers"] if each["Older"]]:
@@ -76,7 +76,7 @@ def _add_key(file: Path) -> str:
     except OSError as error:
         raise BadRequest(f"Error writing the key: {file}: {reason_of(error)}") from None
     except ValueError as error:
-        raise BadRequest(f"{file} is no file of backup keys: {error}") from None
+        raise BadRequest(f"{file} is not a backup key file: {error}") from None
     return recipient
 
 
@@ -85,7 +85,7 @@ def _keys_in(file: Path) -> str:
     if not file.exists():
         return ""
     if not file.is_file() or file.stat().st_size > MAX_KEY_FILE_BYTES:
-        raise ValueError("it is too large, or no regular file")
+        raise ValueError("it is too large, or not a regular file")
     text = as_utf8(file.read_bytes()).decode("utf-8-sig", errors="replace")
     if not text.strip():
         return ""

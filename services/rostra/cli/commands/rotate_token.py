@@ -50,18 +50,18 @@ def run(arguments: Sequence[str]) -> None:
 
             . admin.env && rostra rotate token && . admin.env
 
-        The file has a working token at every moment. If the command is interrupted, run it again.
+        The file always contains a valid token. If the command is interrupted, run it again.
         """,
     )
     add_http_flags(parser)
-    parser.value("file", f"The token file, created if missing. By default, {DEFAULT_FILE}.", metavar="path")
+    parser.value("file", f"The token file, created if missing. Defaults to {DEFAULT_FILE}.", metavar="path")
     parser.switch("keep-old", "Keep the old token for applications that still use it.")
     options = parser.parse(arguments)
     path = Path(options.file or DEFAULT_FILE)
     if not options.file and not path.exists():
         raise BadRequest(f"There is no {DEFAULT_FILE} in this directory: specify the file for the new token with -file", field="file")
     if path.exists() and not path.is_file():
-        raise BadRequest(f"-file {path}: this is not a file, so it cannot store the new token", field="file")
+        raise BadRequest(f"-file {path}: not a regular file, so the new token cannot be stored in it", field="file")
     with token_file_lock(path.resolve()):
         file = TokenFile(path)
         if not file.value(TO_DELETE):
@@ -99,7 +99,7 @@ def _current_token(options: Namespace, file: TokenFile) -> Object:
         raise BadRequest(f"The token in use is not the one in {file.path}: load that file, or specify another with -file", field="file")
     token = in_use or in_file
     if token is None:
-        raise BadRequest("Use a management token that this cluster knows: -token or CONSUL_HTTP_TOKEN", field="token")
+        raise BadRequest("A valid management token for this cluster is required: use -token or CONSUL_HTTP_TOKEN", field="token")
     if all(link["ID"] != MANAGEMENT_POLICY for link in token.get("Policies") or ()):
         raise BadRequest(f"The token {token['AccessorID']} is no management token: it lacks the policy global-management")
     return token
@@ -148,7 +148,7 @@ def token_file_lock(path: Path) -> Iterator[None]:
     try:
         descriptor = lock_file(path.with_name(f".{path.name}.lock"))
     except Taken as taken:
-        raise Conflict(f"The token in {path} is being replaced by {taken}: wait for it") from None
+        raise Conflict(f"The token in {path} is being replaced by {taken}: wait until it has finished") from None
     try:
         yield
     finally:

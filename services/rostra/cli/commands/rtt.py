@@ -19,13 +19,13 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rtt",
         """
-        Estimates the round trip between two nodes from their network coordinates, which gossip learns from its probes; nothing is sent
-        between them. The second node defaults to the queried agent's node.
+        Estimates the round-trip time between two nodes from their network coordinates, which are computed from gossip probes. It sends no
+        traffic between the nodes. The second node defaults to the queried agent's node.
         """,
         arguments="NODE1 [NODE2]",
     )
     add_http_flags(parser)
-    parser.switch("wan", "The nodes are servers of any datacenter, named NAME.DATACENTER.")
+    parser.switch("wan", "Use WAN coordinates. The nodes must be servers, in any datacenter, given as NAME.DATACENTER.")
     options = parser.parse(arguments)
     names = options.arguments
     if not 1 <= len(names) <= 2:

@@ -52,7 +52,7 @@ class SecretsDirectory:
 
     def holders(self) -> dict[str, Any]:
         """Returns the servers' list of everything with access to the secrets, and the fingerprints of the CAs."""
-        found: dict[str, Any] = self.api.get(f"{PATH}/holders", "reading who has the secrets", dict)
+        found: dict[str, Any] = self.api.get(f"{PATH}/holders", "listing the holders of the secrets", dict)
         return found
 
     def require_same_cluster(self, fingerprints: Collection[str]) -> None:
@@ -71,7 +71,10 @@ class SecretsDirectory:
             return
         if foreign or (self._tokens.value(TOKEN_LINE_PREFIX) and not is_known):
             file = self.path / (foreign[0] if foreign else "admin.env")
-            raise Conflict(f"{file} is of another cluster, damaged or too old, and stays: check the address, or choose an empty directory")
+            raise Conflict(
+                f"{file} belongs to another cluster, is corrupt or is too old, and was not replaced: "
+                "check the address, or choose an empty directory"
+            )
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
@@ -126,7 +129,7 @@ class SecretsDirectory:
             servers = current_servers(written, cluster.servers, addresses, forwarded)
         if dropped := [each for each in written if each not in servers]:
             print_line(
-                f"No server has {', '.join(dropped)}, so the files now name {', '.join(servers)}. "
+                f"No server has the address {', '.join(dropped)}, so the files now list {', '.join(servers)}. "
                 "To use other addresses, such as a load balancer, run rostra secrets export -servers"
             )
         return servers
@@ -141,7 +144,7 @@ class SecretsDirectory:
     def _secret(self) -> str:
         token = token_of(self.api)
         if token is None:
-            raise BadRequest("Use a management token that this cluster knows: -token or CONSUL_HTTP_TOKEN", field="token")
+            raise BadRequest("A valid management token for this cluster is required: use -token or CONSUL_HTTP_TOKEN", field="token")
         return str(token["SecretID"])
 
     def _cluster_file(self) -> ClusterFile | None:

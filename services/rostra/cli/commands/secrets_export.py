@@ -17,8 +17,8 @@ def run(arguments: Sequence[str]) -> None:
         Writes cluster.json, invite, authority.pem and admin.env into the directory DIR, with the current secrets. A revoked invitation in
         these files is replaced by a new one that never expires. backup.key, and the files of another cluster, are left unchanged.
 
-        It uses the token in DIR/admin.env. If the cluster does not know that token, supply a management token, which is then written to the
-        files.
+        It uses the token in DIR/admin.env. If that token is not valid in the cluster, supply a management token, which is then written to
+        the files.
         """,
         arguments="DIR",
         arguments_max=1,
@@ -26,7 +26,8 @@ def run(arguments: Sequence[str]) -> None:
     add_http_flags(parser)
     parser.values(
         "servers",
-        "As for rostra init. By default those in DIR/cluster.json, with the current addresses in place of any that reach no server.",
+        "The server addresses, as for rostra init. Defaults to those in DIR/cluster.json; "
+        "any that reach no server are replaced with the current addresses.",
         metavar="names",
     )
     options = parser.parse(arguments)

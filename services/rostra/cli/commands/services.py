@@ -15,7 +15,8 @@ from rostra.errors import BadRequest
 def run_deregister(arguments: Sequence[str]) -> None:
     parser = Parser(
         "services deregister",
-        "Deregisters services from the agent that they were registered with: those in the files and directories, or one by its ID.",
+        "Deregisters services from the agent that they were registered with. "
+        "Specify the files or directories that define them, or -id for a single service.",
         arguments="[FILE...]",
     )
     add_server_flags(parser)
@@ -60,14 +61,15 @@ def _deregister_from_catalog(api: Api, node: str, service_id: str, doing: str) -
     checks = api.get(path_of("health", "node", name), doing, list)
     api.put("/v1/catalog/deregister", doing, body={"Node": name, "ServiceID": service_id})
     if any((check["CheckID"], check["Status"]) == ("serfHealth", "passing") for check in checks):
-        print_error(f"Warning: the agent of {name} registers the service again. To prevent that, run this command there, without -node")
+        print_error(f"Warning: the agent of {name} will register the service again. To prevent that, run this command there, without -node")
     return ""
 
 
 def run_register(arguments: Sequence[str]) -> None:
     parser = Parser(
         "services register",
-        "Registers services with the agent: those in the files (JSON or HCL) and directories, or one by flags.",
+        "Registers services with the agent. "
+        "Specify the files (JSON or HCL) or directories that define them, or flags for a single service.",
         arguments="[FILE...]",
     )
     add_server_flags(parser)
@@ -76,7 +78,7 @@ def run_register(arguments: Sequence[str]) -> None:
     parser.values("meta", "Metadata; may be repeated.", metavar="key=value", convert=key_value)
     parser.value("name", "The service's name.", metavar="name")
     parser.number("port", "The service's port.")
-    parser.value("socket", "The path of the unix socket it listens on.", metavar="path")
+    parser.value("socket", "The path of the Unix socket that the service listens on.", metavar="path")
     parser.values("tag", "A tag; may be repeated.", metavar="tag")
     parser.values("tagged-address", "A tagged address; may be repeated.", metavar="tag=host:port", convert=_tagged_address)
     options = parser.parse(arguments)
@@ -85,7 +87,7 @@ def run_register(arguments: Sequence[str]) -> None:
         wanted = "flags or files, not both" if by_flags else "at least one file, or flags"
         raise BadRequest(f"Service registration requires {wanted}; see rostra services register -h")
     if by_flags and not options.name:
-        raise BadRequest("Service registration by flags requires -name", field="name")
+        raise BadRequest("Service registration with flags requires -name", field="name")
     if options.arguments:
         from rostra.cli.definitions import read_services  # the configuration's readers are slow to import
 
@@ -118,5 +120,5 @@ def _tagged_address(text: str) -> tuple[str, dict[str, str | int]]:
     host, _, port = address.rpartition(":")
     is_cut = host.endswith(":") and not host.endswith("::")  # an IPv6 address without a port
     if not host or is_cut or not port.isascii() or not port.isdecimal():
-        raise ValueError(f"{address!r} is not host:port")
+        raise ValueError(f"{address!r} is not in the format host:port")
     return tag, {"Address": host.removeprefix("[").removesuffix("]"), "Port": int(port)}

@@ -36,16 +36,16 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot inspect",
         """
-        Checks every byte of a file that rostra or Consul saved. Shows what it contains, and lists the records that a restore would skip or
-        change. FILE may be - for standard input, s3://BUCKET/KEY, a directory or a prefix in S3 for its newest backup, or a state.bin with
-        its meta.json in the data directory of a Consul server.
+        Verifies a snapshot that rostra or Consul saved. Shows what it contains, and lists the records that a restore would skip or change.
+        FILE may be - for standard input, s3://BUCKET/KEY, a directory or an S3 prefix (selects its newest backup), or a state.bin with its
+        meta.json in the data directory of a Consul server.
         """,
         arguments="FILE",
         arguments_max=1,
     )
     parser.value("format", "The output format.", default="pretty", choices=("pretty", "json"))
     parser.switch("kvdetails", "Also show the number and size of the keys, grouped by prefix.")
-    parser.unsigned("kvdepth", "With -kvdetails: how many path segments form a group; 0: all.", default=2)
+    parser.unsigned("kvdepth", "With -kvdetails: the number of path segments to group keys by, or 0 for all.", default=2)
     parser.value("kvfilter", "With -kvdetails: only keys with this prefix.")
     parser.switch(
         "rules", "Also show the policies with their rules, the roles, the auth methods and the binding rules. No secret is shown."
@@ -108,7 +108,7 @@ def _wrap_in_archive(path: str, state: Source) -> Iterable[bytes]:
     with opened(os.path.join(os.path.dirname(path), META), "snapshot metadata") as file:
         meta, size = parse_consul_meta(file.read(SMALL_BYTES))
     if size != state.size:
-        raise BadSnapshot(f"the snapshot is damaged: its state has {state.size} bytes, not {size}")
+        raise BadSnapshot(f"the snapshot is corrupt: its state has {state.size} bytes, not {size}")
     return ArchiveWriter(meta).consul_file(state.parts, size)
 
 
@@ -148,9 +148,9 @@ def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | Non
     if reader.findings:
         print_text("".join(["\n", *(f"{each}\n" for each in reader.findings)]))
     if reader.unlisted:
-        print_line(f"{reader.unlisted} further records are skipped or changed")
+        print_line(f"{reader.unlisted} more records are skipped or changed")
     if reader.is_from_consul:
-        print_line(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
+        print_line(f"\nTo preserve the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
 
 
 def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None, acl_records: list[dict[str, str]] | None) -> None:

@@ -16,17 +16,17 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot list",
         """
-        Lists the backups in a directory or in s3://BUCKET/PREFIX, the oldest first. It does not verify them: rostra snapshot inspect does.
+        Lists the backups in a directory or in s3://BUCKET/PREFIX, oldest first. It does not verify them: rostra snapshot inspect does.
         The time and the cluster of a manually saved file are stored inside it, so an encrypted file needs its key.
         """,
-        arguments="PLACE",
+        arguments="DESTINATION",
         arguments_max=1,
     )
     parser.value("format", "The output format.", default="pretty", choices=("pretty", "json"))
     add_key_flag(parser)
     options = parser.parse(arguments)
     if not options.arguments or not options.arguments[0]:
-        raise BadRequest("Missing PLACE argument")
+        raise BadRequest("Missing DESTINATION argument")
     found = list_backups(options.arguments[0], options.key_file)
     if options.format == "json":
         print_json([_fields(each) for each in found])
@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
         ]
         print_table([("Time", "Cluster", "Size", "Sealed", "File"), *rows])
     else:
-        print_error(f"{options.arguments[0]} has no backups")
+        print_error(f"No backups found in {options.arguments[0]}")
     if unread := [each for each in found if each.problem]:
         reasons = "\n".join(f"{each.source} cannot be read: {each.problem}" for each in reversed(unread[-MAX_NOTES:]))
         further = f"\n{len(unread) - MAX_NOTES} older files cannot be read either" if len(unread) > MAX_NOTES else ""

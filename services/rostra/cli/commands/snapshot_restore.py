@@ -36,8 +36,8 @@ def run(arguments: Sequence[str]) -> None:
         deleted. A corrupt file changes nothing. Records that are skipped or changed are listed on standard error. FILE may be - for
         standard input, an s3:// URL, or a directory or prefix, which selects its newest backup.
 
-        A secure cluster keeps its members, invitations and management tokens, and the caller's token. Tokens that are added, removed or
-        left deleted are listed too. Its policies, roles, auth methods and binding rules stay as they are now, unless you name them:
+        A secure cluster keeps its members, invitations and management tokens, and the caller's token. Tokens that are added, removed
+        or not restored are listed too. Its policies, roles, auth methods and binding rules are unchanged, unless you specify them:
 
             rostra snapshot restore -revive-policy config friday.snap
         """,
@@ -59,15 +59,15 @@ def run(arguments: Sequence[str]) -> None:
     for each in restored.findings:
         print_error(str(each))
     if restored.unlisted:
-        print_error(f"{restored.unlisted} further records are skipped or changed; rostra snapshot inspect lists more of them")
+        print_error(f"{restored.unlisted} more records are skipped or changed; rostra snapshot inspect lists more of them")
     for token in restored.tokens:
         print_error(str(token))
     if restored.unlisted_tokens:
-        print_error(f"{restored.unlisted_tokens} further tokens come, go or stay deleted; the log of the server lists more of them")
+        print_error(f"{restored.unlisted_tokens} more tokens were added, removed or not restored; the server's log lists more of them")
     for warning in restored.warnings:
         print_error(f"Warning: {warning}")
     if named and not restored.revived:
-        raise Unavailable(f"The snapshot is restored, but the agent has ignored -{min(named)}. Use an agent of version 0.5 or later")
+        raise Unavailable(f"The snapshot was restored, but the agent has ignored -{min(named)}. Use a rostra agent that supports this flag")
     for name in restored.revived:
         print_line(f"Revived {name}")
     print_line("Restored snapshot")
@@ -115,4 +115,4 @@ def _lines(response: Iterable[bytes]) -> Iterator[_Line]:
         try:
             yield from (msgspec.json.decode(line, type=_Line) for line in lines)
         except msgspec.DecodeError:
-            raise Unavailable("Error restoring snapshot: the answer is not that of Consul's HTTP API") from None
+            raise Unavailable("Error restoring snapshot: the response is not from a Consul-compatible HTTP API") from None

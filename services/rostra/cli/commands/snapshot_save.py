@@ -37,7 +37,7 @@ def run(arguments: Sequence[str]) -> None:
         arguments="FILE",
         arguments_max=1,
     )
-    parser.value("append-filename", f"Add these to the file name, before the extension: a list of {', '.join(FILENAME_PARTS)}.")
+    parser.value("append-filename", f"Add these values to the file name, before the extension. A list of: {', '.join(FILENAME_PARTS)}.")
     parser.value("format", "The file format. Consul can restore only the consul format.", default="consul", choices=("consul", "rostra"))
     parser.switch("plain", "Do not encrypt the file. A cluster with backup encryption then omits its CA and gossip keys.")
     add_key_flag(parser)
@@ -50,7 +50,7 @@ def run(arguments: Sequence[str]) -> None:
     query = {"format": options.format, **({} if options.plain else {"seal": ""})}
     is_output = path == "-" or links_to_standard_output(path)
     if is_output and sys.stdout.isatty():
-        raise BadRequest("A snapshot is binary, and has secrets: redirect standard output to a file or a pipe")
+        raise BadRequest("A snapshot is binary and contains secrets: redirect standard output to a file or a pipe")
     report = print_error if is_output else print_line
     with _open_output(path, is_output=is_output) as file, Progress("Saving") as progress:
 
@@ -67,15 +67,17 @@ def run(arguments: Sequence[str]) -> None:
         else:
             meta = _verified(keys.decrypt("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
-        report("Saved sealed snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
+        report("Saved encrypted snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
         return
     if options.format == "consul" and not reader.is_consul_format:
-        print_error("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
+        print_error(
+            "Warning: Consul cannot restore this file: the agent or the server ignored the requested format, and returned rostra's own"
+        )
     report(f"Saved and verified snapshot to index {meta.index}")
     if is_sealed:
-        report("It is sealed")
+        report("It is encrypted")
     elif options.plain:
-        report(f"It is not sealed, and {'has' if meta.cluster_secrets else 'does not have'} the authority's key and the gossip keys")
+        report(f"It is not sealed (not encrypted), and {'has' if meta.cluster_secrets else 'does not have'} the CA key and the gossip keys")
         report("It contains every token's secret, and the private key of every outbound link")
 
 

@@ -63,17 +63,17 @@ def run(arguments: Sequence[str]) -> int:
         Shows whether a node is healthy, and if not, what to do. It covers the servers and how many failures they tolerate, the roles of the
         node (gossip, consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, whether the node's changes
         reach the Raft log and its copy of the catalog is up to date, and what the nodes report: a name conflict, a second cluster, a closed
-        port, a lost address, blocked UDP, clock skew, a server that hangs. It does not assess the services that you have registered.
+        port, a lost address, blocked UDP, clock skew, a server that hangs. It does not check the services that you have registered.
 
             rostra status
 
-        The exit code is 0 if everything is passing, and otherwise 2. Anything that could not be queried, or that the token may not see, is
-        unknown. A token with agent:read, node:read and operator:read sees every result. With acl:read, a secure cluster also lists its
-        replicas.
+        The exit code is 0 if everything is passing, and otherwise 2. Anything that could not be queried, or that the token may not
+        read, is unknown. A token with agent:read, node:read and operator:read sees every result. With acl:read, a secure cluster also
+        lists its replicas.
         """,
     )
     add_http_flags(parser)
-    parser.value("format", "json: one object, for scripts.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser.value("format", "Output format; json is a single object.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     api = Api(options)
     status = _fetch_status(api)
@@ -99,9 +99,9 @@ def _only_lacks_backup(status: Status) -> bool:
 
 def _fetch_status(api: Api) -> Status:
     try:
-        status = json.loads(api.request("GET", "/v1/console/status", "The gateway does not answer", timeout_s=TIMEOUT_S).body)
+        status = json.loads(api.request("GET", "/v1/console/status", "The gateway is not responding", timeout_s=TIMEOUT_S).body)
     except GatewayElsewhere as error:
-        return _single_result_status("services", "unknown", "No gateway listens in this container or on this host.", error.ADVICE)
+        return _single_result_status("services", "unknown", "No gateway is listening in this container or on this host.", error.ADVICE)
     except Unavailable as error:
         advice = "Start the agent, or rostra gateway if the roles run as separate processes. If it is running, check its log."
         return _single_result_status("services", "critical", f"{error}.", advice)
@@ -109,23 +109,29 @@ def _fetch_status(api: Api) -> Status:
         if refused.code in UNKNOWN_PATH:
             return _single_result_status("services", "unknown", "The agent has no status.", "Use an agent that runs rostra 0.3 or later.")
         if REPLACED in refused.reason:
-            return _single_result_status("services", "unknown", "rostra was installed again while this agent ran.", "Restart the agent.")
+            return _single_result_status(
+                "services", "unknown", "rostra was reinstalled while this agent was running.", "Restart the agent."
+            )
         if NO_SERVER in refused.reason:
             advice = (
                 "Check that a server and its catalog are running, and that this node has joined and has a valid certificate. For "
                 "details, see the agent log, or repeat this command with the agent's recovery token."
             )
             return _single_result_status(
-                "servers", "critical", "This node reaches no catalog of a server, so it cannot check the token.", advice
+                "servers", "critical", "This node cannot reach the catalog on any server, so it cannot check the token.", advice
             )
         advice = "Check the token (-token, CONSUL_HTTP_TOKEN) and the agent's log."
         if refused.code == FORBIDDEN and not api.has_token:
             advice = f"No token was given. {HOW_TO_SIGN_IN}"
-        return _single_result_status("access", "unknown", f"The agent refuses with status {refused.code}: {refused.reason}.", advice)
+        return _single_result_status(
+            "access", "unknown", f"The agent rejected the request with status {refused.code}: {refused.reason}.", advice
+        )
     except ValueError:
         status = None
     if not isinstance(status, dict) or "verdicts" not in status:
-        return _single_result_status("services", "unknown", "The answer is not that of an agent.", "Check -http-addr or CONSUL_HTTP_ADDR.")
+        return _single_result_status(
+            "services", "unknown", "The response is not from a rostra agent.", "Check -http-addr or CONSUL_HTTP_ADDR."
+        )
     return status
 
 

@@ -17,14 +17,14 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "tls ca create",
         """
-        Creates a certificate authority (CA) in the working directory: DOMAIN-agent-ca.pem, which every agent gets as ca_file, and
+        Creates a certificate authority (CA) in the working directory: DOMAIN-agent-ca.pem, which is the ca_file of every agent, and
         DOMAIN-agent-ca-key.pem, which signs certificates and must not be copied to agents.
         """,
     )
     parser.value("cluster-id", "ID of the cluster. The CA gets the name spiffe://ID.DOMAIN.", metavar="id")
-    parser.value("common-name", "Common name of the CA; by default, Agent CA and the serial number.", metavar="name")
+    parser.value("common-name", "Common name of the CA. Defaults to Agent CA and the serial number.", metavar="name")
     parser.number("days", "Validity period of the CA, in days from now.", default=DAYS)
-    parser.value("domain", "Domain of the cluster, in the names of the files.", default="consul", metavar="name")
+    parser.value("domain", "Domain of the cluster, used in the file names.", default="consul", metavar="name")
     parser.switch("name-constraint", "Restrict the CA to names in the domain, localhost and the additional domains.")
     parser.values("additional-name-constraint", "Another domain for -name-constraint; may be repeated.", metavar="name")
     options = parser.parse(arguments)

@@ -50,12 +50,12 @@ def _parser() -> Parser:
         DC-KIND-DOMAIN-N-key.pem, where N is the first unused number.
         """,
     )
-    parser.switch("server", "For a server agent: with the name server.DC.DOMAIN that verify_server_hostname requires.")
+    parser.switch("server", "For a server agent. Includes the name server.DC.DOMAIN, which verify_server_hostname requires.")
     parser.switch("client", "For a client agent.")
     parser.switch("cli", "For a user or application that connects to an agent with verify_incoming.")
     parser.value("dc", "The datacenter.", default="dc1", metavar="name")
     parser.value("domain", "The domain of the cluster.", default="consul", metavar="name")
-    parser.value("node", "With -server: also the name NODE.server.DC.DOMAIN.", metavar="name")
+    parser.value("node", "With -server: also include the name NODE.server.DC.DOMAIN.", metavar="name")
     parser.number("days", "Validity period of the certificate, in days from now.", default=365)
     parser.values("additional-dnsname", "An additional DNS name; localhost is always included; may be repeated.", metavar="name")
     parser.values(

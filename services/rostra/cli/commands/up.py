@@ -32,13 +32,13 @@ STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip"
 LABEL_WIDTH: Final = max(map(len, STOP_ORDER))
 READ_BYTES: Final = 1 << 16
 HELP: Final = """
-    Starts gossip, consensus, catalog, local, dns and gateway as six processes, and shows their logs, each line with its role. Ctrl-C
-    stops all. If one is killed, the others continue: see what rostra status says then.
+    Starts gossip, consensus, catalog, local, dns and gateway as six processes, and shows their logs, prefixed with the role. Ctrl-C
+    stops all. If one is killed, the others keep running, and rostra status reports the failure.
 
         rostra up
 
-    All six get the flags, which are those of rostra agent -h. Without any, they form a single server on 127.0.0.1 with the web console, and
-    their data directory is a temporary one that Ctrl-C removes. With -data-dir, the data is kept.
+    The flags (see rostra agent -h) are passed to all six. Without flags, they form a single server on 127.0.0.1 with the web console,
+    and use a temporary data directory that is removed on Ctrl-C. With -data-dir, the data is kept.
 
     With -servers or -clients, it starts a cluster instead: one agent for each node, on 127.0.0.1, 127.0.0.2 and so on, with the usual
     ports. On macOS, all use 127.0.0.1, with ports in steps of 10. All nodes get the other flags.
@@ -107,9 +107,14 @@ def _run_roles(arguments: Sequence[str]) -> int:
             return exits.FAILED
         settings = loaded.settings
         if settings.dev:
-            raise BadRequest("rostra up: -dev: the processes communicate through a data directory, and with -dev there is none; omit it")
+            raise BadRequest(
+                "rostra up: -dev: not supported, because the processes communicate through a data directory and -dev has none; "
+                "omit the flag"
+            )
         if "roles" in loaded.given or not settings.server.enabled:
-            raise BadRequest("rostra up: -roles, -server=false: it starts all six roles of a server; use rostra agent to run fewer roles")
+            raise BadRequest(
+                "rostra up: -roles, -server=false: this command starts all six roles of a server; use rostra agent to run fewer roles"
+            )
         # With ``full_gateway``, the gateway's process also runs the local role.
         roles = [role for role in STOP_ORDER if role != "local" or not loaded.values["full_gateway"]]
         with non_blocking_log():
@@ -150,7 +155,7 @@ class _RoleProcesses(ProcessGroup):
         self._set_up_terminal()
         count = "six" if "local" in self._roles else "five"
         self._print_status(
-            f"starting {count} processes on the data directory {self._directory}; rostra status shows their health, Ctrl-C stops all"
+            f"starting {count} processes with the data directory {self._directory}; rostra status shows their health, Ctrl-C stops all"
         )
         async with asyncio.TaskGroup() as tasks:
             for role in reversed(self._roles):
@@ -174,9 +179,9 @@ class _RoleProcesses(ProcessGroup):
         del self._running[role]
         if code > 0 or (code not in (0, -signal.SIGTERM) and self._stopping.is_set()):
             self._code = exits.FAILED
-        exit_message = f"{role} was killed by signal {-code}" if code < 0 else f"{role} ended with exit code {code}"
+        exit_message = f"{role} was killed by signal {-code}" if code < 0 else f"{role} exited with code {code}"
         if code > 0 or not self._running or self._stopping.is_set():
             self._print_status(exit_message)
             self._stopping.set()
         else:
-            self._print_status(f"{exit_message}; the others continue")
+            self._print_status(f"{exit_message}; the other processes keep running")

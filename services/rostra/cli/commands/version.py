@@ -13,8 +13,8 @@ GOSSIP_PROTOCOL = {"Default": 2, "Min": 2, "Max": 3}
 
 
 def run(arguments: Sequence[str]) -> None:
-    parser = Parser("version", "Shows the version of this program. It contacts no agent.")
-    parser.value("format", "json: machine-readable output.", default="pretty", metavar="format", choices=("pretty", "json"))
+    parser = Parser("version", "Shows the version of rostra. It does not contact an agent.")
+    parser.value("format", "Output format; json is machine-readable.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
     if options.format == "json":
         print_json({"Version": VERSION, "Revision": "", "Prerelease": "", "RPC": GOSSIP_PROTOCOL})

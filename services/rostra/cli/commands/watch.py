@@ -90,7 +90,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
 def _refuse_emptied(response: ApiResponse) -> None:
     """Raises ``PermissionDenied`` if a response is empty only because of ACLs, so that the handler does not act on missing data."""
     if is_empty_for_lack_of_token(response.headers, response.body):
-        raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
+        raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Use -token, or set CONSUL_HTTP_TOKEN")
 
 
 def _handle(command: Sequence[str], document: bytes, index: int) -> int:

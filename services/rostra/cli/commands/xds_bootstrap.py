@@ -27,18 +27,20 @@ def run(arguments: Sequence[str]) -> None:
     )
     parser.values(
         "grpc-addr",
-        f"An agent's gRPC address: host:port or unix:/path. Default: {DEFAULT_ADDRESS}. May be repeated: an application that starts while "
-        "the first agent is down, or has no server, uses the next one.",
+        f"An agent's gRPC address: host:port or unix:/path. Default: {DEFAULT_ADDRESS}. May be repeated: "
+        "if the first agent is down or cannot reach a server when the application starts, the next one is used.",
         metavar="address",
         convert=_address,
     )
     parser.value("zone", 'The zone of the application. It prefers instances on nodes with the same metadata "zone".', metavar="name")
     parser.value(
-        "ca-file", "A file of CA certificates to check the agent's certificate with. Without it, the port is plaintext.", metavar="path"
+        "ca-file",
+        "A file of CA certificates for verifying the agent's certificate. Without it, the connection is not encrypted.",
+        metavar="path",
     )
     parser.value(
         "client-cert",
-        "The client certificate that the application presents to an agent with verify_incoming. Needs -ca-file.",
+        "The client certificate that the application presents to an agent with verify_incoming. Requires -ca-file.",
         metavar="path",
     )
     parser.value("client-key", "The private key of the client certificate.", metavar="path")

@@ -8,14 +8,14 @@ from rostra.cli.command_metadata import CommandText, FlagText
 from rostra.cli.completions import prefixes, values_listed, words_after
 
 HEAD = """\
-# Completion of rostra for bash. Now: source <(rostra completion bash)
+# Completion of rostra for bash. For the current shell: source <(rostra completion bash)
 # For every shell: rostra completion bash > ~/.local/share/bash-completion/completions/rostra
 
 _rostra() {
     local word="${COMP_WORDS[COMP_CWORD]}" flag="" command="" known words="" files="" at=1
     COMPREPLY=()
 
-    # -flag value, or -flag=value, which bash hands over as three words
+    # -flag value, or -flag=value, which bash passes as three words
     if [[ $word == "=" ]]; then
         flag="${COMP_WORDS[COMP_CWORD-1]}" word=""
     elif [[ ${COMP_WORDS[COMP_CWORD-1]} == "=" ]]; then
@@ -43,7 +43,7 @@ MIDDLE = """\
 """
 TAIL = """\
     esac
-    # shellcheck disable=SC2207 # no word of ours has a space in it
+    # shellcheck disable=SC2207 # no completion contains a space
     if [[ -n $files && $word != -* ]]; then
         compopt -o filenames 2>/dev/null
         COMPREPLY=($(compgen -f -- "$word"))

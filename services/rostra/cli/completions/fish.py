@@ -8,10 +8,10 @@ from rostra.cli.command_metadata import CommandText, FlagText
 from rostra.cli.completions import prefixes, values_listed, words_after
 
 HEAD = """\
-# Completion of rostra for fish. Now: rostra completion fish | source
+# Completion of rostra for fish. For the current shell: rostra completion fish | source
 # For every shell: rostra completion fish > ~/.config/fish/completions/rostra.fish
 
-# The words before the first flag; those of `help` are the command that is asked about.
+# The words before the first flag; after `help`, they name the command to describe.
 function __rostra_words
     for word in (commandline -opc)[2..]
         string match -q -- '-*' $word; and break
@@ -19,12 +19,12 @@ function __rostra_words
     end
 end
 
-# Whether they are exactly these.
+# Whether the words equal the arguments.
 function __rostra_after
     test (count $argv) -eq (count (__rostra_words)); and __rostra_in $argv
 end
 
-# Whether they begin with these.
+# Whether the words start with the arguments.
 function __rostra_in
     set -l words (__rostra_words)
     for at in (seq (count $argv))

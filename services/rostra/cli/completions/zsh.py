@@ -9,7 +9,7 @@ from rostra.cli.completions import prefixes, values_listed, words_after
 
 HEAD = """\
 #compdef rostra
-# Completion of rostra for zsh. Now: source <(rostra completion zsh)
+# Completion of rostra for zsh. For the current shell: source <(rostra completion zsh)
 # For every shell: rostra completion zsh > "${fpath[1]}/_rostra"
 
 _rostra() {

@@ -59,7 +59,7 @@ def _directory_flags(environ: Mapping[str, str]) -> list[str]:
         require_readable(path)
         if path.is_dir():
             print_error(
-                f"rostra: {path} is a directory, and is not read. Docker creates one if the file to mount does not exist on the host"
+                f"rostra: {path} is a directory, and is ignored. Docker creates one if the file to mount does not exist on the host"
             )
     return [f"-config-dir={directory}"]
 
@@ -77,7 +77,7 @@ def _interface_flags(flags: Sequence[str], environ: Mapping[str, str]) -> list[s
         address = first_usable(each.address for each in addresses if each.interface == name)
         if not address:
             known = ", ".join(sorted({each.interface for each in addresses if not needs_zone(each.address)}))
-            raise RostraError(f"{variable}: no interface {name!r} has an address, other than fe80::. Use one of: {known}")
+            raise RostraError(f"{variable}: interface {name!r} does not exist, or has no address other than fe80::. Use one of: {known}")
         added.append(f"-{flag}={address}")
     return added
 
@@ -129,7 +129,10 @@ def _data_flags(command: str, values: Sequence[RawValue], named_files: Sequence[
         return []
     data_directory.require_usable(directory)
     if is_on_volume(data_directory.CONSUL_VOLUME) and not is_on_volume(directory):
-        print_error(f"rostra: {directory} is lost with the container. To use the volume, set -data-dir={data_directory.CONSUL_VOLUME}")
+        print_error(
+            f"rostra: {directory} will be lost when the container is removed. "
+            f"To use the volume, set -data-dir={data_directory.CONSUL_VOLUME}"
+        )
     return [] if given and given[-1].value == str(directory) else [f"-data-dir={directory}"]
 
 

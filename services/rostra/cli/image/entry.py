@@ -108,7 +108,7 @@ def _restart_with_low_ports() -> None:
         subprocess.run([*WITH_LOW_PORTS, "/bin/true"], check=True, capture_output=True)  # noqa: S603
     except (OSError, subprocess.CalledProcessError):
         print_error(
-            "rostra: CONSUL_ALLOW_PRIVILEGED_PORTS: the container denies the capability. "
+            "rostra: CONSUL_ALLOW_PRIVILEGED_PORTS: the container does not have the required capability. "
             "If a port cannot be opened, add --cap-add=NET_BIND_SERVICE and remove no-new-privileges"
         )
         return

@@ -66,8 +66,10 @@ class Forecast(Struct, rename="pascal"):
                 "the same time"
             )
         if values["server"] and "skip_leave_on_interrupt" not in review.given:
-            self.warnings.append("on SIGINT (Ctrl-C, or KillSignal=SIGINT in a unit), this server would leave the cluster, where Consul's "
-                                 "only stops: set skip_leave_on_interrupt = true")  # fmt: skip
+            self.warnings.append(
+                "on SIGINT (Ctrl-C, or KillSignal=SIGINT in a unit), this server would leave the cluster, whereas a Consul server only "
+                "stops: set skip_leave_on_interrupt = true"
+            )
         # Inside a data directory of Consul, rostra uses a subdirectory. Consul's own files are then in its parent.
         own = Path(values["data_dir"])
         if is_inside_consul_directory(own):
@@ -92,13 +94,13 @@ class Forecast(Struct, rename="pascal"):
         reader = source.reader
         self.lost += [str(finding) for finding in reader.findings if not finding.is_internal]
         if reader.unlisted:
-            self.lost.append(f"{reader.unlisted} further records")
+            self.lost.append(f"{reader.unlisted} more records")
         in_snapshot, configured = reader.meta.datacenter, values.get("datacenter")
         self.other_datacenters.discard(in_snapshot)
         if in_snapshot and configured and in_snapshot != configured:
-            self.refused.append(f"the snapshot is of the datacenter {shown(in_snapshot)}, and the configuration is of {configured}")
+            self.refused.append(f"the snapshot is from the datacenter {shown(in_snapshot)}, but the configuration is for {configured}")
         if with_ttl:
-            self.warnings.append(f"{with_ttl} sessions have a TTL: each expires and releases its locks if the pause exceeds its TTL")
+            self.warnings.append(f"{with_ttl} sessions have a TTL: each expires and releases its locks if the downtime exceeds its TTL")
         self._advise(reader.meta.index, largest, values)
         self.pause_seconds = FIXED_PAUSE_S + math.ceil(records / RECORDS_PER_S + reader.summary.size / BYTES_PER_S)
         self.lock_delay_seconds = math.ceil(delay_ns / 10**9)

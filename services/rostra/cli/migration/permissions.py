@@ -68,9 +68,9 @@ class PermissionComparison:
             SELECT min(a.rowid), count(*) FROM tokens a JOIN tokens b USING (accessor, secret, content)
             WHERE a.side = 'first' AND b.side = 'second' GROUP BY a.content
         """).fetchall()
-        for row, count in with_progress(groups, "Comparing rights"):
+        for row, count in with_progress(groups, "Comparing permissions"):
             secret, name, content = self._database.execute("SELECT secret, name, content FROM tokens WHERE rowid = ?", (row,)).fetchone()
-            name += f" and {count - 1} more with its links" if count > 1 else ""
+            name += f" and {count - 1} more with the same policies, roles and identities" if count > 1 else ""
             checks = self._authorization_checks(content)
             try:
                 first_results, second_results = (_authorize(source.api(secret), checks) for source in (first, second))
@@ -118,11 +118,11 @@ def _authorize(api: Api, checks: Sequence[dict[str, str]]) -> list[bool]:
     responses = []
     for start in range(0, len(checks), MAX_AUTHORIZATION_CHECKS):
         part = checks[start : start + MAX_AUTHORIZATION_CHECKS]
-        body = api.request("POST", "/v1/internal/acl/authorize", "asking for rights", body=json.dumps(part).encode()).body
+        body = api.request("POST", "/v1/internal/acl/authorize", "querying permissions", body=json.dumps(part).encode()).body
         try:
             responses += [each.allow for each, _ in zip(msgspec.json.decode(body, type=list[_Authorization]), part, strict=True)]
         except (msgspec.DecodeError, ValueError):
-            raise BadRequest("the answer about rights cannot be read") from None
+            raise BadRequest("invalid response to the permissions query") from None
     return responses
 
 

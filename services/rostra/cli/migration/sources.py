@@ -79,9 +79,9 @@ class Source:
 
 
 def add_source_flags(parser: Parser, side: str) -> None:
-    parser.section(f"HTTP API options of {side.upper()}")
+    parser.section(f"HTTP API options for {side.upper()}")
     for name, (metavar, text, variable) in _FLAGS.items():
-        parser.value(f"{side}-{name}", f"{text}; by default {variable}.", metavar=metavar)
+        parser.value(f"{side}-{name}", f"{text}. Defaults to {variable}.", metavar=metavar)
 
 
 def source_of(word: str, side: str, options: Namespace) -> Source:

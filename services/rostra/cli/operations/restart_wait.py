@@ -55,8 +55,8 @@ def wait(api: Api, limit_s: float, *, is_own_datacenter: bool) -> int:
                 print_error(f"Error: {result.text}")
             return result.code
         if now >= deadline:
-            so_far = "" if result.code is None else f" That has lasted only {now - since:.0f} of {STEADY_S:.0f} s."
-            print_error(f"The time is up. Do not restart the next server. {result.text}{so_far}")
+            so_far = "" if result.code is None else f" This has been the case for only {now - since:.0f} of {STEADY_S:.0f} s."
+            print_error(f"Timed out. Do not restart the next server. {result.text}{so_far}")
             return exits.FAILED if result.code == exits.FAILED else exits.UNHEALTHY
         if result != shown and (result.code != shown.code or now - shown_at >= PROGRESS_INTERVAL_S):
             shown, shown_at = result, now
@@ -88,10 +88,13 @@ def _poll(api: Api, timeout_s: float, *, is_own_datacenter: bool) -> HealthPollR
         if refused.code == FORBIDDEN:
             return HealthPollResult(f"{refused}. {_permission_advice(api)}", exits.FAILED)
         if refused.code in (NOT_FOUND, NOT_IMPLEMENTED):
-            return HealthPollResult(f"{refused}. Use an agent that runs rostra 0.5 or later.", exits.FAILED)
+            return HealthPollResult(
+                f"{refused}. The agent does not provide this endpoint, and may be Consul. Use a rostra agent that supports -wait.",
+                exits.FAILED,
+            )
         return HealthPollResult(f"{refused}.")
     except (ValueError, KeyError, TypeError):
-        return HealthPollResult("The answer is not that of an agent of rostra 0.5 or later. Check -http-addr.", exits.FAILED)
+        return HealthPollResult("The response is not from a rostra agent that supports -wait. Check -http-addr.", exits.FAILED)
     return result
 
 
@@ -102,18 +105,18 @@ def _permission_advice(api: Api) -> str:
 def _evaluate_cluster(cluster: Mapping[str, Any]) -> HealthPollResult:
     """Evaluates a response of ``/v1/console/cluster``. Its ``can_lose`` says how many servers may fail without stopping writes."""
     if not cluster["from_leader"]:
-        return HealthPollResult(" ".join(["No leader answers.", *(f"{reason}." for reason in cluster["reasons"])]))
+        return HealthPollResult(" ".join(["No leader is responding.", *(f"{reason}." for reason in cluster["reasons"])]))
     servers = [each for each in cluster["servers"] if each["voter"] or not each.get("dev")]  # dev agents get no vote
     voters = cluster["voters"]
-    faults = [f"{each['name']}: {each['reason'] or 'it has no vote yet'}." for each in servers if not (each["healthy"] and each["voter"])]
+    faults = [f"{each['name']}: {each['reason'] or 'not yet a voter'}." for each in servers if not (each["healthy"] and each["voter"])]
     if voters < cluster["expected_voters"]:
-        faults.append(f"Only {voters} of {cluster['expected_voters']} expected servers vote.")
+        faults.append(f"Only {voters} of {cluster['expected_voters']} expected servers are voters.")
     if not cluster["members_known"]:
-        faults.append("The agent's gossip does not answer, so the expected number of servers is unknown.")
+        faults.append("The agent's gossip role is not responding, so the expected number of servers is unknown.")
     if faults:
         return HealthPollResult(" ".join(faults))
     stability_marker = (cluster["term"], cluster["leader"], [(each["id"], each["stable_since_ms"]) for each in servers])
     if not cluster["can_lose"]:
         text = f"All servers are healthy, but a cluster of {voters} tolerates no failure: writes stop while a server restarts."
         return HealthPollResult(text, exits.UNHEALTHY, stability_marker)
-    return HealthPollResult(f"All {voters} servers vote, are healthy and have caught up.", exits.OK, stability_marker)
+    return HealthPollResult(f"All {voters} servers are voters, are healthy and have caught up.", exits.OK, stability_marker)

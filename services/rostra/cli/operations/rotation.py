@@ -80,12 +80,12 @@ def plan(inventory: Inventory, stolen: Collection[str], keep: Collection[str] | 
     nodes = [each for each in inventory["Holders"] if each["Kind"] in NODES and each["Index"]]
     names = {each["Name"].lower() for each in nodes}
     if inventory["Open"]:
-        raise Conflict("Anybody may read the gossip key: first set acl.default_policy to deny, and disable report mode")
+        raise Conflict("Anyone can read the gossip key: first set acl.default_policy to deny, and disable report mode")
     if keep is not None:
         if both := sorted(set(keep) & set(stolen)):
-            raise BadRequest(f"-keep: {both[0]} is named with -stolen too", field="keep")
+            raise BadRequest(f"-keep: {both[0]} is also listed in -stolen", field="keep")
         if unknown := sorted(set(keep) - names):
-            raise BadRequest(f"-keep: {unknown[0]} is no member; rostra node list shows the names", field="keep")
+            raise BadRequest(f"-keep: {unknown[0]} is not a member; rostra node list shows the names", field="keep")
     elif earlier is not None and not earlier.is_done:
         nodes = [each for each in nodes if earlier.kept.get(key_of(each)) == each["Index"]]
     to_keep = [each for each in nodes if each["Name"].lower() in (names - set(stolen) if keep is None else keep)]
@@ -168,4 +168,4 @@ def _require_servers(progress: Progress, inventory: Inventory) -> None:
     for each in inventory["Holders"]:
         if each["Kind"] == "server" and progress.kept.get(key_of(each)) == each["Index"] and not each["Alive"] and not inventory["Engine"]:
             name = each["Name"]
-            raise Conflict(f"The server {name} does not run, or another machine has its name: start it, or remove it with -stolen {name}")
+            raise Conflict(f"The server {name} is not running, or another machine has its name: start it, or remove it with -stolen {name}")

@@ -24,7 +24,7 @@ class Source(NamedTuple):
 
 
 def add_key_flag(parser: Parser) -> None:
-    parser.value("key-file", f"The key file for an encrypted backup; by default {KEY_VARIABLE}.", metavar="path")
+    parser.value("key-file", f"The key file for an encrypted backup. Defaults to {KEY_VARIABLE}.", metavar="path")
 
 
 @contextmanager

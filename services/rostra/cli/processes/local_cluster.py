@@ -92,10 +92,10 @@ def run(servers: int, clients: int, arguments: Sequence[str]) -> int:
                 print_error(f"rostra: {problem}")
             return exits.FAILED
         if found.loaded.settings.dev:
-            raise BadRequest("rostra up: -dev: a node that starts again needs its data, and -dev keeps none; omit the flag")
+            raise BadRequest("rostra up: -dev: not supported, because a restarted node needs its data and -dev stores none; omit the flag")
         ports = {name: found.values[f"ports.{name}"] for name in SERVER_PORTS}
         if ports["http"] <= 0:
-            raise BadRequest("rostra up: -http-port: the nodes of the cluster need their HTTP port")
+            raise BadRequest("rostra up: -http-port: the HTTP port cannot be disabled for a cluster")
         listener = stack.enter_context(node_control.listen(ports["http"]))
         try:
             for node in nodes:
@@ -233,7 +233,7 @@ class _Cluster(ProcessGroup):
         self._print_status("in another terminal:")
         self._print_status(f"  leave gracefully:  {self._command('stop', example)}")
         self._print_status(f"  crash:             {self._command('kill', example)}")
-        self._print_status(f"  start again:       {self._command('start', example)}")
+        self._print_status(f"  restart:           {self._command('start', example)}")
         self._print_status("commands connect to server-1; to use another node, add -http-addr with its address and port")
         self._print_status("Ctrl-C stops all nodes")
 
@@ -241,9 +241,7 @@ class _Cluster(ProcessGroup):
         """Returns the leader's address according to the node: an empty string if it knows no leader, and None if it does not respond."""
         api = Api(Namespace(http_addr=node.endpoint(self._ports["http"])), environ={})
         try:
-            response = await asyncio.to_thread(
-                api.request, "GET", "/v1/status/leader", "asking for the leader", timeout_s=REQUEST_TIMEOUT_S
-            )
+            response = await asyncio.to_thread(api.request, "GET", "/v1/status/leader", "querying the leader", timeout_s=REQUEST_TIMEOUT_S)
         except Refused:
             return ""
         except Unavailable:
@@ -253,11 +251,11 @@ class _Cluster(ProcessGroup):
     async def _handle_request(self, verb: str, name: str) -> str:
         """Stops, kills or starts a node, and returns when that is done."""
         if (node := self._nodes.get(name)) is None:
-            raise BadRequest(f"there is no node {name!r}; the nodes are {', '.join(self._nodes)}")
+            raise BadRequest(f"unknown node {name!r}; must be one of: {', '.join(self._nodes)}")
         if verb == "start":
             return await self._start_again(node)
         if name not in self._running:
-            raise BadRequest(f"{name} does not run; to start it again: {self._command('start', name)}")
+            raise BadRequest(f"{name} is not running; to start it again: {self._command('start', name)}")
         exit_task = self._exit_tasks[name]
         await self._stop(name, signal.SIGKILL if verb == "kill" else signal.SIGINT)
         return await asyncio.shield(exit_task)
@@ -268,14 +266,14 @@ class _Cluster(ProcessGroup):
             if self._stopping.is_set():
                 raise Unavailable("the cluster is stopping")
             if node.name in self._running:
-                raise BadRequest(f"{node.name} runs already")
+                raise BadRequest(f"{node.name} is already running")
             _check_ports(node, self._ports)
             await self._start(node)
         loop = asyncio.get_running_loop()
         exit_task, deadline = self._exit_tasks[node.name], loop.time() + START_LIMIT_S
         while await self._leader_of(node) is None:
             if exit_task.done() or loop.time() > deadline:
-                problem = exit_task.result() if exit_task.done() else f"{node.name} runs, but does not answer yet"
+                problem = exit_task.result() if exit_task.done() else f"{node.name} is running, but is not responding yet"
                 raise Unavailable(f"{problem}; see {self._directory / node.name}.log")
             await asyncio.sleep(POLL_S)
         return f"{node.name} has started"

@@ -45,7 +45,9 @@ def listen(port: int) -> Iterator[socket.socket]:
         listener.listen()
     except (OSError, AddressTaken):
         listener.close()
-        raise BadRequest(f"rostra up: a cluster with the HTTP port {port} runs already; stop it with Ctrl-C in its terminal") from None
+        raise BadRequest(
+            f"rostra up: a cluster with the HTTP port {port} is already running; stop it with Ctrl-C in its terminal"
+        ) from None
     try:
         yield listener
     finally:
@@ -91,7 +93,7 @@ def send_request(port: int, verb: str, name: str) -> str:
             raise Unavailable(f"rostra up: -{verb}: you run no cluster with the HTTP port {port}; {advice}") from None
         except (OSError, ValueError) as error:
             reason = reason_of(error) if isinstance(error, OSError) else "it has stopped"
-            raise Unavailable(f"rostra up: -{verb}: the cluster does not answer: {reason}") from None
+            raise Unavailable(f"rostra up: -{verb}: the cluster is not responding: {reason}") from None
     if not is_done:
         raise RostraError(f"rostra up: -{verb}: {text}")
     return str(text)
