@@ -107,7 +107,9 @@ def _fetch_status(api: Api) -> Status:
         return _single_result_status("services", "critical", f"{error}.", advice)
     except Refused as refused:
         if refused.code in UNKNOWN_PATH:
-            return _single_result_status("services", "unknown", "The agent has no status.", "Use an agent that runs rostra 0.3 or later.")
+            text = "The agent does not provide the endpoint /v1/console/status, and may be Consul."
+            advice = "Set -http-addr or CONSUL_HTTP_ADDR to a rostra agent that provides this endpoint."
+            return _single_result_status("services", "unknown", text, advice)
         if REPLACED in refused.reason:
             return _single_result_status(
                 "services", "unknown", "rostra was reinstalled while this agent was running.", "Restart the agent."
