@@ -350,6 +350,7 @@ def overview() -> str:
             _wrap(f"Consul commands that are not supported: {', '.join(command for command in MISSING if ' ' not in command)}."),
             _wrap("For help on a command, run rostra <command> -h. Set the agent's address with -http-addr or CONSUL_HTTP_ADDR."),
             f"Exit codes:\n\n{_format_commands(codes, codes, gap=1)}",
+            f"Exit code 2, by command:\n\n{_format_commands(exits.NEGATIVE_RESULTS, exits.NEGATIVE_RESULTS)}",
         ]
     )
 
