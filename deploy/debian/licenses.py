@@ -24,7 +24,7 @@ def license_name(library: Distribution) -> str:
         name = ", ".join(names)
         if name not in ("", "UNKNOWN") and "\n" not in name:  # some libraries put the whole text into the field
             return name
-    sys.exit(f"{library.name} does not name its licence")
+    sys.exit(f"{library.name} does not declare its licence")
 
 
 def license_texts(library: Distribution) -> list[str]:

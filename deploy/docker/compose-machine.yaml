@@ -17,7 +17,7 @@ services:
     stop_grace_period: 30s
     # The node uses the host's name and address. Published ports are reachable only at that address.
     network_mode: host
-    group_add: ["${ENGINE_GROUP:?the number of the group that may use the socket of the engine}"]
+    group_add: ["${ENGINE_GROUP:?the ID of the group that may use the container engine socket}"]
     environment:
       DOCKER_HOST: unix:///run/engine.sock
       ROSTRA_LEAVE_ON_TERMINATE: "false" # a restart keeps the node's services and locks

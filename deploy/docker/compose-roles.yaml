@@ -56,8 +56,8 @@ services:
       - sh
       - -ec
       - |
-        [ ! -e /var/lib/rostra/consensus ] || { echo "The volume node has a cluster already." >&2; exit 1; }
-        rostra agent -init-from="$${1:?name the backup}" -backup-key-file=/secrets/admin/backup.key \
+        [ ! -e /var/lib/rostra/consensus ] || { echo "The volume node already contains a cluster." >&2; exit 1; }
+        rostra agent -init-from="$${1:?specify the backup to restore}" -backup-key-file=/secrets/admin/backup.key \
           -node=node-1 -data-dir=/var/lib/rostra -bind=0.0.0.0 &
         until (. /var/lib/rostra/admin.env; rostra catalog nodes) > /dev/null 2>&1; do
           kill -0 $$! 2> /dev/null

@@ -33,7 +33,7 @@ def problem(asked: str, timeout_s: float) -> str:
             status = answer.readline(200).decode(errors="replace").strip()
     except (OSError, ValueError) as error:
         return f"{asked}: {error}"
-    return "" if status.split()[1:2] == ["200"] else f"{asked}: {status or 'no answer'}"
+    return "" if status.split()[1:2] == ["200"] else f"{asked}: {status or 'no response'}"
 
 
 def _read(path: str) -> str:

@@ -40,7 +40,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status there."
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status on that node."
           runbook: docs/guides/operate/monitoring.md#rostratrouble
 
       - alert: RostraCriticalTrouble
@@ -48,7 +48,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status there."
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status on that node."
           runbook: docs/guides/operate/monitoring.md#rostracriticaltrouble
 
       - alert: RostraDatacenterUnreachable
@@ -56,7 +56,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "A server of {{ $labels.job }} cannot use the datacenter {{ $labels.datacenter }}."
+          summary: "A server of {{ $labels.job }} cannot use datacenter {{ $labels.datacenter }}."
           runbook: docs/guides/operate/monitoring.md#rostradatacenterunreachable
 
       - alert: RostraNoLeader
@@ -82,7 +82,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has fewer servers than it expects. Missing: {{ $value }}."
+          summary: "{{ $labels.job }} has fewer servers than expected. Missing: {{ $value }}."
           runbook: docs/guides/operate/monitoring.md#rostraserversmissing
 
       - alert: RostraServerUnhealthy
@@ -123,7 +123,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "No agent runs {{ $value }} checks of {{ $labels.job }}. Run rostra status."
+          summary: "{{ $value }} checks in {{ $labels.job }} are not run by any agent. Run rostra status."
           runbook: docs/guides/operate/monitoring.md#rostrachecksnotrun
 
       - alert: RostraNoGatewayReplica
@@ -139,7 +139,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} refuses new agentless instances. Run rostra status."
+          summary: "{{ $labels.job }} is rejecting new agentless instances. Run rostra status."
           runbook: docs/guides/operate/monitoring.md#rostraagentlesslimitreached
 
       - alert: RostraHeartbeatsLate
@@ -163,7 +163,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "The servers refuse services or checks of {{ $labels.instance }}."
+          summary: "The servers are rejecting service or check registrations from {{ $labels.instance }}."
           runbook: docs/guides/operate/monitoring.md#rostraregistrationsrefused
 
       - alert: RostraCertificateEndsSoon
@@ -221,7 +221,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} has less than 10 % free, or its space is unknown."
+          summary: "The disk of {{ $labels.instance }} has less than 10 % free space, or its free space is unknown."
           runbook: docs/guides/operate/monitoring.md#rostradisklow
 
       - alert: RostraEtcdUnreachable

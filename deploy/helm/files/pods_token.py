@@ -51,12 +51,12 @@ def create(servers: str, cluster: dict[str, Any], name: str, secret: str) -> Non
 def main(servers: str, cluster_file: str, name: str = "pods") -> None:
     secret = os.environ[f"{name.upper()}_TOKEN"]
     if not re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", secret, re.IGNORECASE):
-        sys.exit(f'{SECRET_VALUES[name]}: the key "token" must have a UUID, without a line end')
+        sys.exit(f'{SECRET_VALUES[name]}: the key "token" must contain a UUID, without a trailing newline')
     while True:
         try:
             create(servers, json.loads(Path(cluster_file).read_bytes()), name, secret)
         except (OSError, HTTPException) as error:
-            sys.stderr.write(f"trying again: {error}\n")
+            sys.stderr.write(f"retrying: {error}\n")
             time.sleep(AGAIN_S)
         else:
             return

@@ -135,7 +135,7 @@ class Assignments(Part):
         shared = self._shared.get(key)
         if shared is None:
             if self._tasks is None or len(self._shared) >= MAX_ASSIGNMENTS:
-                raise Busy("too many names are watched")
+                raise Busy("too many watched names")
             shared = self._shared[key] = _SharedAssignment()
             metrics.NAMES.set(len(self._shared))
             self._start(key, shared)
@@ -261,7 +261,7 @@ class Assignments(Part):
                 metrics.UNUSABLE.inc()
                 host, port = instance.address
                 fields = {"node": instance.node, "service_id": instance.service_id, "address": host, "port": port, "reason": reason}
-                log.warning("gRPC clients do not get an instance", extra=fields)
+                log.warning("instance excluded from xDS endpoints", extra=fields)
 
 
 async def _refuse(shared: _SharedAssignment, key: AssignmentKey, reason: str) -> None:
@@ -269,7 +269,7 @@ async def _refuse(shared: _SharedAssignment, key: AssignmentKey, reason: str) ->
     application."""
     if shared.endpoints is None or shared.endpoints.refusal != reason:
         shared.endpoints = Endpoints("", None, reason)
-        token = "of the client" if key.token else "the agent's token for DNS"
+        token = "the client's token" if key.token else "the agent's token for DNS"
         log.warning("gRPC clients may not find a service", extra={"target": key.name, "token": token, "reason": reason})
         await _notify(shared, key.name, shared.endpoints)
 

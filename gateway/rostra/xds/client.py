@@ -19,7 +19,7 @@ log = logging.getLogger("rostra.xds")
 
 LEADERLESS_TIMEOUT_S: Final = 1.0
 """How long a new stream waits for endpoints before it is closed for lack of a leader."""
-NO_SERVER: Final = "this agent reaches no server with a leader, and does not know the service"
+NO_SERVER: Final = "no cluster leader is reachable, and this agent has no cached endpoints for the service"
 
 
 class Client:
@@ -77,7 +77,7 @@ class Client:
         if not self._has_refused:
             self._has_refused = True
             fields = {"names": list(request.resource_names), "reason": request.error_detail.message}
-            log.warning("a gRPC client refused an answer and keeps the last one", extra=fields)
+            log.warning("gRPC client rejected an xDS response and continues with the previous one", extra=fields)
 
     async def wait_for_changes(self) -> bool:
         """Waits until there may be something to send. Returns False if the client has closed the stream."""

@@ -80,7 +80,7 @@ def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Ass
             taken.add(instance.address)
             groups.setdefault((instance.zone, instance.weight), []).append(instance)
         else:
-            unusable.append((instance, f"the service has more than {MAX_ENDPOINTS} endpoints"))
+            unusable.append((instance, f"the service exceeds the limit of {MAX_ENDPOINTS} endpoints"))
     prefers_own_zone = bool(zone) and _zone_suffices(zone, matching, groups)
     localities = [_locality(group_key, groups[group_key], int(prefers_own_zone and group_key[0] != zone)) for group_key in sorted(groups)]
     return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)
@@ -142,10 +142,10 @@ def _address(text: str, port: int) -> tuple[tuple[str, int], str]:
         return (text, port), "the address is not an IP address"
     if isinstance(address, IPv6Address):
         if address.scope_id is not None:
-            return (text, port), "the IPv6 address has a zone"
+            return (text, port), "the IPv6 address has a zone ID"
         address = address.ipv4_mapped or address
     if not 0 < port <= 0xFFFF:
-        return (text, port), "the port is not from 1 to 65535"
+        return (text, port), "the port must be between 1 and 65535"
     return (str(address), port), ""
 
 

@@ -66,7 +66,7 @@ class Session:
         if request.HasField("node"):
             self.zone = request.node.locality.zone
         if len(request.resource_names) > MAX_NAMES:
-            raise BadRequest(f"resource_names: more than {MAX_NAMES} names on a stream", field="resource_names")
+            raise BadRequest(f"resource_names: exceeds the limit of {MAX_NAMES} names per stream", field="resource_names")
         found = self._subscriptions.get(request.type_url)
         if found is None:
             found = self._subscriptions[request.type_url] = _Subscription(is_due=True)

@@ -69,7 +69,7 @@ def _whole_number(name: str, value: Any) -> int:
     try:
         return int(value) if isinstance(value, str) else operator.index(value)
     except (TypeError, ValueError):
-        raise BadSetting(f"{name}: expected a whole number, not {value!r:.60}") from None
+        raise BadSetting(f"{name}: expected an integer, not {value!r:.60}") from None
 
 
 def _moment(name: str, value: Any) -> Moment:

@@ -51,7 +51,7 @@ class RawResponse:
         try:
             return parse(json.loads(self.body))
         except (LookupError, TypeError, ValueError, AttributeError):
-            raise BadAnswer(f"the answer is not one of Consul's HTTP API: {self.body[:80]!r}") from None
+            raise BadAnswer(f"the response is not one of Consul's HTTP API responses: {self.body[:80]!r}") from None
 
     def each(self, parse: Callable[[Mapping[str, Any]], Value]) -> tuple[Value, ...]:
         """Applies ``parse`` to each element of a JSON array, or to each value of a JSON object. ``null`` and an empty body count as an
@@ -123,10 +123,10 @@ class Connection:
         try:
             lines = (await self._reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
         except asyncio.LimitOverrunError:
-            raise BadAnswer("the head of the answer is too large: is that Consul's HTTP API?") from None
+            raise BadAnswer("the response headers are too large: check that the address is that of a Consul HTTP API") from None
         version, _, rest = lines[0].partition(" ")
         if not version.startswith("HTTP/1.") or not rest[:3].isdecimal():
-            raise BadAnswer(f"the answer is not HTTP: {lines[0][:80]!r}")
+            raise BadAnswer(f"the response is not HTTP: {lines[0][:80]!r}")
         fields = (line.partition(":") for line in lines[1:-2])
         return int(rest[:3]), {name.lower(): value.strip() for name, _, value in fields}
 
@@ -157,7 +157,7 @@ class Connection:
         try:
             return (await self._reader.readuntil(b"\r\n"))[:-2]
         except asyncio.LimitOverrunError:
-            raise BadAnswer("a line of the answer is too long") from None
+            raise BadAnswer("a line in the response is too long") from None
 
 
 def close_all(loop: asyncio.AbstractEventLoop) -> None:
@@ -183,7 +183,7 @@ def _size(text: str, base: int, size_max: int) -> int:
     except ValueError:
         size = -1
     if size < 0:
-        raise BadAnswer(f"the answer has a wrong size: {text[:20]!r}")
+        raise BadAnswer(f"the response specifies a wrong size: {text[:20]!r}")
     if size > size_max:
-        raise BadAnswer("the answer is larger than answer_size_max")
+        raise BadAnswer("the response is larger than answer_size_max")
     return size

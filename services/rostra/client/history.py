@@ -55,7 +55,7 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
         response = yield from request("GET", path, {**full_query, "page": pages[-1]["Next"]} if pages else full_query)
         pages.append(json.loads(response.body))
         if not pages[-1]["Enabled"]:
-            raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)
+            raise Conflict(f'no prefix with a history covers "{key}"; run rostra kv history list to see the prefixes', 409)
     # The merged history is complete only from the latest of the pages' starting points.
     shortest = max(pages, key=lambda page: page["CompleteFrom"])
     return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, response.headers
@@ -87,7 +87,7 @@ def _versions_at(key: str, recurse: bool, moment: Moment) -> Dialogue[tuple[dict
     found, headers = yield from versions(key, recurse, {"version": str(version["Index"])})
     same = [each for each in found["Versions"] if each["Time"] == version["Time"]]
     if not same:
-        raise Conflict(f'the version {version["Index"]} of "{key}" was dropped meanwhile', 409)
+        raise Conflict(f'version {version["Index"]} of "{key}" was removed from the history during this request', 409)
     return {**found, "Versions": [each for each in same if not each["Deleted"]]}, headers
 
 
@@ -100,13 +100,15 @@ def _exact_matches(key: str, recurse: bool, moment: Moment) -> Dialogue[list[dic
         matches = [each for each in known["Versions"] if each["Index"] == moment]
         is_in_log = known["CompleteFrom"] <= moment <= int(headers["x-consul-index"])
         if len(matches) > 1 or (is_in_log and any(each["Restored"] for each in matches)):
-            raise Conflict(f'the index {moment} was used again after "{key}" came from a backup: give the time of the version', 409)
+            raise Conflict(
+                f'the index {moment} was reused after "{key}" was restored from a backup: give the time of the version instead', 409
+            )
         # Within the complete history, the caller can query the index directly and needs no match.
         return [] if is_in_log else matches
     time = moment.astimezone(UTC)
     matches = [each for each in known["Versions"] if each["Time"] and datetime.fromisoformat(each["Time"]) == time]
     if recurse and any(each["Restored"] for each in matches):
-        raise Conflict(f'the history of "{key}" is complete only from index {known["CompleteFrom"]} on', 409)
+        raise Conflict(f'the history of "{key}" is complete only from index {known["CompleteFrom"]} onward', 409)
     return matches
 
 
@@ -140,15 +142,15 @@ def _indexes_of_change(key: str, recurse: bool, moment: Moment | None) -> Dialog
         known, _ = yield from versions(key, recurse, {"no-values": ""})
         last = max((each["Index"] for each in known["Versions"] if each["Time"] and not each["Restored"]), default=None)
         if last is None:
-            raise Conflict(f'no change of "{key}" is known since index {known["CompleteFrom"]}', 409)
+            raise Conflict(f'no change of "{key}" is recorded since index {known["CompleteFrom"]}', 409)
         return [last]
     matches = yield from _exact_matches(key, recurse, moment)
     if any(each["Restored"] for each in matches):
-        raise Conflict("a difference that ends at a version from a backup needs a beginning too", 409)
+        raise Conflict("a diff that ends at a version restored from a backup needs a beginning (a start time or index)", 409)
     if isinstance(moment, int):
         return [moment]
     if not matches:
-        raise BadSetting("no version has exactly this time, so the difference needs a beginning too")
+        raise BadSetting("no version has exactly this time, so the diff needs a beginning (a start time or index)")
     return [each["Index"] for each in matches]
 
 

@@ -59,7 +59,7 @@ class _Call:
     body: bytes
     may_be_applied: bool = False
     """Whether any attempt so far may have taken effect."""
-    failure: str = "no connection in time"
+    failure: str = "timed out while connecting"
     last_error: str = ""
     """The last error that the agent returned. It is kept because a later attempt may get no response at all."""
 
@@ -185,7 +185,7 @@ class Http:
     def _failed(self, call: _Call) -> NotReachable:
         text = f"{call.name}: {self._agent.url}: {call.failure}"
         if call.last_error not in ("", call.failure):
-            text += f" (before that: {call.last_error})"
+            text += f" (previous error: {call.last_error})"
         if call.may_be_applied and call.method != "GET":
             return OutcomeUnknown(f"{text}; it may have been done")
         return NotReachable(text)
@@ -206,14 +206,14 @@ def _describe_error(error: OSError | EOFError) -> str:
     if isinstance(error, EOFError | ConnectionResetError | BrokenPipeError):
         return "the agent has closed the connection"
     if isinstance(error, ConnectionRefusedError):
-        return "connection refused: no agent listens there"
+        return "connection refused: no agent is listening at this address"
     return str(error) or type(error).__name__
 
 
 def _refusal(call: _Call, response: RawResponse) -> Refused:
-    text = _text(response) or "refused without a reason"
+    text = _text(response) or "empty error response"
     if response.status in (301, 307):
-        text = "the agent does not accept this name: it has empty parts or dots between its slashes"
+        text = "the agent rejects this name: it contains an empty, . or .. path segment"
     return REFUSALS.get(response.status, Refused)(f"{call.name}: {response.status} {text}", response.status)
 
 

@@ -71,7 +71,7 @@ class _BaseTransport(Generic[Pool]):
     def _call(self, request: httpx.Request) -> Call | None:
         """Returns the retry state for a request to a service, or None if the URL does not name a service."""
         if not isinstance(request, httpx.Request):
-            raise TypeError("a client of httpx needs a transport from rostra.client.httpx, and one of httpx2 from rostra.client.httpx2")
+            raise TypeError("import the transport for httpx from rostra.client.httpx, and for httpx2 from rostra.client.httpx2")
         name = service_in(request.url.host, request.url.port) if request.url.scheme in ("http", "https") else None
         if name is None:
             return None
@@ -236,7 +236,7 @@ def _as_errors_of_httpx() -> Iterator[None]:
         # uvloop has no socket for a connection that was reset just after it was opened, and anyio inspects the socket before anything is
         # sent.
         if error.obj is None and error.name in ("getpeername", "family"):
-            raise httpx.ConnectError("the connection was reset at once") from error
+            raise httpx.ConnectError("the connection was reset immediately after it was opened") from error
         raise
 
 

@@ -44,7 +44,7 @@ def new_settings_cache(http: Http) -> SettingsCache:
 
     def create_entry(prefix: str) -> WatchedValue[SettingValues]:
         watcher = Watcher(http, path_of_key(prefix), {"recurse": ""}, warns=False)
-        return WatchedValue(f"settings below {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
+        return WatchedValue(f"settings under {prefix}", watcher, partial(_parse, prefix), partial(_keep_hidden, http, prefix))
 
     return WatchedCache(create_entry)
 
@@ -70,10 +70,10 @@ async def _keep_hidden(http: Http, prefix: str, last: SettingValues | None, new:
     last = last or SettingValues({}, is_filtered=False)
     kept = {name: value for name, value in last.by_name.items() if name not in new.by_name and not await _is_deleted(http, prefix + name)}
     if lost := kept.keys() - last.retained:
-        log.warning("settings below %s: the token may no longer read %d of them; they keep their last values", prefix, len(lost))
+        log.warning("settings under %s: the token can no longer read %d of them; using their last known values", prefix, len(lost))
     elif not last.is_filtered:
-        state = "some may be hidden" if new else "none was found, and all may be hidden"
-        log.warning('settings below %s: %s: the token needs key_prefix "%s" { policy = "read" }', prefix, state, prefix)
+        state = "some may be hidden" if new else "none were found, and all may be hidden"
+        log.warning('settings under %s: %s: the token needs key_prefix "%s" { policy = "read" }', prefix, state, prefix)
     return replace(new, by_name={**new.by_name, **kept}, retained=frozenset(kept))
 
 

@@ -54,7 +54,7 @@ class Keys:
         full_prefix = prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
         found, is_old = await self._settings.get(full_prefix, self._http.timeout if timeout is None else timeout, strict=strict)
         if strict and found.is_filtered:
-            raise Forbidden(f"settings below {full_prefix}: the token may not read all keys with this prefix", 403)
+            raise Forbidden(f"settings under {full_prefix}: the token is not permitted to read all keys with this prefix", 403)
         return KnownSettings(found.by_name, is_old or bool(found.retained))
 
     @checked
@@ -100,7 +100,7 @@ class Keys:
         if not steps and (warning := history.future_warning(to)):
             log.warning("nothing was rolled back: %s", warning)
         if risks and not partial:
-            raise Conflict(f"{'; '.join(risks)}. Nothing was changed; partial=True allows it", 409)
+            raise Conflict(f"{'; '.join(risks)}. Nothing was changed; pass partial=True to proceed", 409)
         for number in range(len(steps)):
             await self._run(history.apply(steps, number), timeout)
         return rollback
@@ -136,7 +136,7 @@ class Keys:
             except StopIteration as end:
                 return cast(Result, end.value)
             except (LookupError, TypeError, json.JSONDecodeError) as error:
-                raise BadAnswer(f"the answer is not one of rostra's HTTP API: {error!r}") from None
+                raise BadAnswer(f"unexpected response, not from rostra's HTTP API: {error!r}") from None
             response = await self._http.request(
                 method, path, _query(stale, **query), body, timeout=timeout, is_repeatable=method == "GET", accepted=history.ACCEPTED
             )
@@ -156,5 +156,5 @@ def _query(stale: bool, **more: str) -> dict[str, str]:
 
 def _path(key: str) -> str:
     if not key:
-        raise BadSetting("the key is empty")
+        raise BadSetting("the key must not be empty")
     return path_of_key(key)

@@ -100,7 +100,7 @@ class Lock:
 
     async def __aenter__(self) -> Self:
         if self._is_entering or self._hold_task or self._session:
-            raise ClientError(f"{self.key}: this lock is in use: create another one")
+            raise ClientError(f"{self.key}: this lock object is already in use: create another one")
         self._is_entering = True
         if self._is_released_or_lost.is_set():
             self._is_released_or_lost = asyncio.Event()  # the last one may belong to another event loop
@@ -160,7 +160,7 @@ class Lock:
                     raise
                 self._session, self._index = "", 0  # the session expired while the agent was unreachable
             if self._clock() >= deadline:
-                raise LockTaken(f"{self.key}: somebody else holds the lock")
+                raise LockTaken(f"{self.key}: the lock is held by another session")
 
     async def _try_acquire(self, deadline: float) -> bool:
         """Waits for a change of the key, at most until the deadline, and acquires the lock if it is free. Returns whether the session holds
@@ -192,7 +192,7 @@ class Lock:
     async def _claim(self) -> None:
         """Tries to acquire a free lock, then reads which session holds it."""
         if self._entry is not None and self._entry.flags != LOCK_FLAGS:
-            raise ClientError(f"{self.key}: the key exists, and is no lock")
+            raise ClientError(f"{self.key}: the key exists and is no lock: it does not have the flags of a lock")
         self._index = 0
         await self._put("acquire")
         await self._read()

@@ -114,7 +114,7 @@ class _Portal:
     def _result(self, future: Future[Result]) -> Result:
         while not future.done():
             if self._pid != os.getpid():
-                raise Forked("the process has forked during this call, which continues only in the parent")
+                raise Forked("the process has forked during this call; the call continues only in the parent")
             with suppress(TimeoutError):
                 future.exception(FORK_CHECK_S)
         return future.result()

@@ -67,7 +67,7 @@ class Settings:
         """Returns the token for the Python client. Reads the file on every call, because tokens are replaced while applications run."""
         token, _ = self.find_token(_read_token_file)
         if not token.isprintable() or not token.isascii():
-            raise BadSetting("token: it has a line end or another character that no token has")
+            raise BadSetting("token: contains a newline or another invalid character")
         return token
 
     def headers(self, token: str) -> Mapping[str, str]:
@@ -106,7 +106,9 @@ class Settings:
         except OSError as error:
             files = ", ".join(filter(None, (self.ca_file, self.ca_path, self.client_cert, self.client_key)))
             if "\r" in files:
-                raise BadSetting(f"the path {files!r} has a carriage return: save the file that sets it with Unix line ends") from error
+                raise BadSetting(
+                    f"the path {files!r} contains a carriage return: save the file that sets it with Unix line ends"
+                ) from error
             raise BadSetting(f"cannot load the TLS files {files}: {(error.strerror or str(error)).lower()}") from error
         return context
 
@@ -126,7 +128,7 @@ class AgentAddress:
         if not self.socket_path and "@" in rest.partition("/")[0]:  # the error omits the address, which may contain a password
             raise BadSetting("address: expected HOST:PORT, without a user or password")
         if scheme == "unix" and sys.platform == "win32":
-            raise BadSetting(f"address {address}: Python has no unix sockets on Windows")
+            raise BadSetting(f"address {address}: Python does not support unix sockets on Windows")
         if scheme not in ("http", "https", "unix"):
             raise BadSetting(f"address {address}: unknown protocol scheme {scheme!r}")
         self.is_tls = scheme == "https" or (scheme == "http" and is_tls_required)

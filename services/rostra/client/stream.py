@@ -130,7 +130,9 @@ class Registration:
     async def update(self, service: Service, *, timeout: float | None = None) -> None:
         """Replaces port, tags and so on, and waits as ``report`` does. Name, ID and checks must stay. Results are kept."""
         if results_of(service).keys() != self._desired.results.keys():
-            raise BadSetting("the service must keep its checks: close the registration and start a new one")
+            raise BadSetting(
+                "an update cannot add or remove checks, so the service must keep its checks: close the registration and start a new one"
+            )
         await self._change(replace(self._desired, service=service), timeout)
 
     async def __aenter__(self) -> Self:
@@ -155,7 +157,7 @@ class Registration:
 
     async def _change(self, program: Program, timeout: float | None) -> None:
         if self._task is None:
-            raise ClientError("the program is not registered now: use `async with`")
+            raise ClientError("the registration is not active: use `async with`")
         if self._pid != os.getpid():
             raise ClientError("the registration belongs to the parent process: register after the fork")
         from rostra.client.stream_calls import message_of
@@ -169,7 +171,7 @@ class Registration:
             async with asyncio.timeout(self._timeout if timeout is None else timeout):
                 await confirmation
         except TimeoutError:
-            raise self._failure or NotReachable("no server answered in time") from None
+            raise self._failure or NotReachable("timed out waiting for a server to respond") from None
 
     async def _leave(self) -> None:
         task, self._task = self._task, None
@@ -195,7 +197,7 @@ class Registration:
                 if self._failure is None:
                     pause, retry_fast_until = PAUSE_MIN_S, clock() + 2 * grace
                 if str(error) != str(self._failure):
-                    log.warning("registration of %s is interrupted, trying again: %s", self.node, error)
+                    log.warning("registration of %s interrupted, retrying: %s", self.node, error)
                 self._failure = error
                 if isinstance(error, BadSetting | Forbidden) or (isinstance(error, Refused) and error.status == 400):
                     self._revert_refused_change(error)

@@ -118,7 +118,7 @@ class Connection:
         except asyncio.InvalidStateError:  # the stream was already closed
             raise self._error(await self._call.code(), await self._call.details()) from None
         if response is aio.EOF:
-            raise NotReachable(f"{self._settings.address}: the server ended the stream")
+            raise NotReachable(f"{self._settings.address}: the server closed the stream")
         return float(response.next_within_ms) / 1000
 
     def _error(self, code: grpc.StatusCode, details: str | None) -> ClientError:

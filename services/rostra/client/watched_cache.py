@@ -143,7 +143,7 @@ class WatchedValue(Generic[Value]):
 
     async def _watch(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            fallback = tasks.create_task(self._fall_back_to_stale_read(), name=f"old {self._title}")
+            fallback = tasks.create_task(self._fall_back_to_stale_read(), name=f"stale read of {self._title}")
             while True:
                 try:
                     value = self._parse(await self.watcher.next(WAIT_S))
@@ -167,5 +167,5 @@ class WatchedValue(Generic[Value]):
                 self.value = self._parse(await self.watcher.stale()) or self.value
             if self.value is not None:
                 break
-        log.warning("%s: the servers do not answer; going on with what the agent knows, which may be old", self._title)
+        log.warning("%s: the servers do not answer; using the agent's cached data, which may be stale", self._title)
         self._first_read_done.set()

@@ -81,7 +81,7 @@ class Watcher:
         except (NotReachable, Refused) as error:
             is_permanent = isinstance(error, Refused) and error.status < 500
             if self.is_current and not is_permanent:
-                log.warning("a watch is interrupted and tries again: %s", error)
+                log.warning("watch interrupted, retrying: %s", error)
             self._index, self.is_current, self.failure = 0, False, str(error)
             if is_permanent:
                 raise

@@ -27,13 +27,15 @@ def resolve_access(merged: Merged, diagnostics: Diagnostics) -> None:
             merged.derive(path, SETTINGS[path].default, "default")
     if values["acl.enabled"] and (address := values["metrics_addr"]) and not ip_address(address.rpartition(":")[0].strip("[]")).is_loopback:
         advice = "restrict access to your monitoring system, or use /v1/agent/metrics"
-        diagnostics.warn(merged.origin("metrics_addr"), f"metrics_addr: {address} answers without a token: {advice}")
+        diagnostics.warn(merged.origin("metrics_addr"), f"metrics_addr: {address} is accessible without a token: {advice}")
     if not values["acl.enabled"]:
         _warn_of_unused(merged, diagnostics)
     elif values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()) and not values["acl.enable_token_replication"]:
         primary = shown(values["primary_datacenter"])
-        diagnostics.warn(merged.origin("primary_datacenter"), f"tokens of the datacenter {primary} are not valid here: to copy them, set "
-                      "acl.enable_token_replication")  # fmt: skip
+        diagnostics.warn(
+            merged.origin("primary_datacenter"),
+            f"tokens from datacenter {primary} are not valid here: to replicate them, set acl.enable_token_replication",
+        )
 
 
 def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:
@@ -46,11 +48,11 @@ def _apply_old_names(merged: Merged, diagnostics: Diagnostics) -> None:
             merged.derive(new, merged.values[old], merged.origins[old])
             set_paths.add(new)
         elif merged.values[new] != merged.values[old]:
-            diagnostics.warn(merged.origin(old), f"{old} is not used: {merged.origins[new]} has another value for {new}")
+            diagnostics.warn(merged.origin(old), f"{old} is ignored: {merged.origins[new]} sets a different value for {new}")
 
 
 def _warn_of_unused(merged: Merged, diagnostics: Diagnostics) -> None:
     """Warns about ACL settings that are set although access control is disabled."""
     unused = [path for path, key in SETTINGS.items() if key.field.startswith("acl.") and merged.values[path] != key.default]
     if unused:
-        diagnostics.ignore(merged.origins[unused[0]], f"{', '.join(unused)}: not used, because acl.enabled is not true")
+        diagnostics.ignore(merged.origins[unused[0]], f"{', '.join(unused)}: ignored, because acl.enabled is not true")

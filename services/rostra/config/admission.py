@@ -41,8 +41,8 @@ UNSET_IF_EMPTY: Final = ("acl.default_policy", "acl.tokens.agent")
 backups, or the default token for DNS."""
 HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 """A DNS name for a certificate, in lower case."""
-PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
-NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
+PIPE_IS_FOR_BACKUP: Final = "only a backup can be read from a pipe. The agent reads cluster.json more than once, so save it as a file"
+NO_INIT_ON_ETCD: Final = "init is not supported with the etcd backend: run rostra init, and start every server with -init-from cluster.json"
 
 
 class AdmissionResult(NamedTuple):
@@ -63,13 +63,15 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
     values = merged.values
     requested = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
     if len(requested) > 1:
-        diagnostics.problem(merged.origin(requested[1]), f"{requested[1]} contradicts {requested[0]}: leave one of them out")
+        diagnostics.problem(merged.origin(requested[1]), f"{requested[1]} conflicts with {requested[0]}: remove one of them")
     for name in values["certificate_names"]:
         if not (name.isascii() and HOST_NAME.fullmatch(name.lower())):
-            diagnostics.problem(merged.origin("certificate_names"), f"certificate_names: {shown(name)} is not a DNS name")
+            diagnostics.problem(merged.origin("certificate_names"), f"certificate_names: {shown(name)} is not a valid DNS name")
     if is_dev or not values["data_dir"]:
         for path in (*requested, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
-            diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data directory: add -data-dir, and leave -dev out")
+            diagnostics.problem(
+                merged.origin(path), f"{path} stores a certificate in the data directory: add -data-dir, and do not use -dev"
+            )
             diagnostics.bad_paths.add(path)
         return AdmissionResult()
     directory = AdmissionDirectory(own_directory(values["data_dir"]))
@@ -86,7 +88,7 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
     if file is not None:
         invite = file.invite(for_servers=True)
     if credentials is None and values["init"] and not values["server"]:
-        diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
+        diagnostics.problem(merged.origin("init"), "init is only valid on the first server: add -server")
     on_etcd = values["consensus_engine"] == "etcd"
     if credentials is None and on_etcd and values["init"] and not values["init_from"]:
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
@@ -103,13 +105,18 @@ def resolve_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool)
         if path not in merged.given or (path in UNSET_IF_EMPTY and not values[path]):
             _set_as_given(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
-        diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter; connect others with rostra link")
+        diagnostics.problem(
+            merged.origin("primary_datacenter"), "a secure cluster supports only one datacenter; connect others with rostra link"
+        )
     extra: dict[str, Value] = {"admission.is_on": True, f"{INTERNAL_TLS}.renews_itself": True}
     ports = invite.addresses if invite is not None else ()
     if credentials is None:
         has_addresses = values["retry_join"] or values["start_join"] or values["servers"]
         if invite is not None and not (invite.addresses or has_addresses or values["bootstrap_expect"] == 1):
-            diagnostics.problem(merged.origin(requested[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
+            diagnostics.problem(
+                merged.origin(requested[0]),
+                "rostra init was run without -servers: add -retry-join=ADDRESS with the addresses of the servers",
+            )
         return AdmissionResult(
             extra | {"admission.cluster_file": file}, expected_voters=1 if values["init"] else values["bootstrap_expect"], ports=ports
         )
@@ -192,12 +199,14 @@ def _invitation(
             diagnostics.problem(merged.origin(path), problem)
         return None
     if credentials is None and invite.for_servers and merged.values["servers"]:
-        diagnostics.problem(merged.origin(path), "this invitation is for servers: rostra invite -edge creates one for replicas")
+        diagnostics.problem(merged.origin(path), "this invitation is for servers: run rostra invite -edge to create one for replicas")
         return None
     if credentials is None:
         merged.derive("invite", text, merged.origins[path])
     elif _is_of_other_cluster(credentials, invite):
-        diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {directory.data}: use an empty data directory")
+        diagnostics.problem(
+            merged.origin(path), f"the invitation and {directory.data} belong to different clusters: use an empty data directory"
+        )
     return invite
 
 
@@ -218,7 +227,7 @@ def _cluster_file(
         if (data := _read_unless_backup(path)) is None:
             merged.derive("init", True, merged.origins["init_from"])
             if (mistake := why_no_cluster_file(path)) and merged.values["bootstrap_expect"]:
-                diagnostics.problem(origin, f"{path}: {mistake}. With a backup, leave bootstrap_expect out")
+                diagnostics.problem(origin, f"{path}: {mistake}. To start from a backup, remove bootstrap_expect")
                 merged.derive("bootstrap_expect", 0, ORIGIN)  # one message is enough
             return None
         file = read_cluster_file(data)
@@ -227,13 +236,13 @@ def _cluster_file(
             diagnostics.problem(origin, f"{path}: {error.strerror if isinstance(error, OSError) else error}")
         return None
     if merged.values["init"]:
-        diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start the same way, with -bootstrap-expect")
+        diagnostics.problem(merged.origin("init"), f"remove init: with {path}, start all servers the same way, with -bootstrap-expect")
     elif credentials is not None and _is_of_other_cluster(credentials, file.invite(for_servers=True), file.cluster_secrets.fingerprints):
         diagnostics.problem(
-            origin, f"{path} is of another cluster than {directory.data}: use this cluster's file, or an empty data directory"
+            origin, f"{path} and {directory.data} belong to different clusters: use this cluster's file, or an empty data directory"
         )
     elif credentials is not None and not credentials.is_server:
-        diagnostics.problem(origin, f"{directory.data} is the data directory of a client: use an empty one for a server")
+        diagnostics.problem(origin, f"{directory.data} is the data directory of a client: use an empty directory for a server")
     merged.derive("init_from", "", merged.origins["init_from"])
     return file
 
@@ -255,7 +264,7 @@ def _is_of_other_cluster(credentials: NodeCredentials, invite: Invite, authoriti
 def why_no_cluster_file(path: str) -> str:
     """Returns advice if a path is treated as a backup although it may be meant as ``cluster.json``, or else an empty string."""
     if os.path.isfile(file := os.path.join(path, "cluster.json")):
-        return f"a directory stands for the backups in it. To start from the secrets of rostra init, use -init-from {file}"
+        return f"a directory is treated as a backup location. To start from the secrets created by rostra init, use -init-from {file}"
     return PIPE_IS_FOR_BACKUP if is_pipe(path) else ""
 
 
@@ -280,17 +289,17 @@ def _text_of(path: Path) -> str:
         try:
             return decode(file.read(65536))
         except ValueError as error:
-            raise BadRequest(f"this is no invitation: {path} is {error}") from None
+            raise BadRequest(f"invalid invitation: {path} is {error}") from None
 
 
 def _enforce(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
     """Sets a fixed value, and reports a problem if a source has set another one."""
     if path in merged.given and _normalized(path, merged.values[path]) != _normalized(path, value):
         problem = (
-            f"leave {path} out: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
+            f"remove {path}: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
         )
         if path == "server" and (merged.values["invite"] or merged.values["invite_file"]):
-            problem = f"this node is invited as a {'server' if value else 'client'}: rostra invite -server creates server invitations"
+            problem = f"this invitation is for a {'server' if value else 'client'}: rostra invite -server creates server invitations"
         diagnostics.problem(merged.origin(path), problem)
     _set_as_given(merged, path, value)
 
@@ -310,7 +319,9 @@ def _auto_encrypt(merged: Merged, directory: AdmissionDirectory, diagnostics: Di
     if not values["auto_encrypt.tls"]:
         return AdmissionResult()
     if values["server"]:
-        diagnostics.problem(merged.origin("auto_encrypt.tls"), "auto_encrypt.tls is for clients: a server has allow_tls and a certificate")
+        diagnostics.problem(
+            merged.origin("auto_encrypt.tls"), "auto_encrypt.tls is only valid on clients: on a server, use allow_tls and a certificate"
+        )
         return AdmissionResult()
     for text in values["auto_encrypt.ip_san"]:
         try:
@@ -342,8 +353,10 @@ def resolve_issuing(merged: Merged, admitted: AdmissionResult, diagnostics: Diag
     if not values[path]:
         return {}
     if not (values["server"] and values[f"{INTERNAL_TLS}.cert_file"] and values["data_dir"]):
-        diagnostics.ignore(merged.origin(path), f"{path} has no effect: it is for a server with a data directory and a certificate")
+        diagnostics.ignore(merged.origin(path), f"{path} has no effect: it requires a server with a data directory and a certificate")
         return {}
     if not values["acl.enabled"]:
-        diagnostics.warn(merged.origin(path), "without access control, anyone who can connect to ports.admission gets a certificate")
+        diagnostics.warn(
+            merged.origin(path), "access control is disabled, so anyone who can connect to ports.admission can obtain a certificate"
+        )
     return {"admission.issues": True, f"{INTERNAL_TLS}.client_authorities": str(AdmissionDirectory(values["data_dir"]).client_authorities)}

@@ -23,12 +23,12 @@ def resolve_audit(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
     if not merged.values["audit.enabled"]:
         diagnostics = Diagnostics()  # discard the problems of a sink that is not used
     if len(sinks) > 1:
-        diagnostics.problem(origin, f"{PATH}: there can be only one, not {' and '.join(map(shown, sinks))}")
+        diagnostics.problem(origin, f"{PATH}: only one sink is supported, found {' and '.join(map(shown, sinks))}")
     for name, sink in list(sinks.items())[:1]:
         if isinstance(sink, dict):
             values |= _read(sink, origin, diagnostics)
         else:
-            diagnostics.problem(origin, f'{PATH}: expected a table with a name, as in sink "file" {{ ... }}, not {shown(name)}')
+            diagnostics.problem(origin, f'{PATH}: expected a named table, as in sink "file" {{ ... }}, not {shown(name)}')
     if merged.values["audit.enabled"] and not diagnostics.problems:
         _check(merged, values, diagnostics)
     mode = int(values["mode"], 8)
@@ -47,7 +47,7 @@ def _read(sink: Mapping[str, Value], origin: str, diagnostics: Diagnostics) -> d
             if key.path == "mode" and not 0 < int(value, 8) <= 0o777:
                 raise ValueError
         except ValueError as error:
-            reason = f"{shown(value)} is not a mode such as 0600" if key.path == "mode" else str(error)
+            reason = f"{shown(value)} is not a valid file mode, such as 0600" if key.path == "mode" else str(error)
             diagnostics.problem(origin, f"{PATH}.{key.path}: {reason}")
             values.pop(key.path, None)
     return values
@@ -56,6 +56,6 @@ def _read(sink: Mapping[str, Value], origin: str, diagnostics: Diagnostics) -> d
 def _check(merged: Merged, values: Mapping[str, Value], diagnostics: Diagnostics) -> None:
     origin = merged.origin("audit.enabled")
     if not values["path"]:
-        diagnostics.problem(origin, 'audit needs a sink with a path, as in sink "file" { path = "/var/log/rostra/audit.json" ... }')
+        diagnostics.problem(origin, 'audit requires a sink with a path, as in sink "file" { path = "/var/log/rostra/audit.json" ... }')
     elif "catalog" not in merged.values["roles"]:
         diagnostics.ignore(origin, "audit has no effect on this node: the servers record the writes of all clients")

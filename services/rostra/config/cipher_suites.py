@@ -31,5 +31,5 @@ def openssl_names(text: str) -> tuple[str, ...]:
     usable = [name for name in names if not name.startswith(_NEVER_OFFERED)]
     for name in usable or names:
         if name not in SUITES:
-            raise ValueError(f"{shown(name)} is not a cipher suite of TLS 1.2 with ECDHE{did_you_mean(name, SUITES)}")
+            raise ValueError(f"{shown(name)} is not a TLS 1.2 ECDHE cipher suite{did_you_mean(name, SUITES)}")
     return tuple(dict.fromkeys(SUITES[name] for name in usable))

@@ -23,10 +23,10 @@ def resolve_console(merged: Merged, diagnostics: Diagnostics) -> None:
     text = merged.values[PATH]
     path = re.sub("/+", "/", f"/{text}/")
     if not _CONTENT_PATH.fullmatch(text):
-        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} has more than letters, digits, -, _ and /")
+        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} may contain only letters, digits, -, _ and /")
     elif path.startswith(_API_PREFIXES):
-        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} is the path of an API")
+        diagnostics.problem(merged.origin(PATH), f"{PATH}: {shown(text)} conflicts with an API path")
     merged.derive(PATH, SETTINGS[PATH].default if path == "/" else path, merged.origins[PATH])
     for name, url in merged.values[DASHBOARDS].items():
         if not url.startswith(("http://", "https://")):
-            diagnostics.problem(merged.origin(DASHBOARDS), f"{DASHBOARDS}: {name}: {shown(url)} does not begin with http:// or https://")
+            diagnostics.problem(merged.origin(DASHBOARDS), f"{DASHBOARDS}: {name}: {shown(url)} must start with http:// or https://")

@@ -123,26 +123,27 @@ def _read_field(key: Key, node: Node, origin: str, diagnostics: Diagnostics) -> 
 def _check_service(service: Definition, origin: str, diagnostics: Diagnostics) -> None:
     name = service.get("name", "")
     if not name:
-        diagnostics.problem(origin, "a service needs a name")
+        diagnostics.problem(origin, "service name is required")
     elif not _LABEL.fullmatch(name):
         diagnostics.warn(
-            origin, f"service {shown(name)} cannot be looked up by DNS: a label may contain at most 63 letters, digits and dashes"
+            origin,
+            f"service {shown(name)} is not discoverable via DNS: a DNS label may contain only letters, digits and dashes, at most 63",
         )
     for tag in service.get("tags", ()):
         if not _LABEL.fullmatch(tag):
-            diagnostics.warn(origin, f"tag {shown(tag)} of service {shown(name)} cannot be looked up by DNS")
+            diagnostics.warn(origin, f"tag {shown(tag)} of service {shown(name)} is not discoverable via DNS")
     for label, address in service.get(_TAGGED, {}).items():
         names = {field.lower() for field in address} if isinstance(address, dict) else {""}
         if not names <= {"address", "port"}:
-            diagnostics.problem(origin, f"service.{_TAGGED}.{label}: expected a table of address and port")
+            diagnostics.problem(origin, f"service.{_TAGGED}.{label}: expected a table with the keys address and port")
     for port in service.get("ports", ()):
         if not isinstance(port, dict) or any(type(value) is not _PORT_FIELDS.get(field.lower()) for field, value in port.items()):
-            diagnostics.problem(origin, "service.ports: expected tables of name, port and default")
+            diagnostics.problem(origin, "service.ports: expected tables with the keys name, port and default")
     connect = {_folded(field): value for field, value in service.get("connect", {}).items()}
     if "sidecarservice" in connect:
         diagnostics.problem(origin, f"service.connect.sidecar_service is not supported: {NO_SIDECAR}")
     if connect.get("native") or service.get("kind"):
-        diagnostics.warn(origin, f"service {shown(name)} is registered, but there is no service mesh: nothing protects its connections")
+        diagnostics.warn(origin, f"service {shown(name)} is registered, but there is no service mesh: its connections are not protected")
     try:
         proxy_text(service.get("proxy", {}))
     except BadRequest as error:
@@ -158,9 +159,9 @@ def _check_check(check: Definition, origin: str, diagnostics: Diagnostics) -> No
         kinds.remove("alias_node")
     if len(kinds) != 1:
         diagnostics.problem(
-            origin, f"{label} needs exactly one of {', '.join(CHECK_KIND_FIELDS)}" + (f", not {' and '.join(kinds)}" if kinds else "")
+            origin, f"{label} requires exactly one of {', '.join(CHECK_KIND_FIELDS)}" + (f", not {' and '.join(kinds)}" if kinds else "")
         )
     elif kinds == ["ttl"] and check.get("interval"):
-        diagnostics.problem(origin, f"{label} has a ttl and an interval: a check either receives heartbeats or is run")
+        diagnostics.problem(origin, f"{label} cannot have both ttl and interval: a check either receives heartbeats or runs periodically")
     elif CHECK_KIND_FIELDS[kinds[0]].is_run and not check.get("interval"):
-        diagnostics.problem(origin, f"{label} needs an interval")
+        diagnostics.problem(origin, f"{label} requires an interval")

@@ -39,24 +39,24 @@ def resolve_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool)
         return
     if merged.values["consensus_engine"] != "etcd":
         if given and "consensus_engine" not in diagnostics.bad_paths:
-            diagnostics.problem(merged.origin(given[0]), f"{given[0]} is for a log on etcd: add -consensus-engine=etcd")
+            diagnostics.problem(merged.origin(given[0]), f"{given[0]} requires the etcd backend: add -consensus-engine=etcd")
         return
     _resolve_endpoints(merged, diagnostics)
     prefix = merged.values["etcd.prefix"]
     if prefix and not prefix.strip("/"):
-        diagnostics.problem(merged.origin("etcd.prefix"), f"etcd.prefix: {shown(prefix)} has no name, as in /rostra/dc1/")
+        diagnostics.problem(merged.origin("etcd.prefix"), f"etcd.prefix: {shown(prefix)} must contain a name, as in /rostra/dc1/")
     elif prefix:
         merged.derive("etcd.prefix", prefix.rstrip("/") + "/", merged.origins["etcd.prefix"])
     for names in REQUIRED_PAIRS:
         for name, other in (names, names[::-1]):
             if merged.values[f"etcd.{name}"] and not merged.values[f"etcd.{other}"]:
-                diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} needs etcd.{other} too")
+                diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} requires etcd.{other}")
     if merged.values["etcd.cert_file"] and not merged.values["etcd.ca_file"]:
-        diagnostics.problem(merged.origin("etcd.cert_file"), "etcd.cert_file needs etcd.ca_file, which enables TLS")
+        diagnostics.problem(merged.origin("etcd.cert_file"), "etcd.cert_file requires etcd.ca_file, which enables TLS")
     if is_admitted:
         _require_protection(merged, diagnostics)
     if unused := [path for path in ONLY_RAFT if path in merged.given]:
-        diagnostics.warn(merged.origin("consensus_engine"), f"{', '.join(unused)}: no effect, because the log is on etcd")
+        diagnostics.warn(merged.origin("consensus_engine"), f"{', '.join(unused)}: no effect with the etcd backend")
 
 
 def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
@@ -66,9 +66,9 @@ def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
     remote = [endpoint for endpoint in values["etcd.endpoints"] if not _is_loopback(endpoint)]
     missing = [] if values["etcd.ca_file"] else ["etcd.ca_file for TLS"]
     if not (values["etcd.user"] or values["etcd.cert_file"]):
-        missing.append("etcd.user or etcd.cert_file for a login")
+        missing.append("etcd.user or etcd.cert_file for authentication")
     if remote and missing:
-        reason = f"the log of a secure cluster has all its secrets, and {shown(remote[0])} is not on loopback"
+        reason = f"a secure cluster stores all its secrets in etcd, and {shown(remote[0])} is not a loopback address"
         diagnostics.problem(merged.origin("etcd.endpoints"), f"{reason}: add {', and '.join(missing)}")
 
 
@@ -85,11 +85,13 @@ def _resolve_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:
     path = "etcd.endpoints"
     endpoints = merged.values[path]
     if not endpoints and path not in diagnostics.bad_paths and not diagnostics.is_partial:
-        diagnostics.problem(merged.origin(path), "a log on etcd needs the addresses of the etcd members: add -etcd-endpoint=HOST:PORT")
+        diagnostics.problem(
+            merged.origin(path), "the etcd backend requires the addresses of the etcd members: add -etcd-endpoint=HOST:PORT"
+        )
     if merged.values["etcd.ca_file"]:
-        wrong, problem = "http://", "is without TLS, but etcd.ca_file enables it: use https://"
+        wrong, problem = "http://", "does not use TLS, but etcd.ca_file enables it: use https://"
     else:
-        wrong, problem = "https://", "needs etcd.ca_file, which enables TLS"
+        wrong, problem = "https://", "requires etcd.ca_file, which enables TLS"
     for endpoint in endpoints:
         if endpoint.startswith(wrong):
             diagnostics.problem(merged.origin(path), f"{path}: {shown(endpoint)} {problem}")

@@ -19,7 +19,7 @@ from rostra.config.raw_values import Diagnostics, RawValue, did_you_mean
 from rostra.config.values import described, from_document, marked_as_typed, shown
 
 READERS: dict[str, Callable[[str], Table]] = {"json": read_json, "hcl": read_hcl}
-_NO_FORMAT = "its name ends in neither .hcl nor .json; -config-format says which it is"
+_NO_FORMAT = "the file name must end in .hcl or .json, unless -config-format is set"
 SIZE_MAX = 16 << 20  # enough for generated definitions, and small enough for memory
 _piped: dict[tuple[Path, int], bytes] = {}
 """The content of each pipe, by path and inode. A pipe is empty once read, but an agent loads again after admission and at a reload."""
@@ -92,8 +92,8 @@ def _files_in(directory: Path, flag: str, config_format: str, diagnostics: Diagn
         if path.is_file() and (config_format or path.suffix.removeprefix(".") in READERS):
             yield path
         else:
-            reason = _NO_FORMAT if path.is_file() else "it is a link to nothing, or no file"
-            diagnostics.skip_file(f"{flag} {directory}", f"{path.name} is not read: {reason}")
+            reason = _NO_FORMAT if path.is_file() else "broken symbolic link, or not a regular file"
+            diagnostics.skip_file(f"{flag} {directory}", f"skipping {path.name}: {reason}")
 
 
 def _read_file(path: Path, flag: str, config_format: str, diagnostics: Diagnostics) -> None:
@@ -107,7 +107,7 @@ def _read_file(path: Path, flag: str, config_format: str, diagnostics: Diagnosti
         if stat.S_ISFIFO(status.st_mode):
             data = _piped[path, status.st_ino] = data or _piped.get((path, status.st_ino), b"")
         if len(data) > SIZE_MAX:
-            raise ValueError(f"it is larger than {SIZE_MAX >> 20} MiB")
+            raise ValueError(f"the file exceeds the limit of {SIZE_MAX >> 20} MiB")
         text = decode(data)
     except OSError as error:
         message = (error.strerror or str(error)).lower()

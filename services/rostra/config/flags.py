@@ -47,14 +47,14 @@ def split_flags(argv: Sequence[str], diagnostics: Diagnostics) -> list[Flag]:
             if extra:
                 follows_secret = bool(flags) and (flags[-1].key.secret or (flags[-1].key.kind is Kind.HOSTS and "=" in flags[-1].text))
                 diagnostics.problem(
-                    f"after {flags[-1].name}" if follows_secret else shown(extra[0]), "unexpected argument: the agent takes flags only"
+                    f"after {flags[-1].name}" if follows_secret else shown(extra[0]), "unexpected argument: the agent accepts only flags"
                 )
             break
         name, equals, text = argument.partition("=")
         key = FLAGS.get(name.removeprefix("-").removeprefix("-"))
         if key is None:
             hint = did_you_mean(name.lstrip("-"), FLAGS, prefix="-")
-            diagnostics.problem(name.partition(" ")[0], f"unknown flag{hint or '; -h lists all'}")
+            diagnostics.problem(name.partition(" ")[0], f"unknown flag{hint or '; use -h to list all flags'}")
             if not equals and rest and not rest[0].startswith("-"):
                 rest.pop(0)  # most likely its value
         elif equals:
@@ -64,7 +64,7 @@ def split_flags(argv: Sequence[str], diagnostics: Diagnostics) -> list[Flag]:
         elif rest:
             flags.append(Flag(key, name, rest.pop(0)))
         else:
-            diagnostics.problem(name, f"needs a value ({key.kind.value})")
+            diagnostics.problem(name, f"requires a value ({key.kind.value})")
     return flags
 
 
@@ -80,8 +80,10 @@ def split_variables(environ: Mapping[str, str], diagnostics: Diagnostics) -> tup
         if key is None:
             if not _KUBERNETES_VARIABLES.search(f"{name}={text}"):
                 flag = FLAGS.get(name.removeprefix(VARIABLE_PREFIX).lower().replace("_", "-"))
-                hint = f"; that of -{flag.flags[0]} is {flag.variable}" if flag and flag.variable else did_you_mean(name, VARIABLES)
-                diagnostics.warn(name, f"this variable is not known{hint}")
+                hint = (
+                    f"; the variable for -{flag.flags[0]} is {flag.variable}" if flag and flag.variable else did_you_mean(name, VARIABLES)
+                )
+                diagnostics.warn(name, f"unknown environment variable{hint}")
         elif key.path:
             settings.append(Flag(key, name, text))
         else:

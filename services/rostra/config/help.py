@@ -20,7 +20,7 @@ from rostra.config.values import render
 WIDTH = 100
 """The width of help that is written to a file. On a terminal, the terminal's width is used."""
 _INDENT = " " * 6
-_SUPPORT = {Support.HARMLESS: "No effect in this version", Support.REFUSED: "Not in this version"}
+_SUPPORT = {Support.HARMLESS: "No effect in this version", Support.REFUSED: "Not supported in this version"}
 _PLACEHOLDERS = {
     Kind.INT: "number",
     Kind.MAP: "key:value",
@@ -65,7 +65,7 @@ def help_text(role: str | None = None) -> str:
     groups = [(title, [key for key in rows if key.flags and key.support is Support.WORKS]) for title, rows in GROUPS]
     unsupported = [key for _, rows in GROUPS for key in rows if key.flags and key.support is not Support.WORKS]
     if role is None:
-        groups.append(("Consul's flags that have no effect here, or are refused", unsupported))
+        groups.append(("Consul flags that are ignored or rejected", unsupported))
     else:
         groups = _groups_of(role, groups)
     sections = ["\n\n".join([title, *(_entry(key, role) for key in keys)]) for title, keys in groups if keys]
@@ -80,7 +80,7 @@ def _groups_of(role: str, groups: list[tuple[str, list[Key]]]) -> list[tuple[str
         return key.flags[0] not in connecting and any(fnmatchcase(key.flags[0], each) for each in patterns)
 
     others = [(title, list(filter(is_used, keys))) for title, keys in groups]
-    return [("Connect it", [FLAGS[flag] for flag in connecting]), *others]
+    return [("Connecting to the other services", [FLAGS[flag] for flag in connecting]), *others]
 
 
 def _introduction(role: str | None) -> str:
@@ -90,10 +90,11 @@ def _introduction(role: str | None) -> str:
     command = f"rostra {role or 'agent'}"
     if role is None:
         paragraphs = [
-            filled(f"Runs the agent until it is interrupted. To try it: {command} -dev"),
+            filled(f"Runs the agent until it is interrupted. For development: {command} -dev"),
             filled(
                 "Write a flag as -flag value, -flag=value or --flag=value. Later sources override earlier ones, and lists are merged. "
-                "The order is: defaults, configuration files, environment variables (ROSTRA_ and the key), flags, -hcl. rostra validate "
+                "The order is: defaults, configuration files, environment variables (ROSTRA_ followed by the key), flags, -hcl. "
+                "rostra validate "
                 "shows the resulting settings."
             ),
         ]
@@ -114,9 +115,12 @@ def _introduction(role: str | None) -> str:
             f"  {command} -dev",
             filled("For a durable server on one host:"),
             f"  {command} {_ON_ONE_HOST}",
-            filled("With a container or host for each service, on a trusted network (replace the capitals with their names or addresses):"),
+            filled(
+                "With a container or host for each service, on a trusted network (replace the uppercase words with host names or "
+                "addresses):"
+            ),
             f"  {command} {_ON_OWN_HOST}",
-            filled("docs/guides/operate/processes.md continues with three servers and security."),
+            filled("For three servers and security, see docs/guides/operate/processes.md."),
         ]
     return "\n\n".join([f"Usage: {command} [flags]", *paragraphs])
 
@@ -126,7 +130,7 @@ def _entry(key: Key, role: str | None) -> str:
     value = "" if key.kind is Kind.BOOL else f" <{_PLACEHOLDERS.get(key.kind, key.kind.value)}>"
     sentences = [key.help]
     if role in WITHOUT_LISTENER and (key.path in REFUSED_WITH_SERVERS or key is FLAGS["dev"]):
-        sentences.append("Not with -servers.")
+        sentences.append("Cannot be used with -servers.")
     if key.deprecated:
         sentences.append(f"Deprecated: use {key.deprecated}.")
     if key.support is not Support.WORKS:

@@ -36,7 +36,7 @@ class Kind(enum.Enum):
     replace."""
 
     STRING = "string"
-    GOSSIP_KEY = "key of 16, 24 or 32 bytes in base64"
+    GOSSIP_KEY = "base64-encoded key of 16, 24 or 32 bytes"
     SECRET = SECRET_REQUIREMENT
     BOOL = "bool"
     INT = "int"

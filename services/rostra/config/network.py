@@ -122,14 +122,12 @@ def _expand_template(key: Key, template: str, origin: str, machine: Machine, dia
     try:
         text, empty = expand_template(template, machine)
         if key.kind is Kind.ADDRESS and (preferred := _among_first_addresses(template, machine)) and preferred != text:
-            diagnostics.warn(
-                origin, f"{key.path}: {preferred} is used, although the template also matches {text}: select one by its network"
-            )
+            diagnostics.warn(origin, f"{key.path}: using {preferred}, but the template also matches {text}: select one by its network")
             text = preferred
         if not text and key.path == "bind_addr":
-            raise ValueError(f"{template.strip()}: this machine has no such address")
+            raise ValueError(f"{template.strip()}: no address on this machine matches")
         for action in empty:
-            diagnostics.warn(origin, f"{key.path}: {action}: this machine has no such address")
+            diagnostics.warn(origin, f"{key.path}: {action}: no address on this machine matches")
         if key.kind is not Kind.HOSTS:
             return from_text(key, text)
         return tuple(host for part in text.split() for host in from_text(key, part))
@@ -164,7 +162,7 @@ def _tagged_addresses(merged: Merged, diagnostics: Diagnostics) -> dict[str, str
         if not (address := values[path]):
             continue
         if (":" in address) != path.endswith("ipv6"):
-            diagnostics.problem(merged.origin(path), f"{path}: {address} is an address of the other IP version")
+            diagnostics.problem(merged.origin(path), f"{path}: {address} is not an IPv{path[-1]} address")
         elif not is_unspecified(address):
             tagged[tag] = address
     wan = values["advertise_addr_wan"]
@@ -189,7 +187,7 @@ def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagno
             reason = "this machine has no IPv6 address"
         else:
             continue
-        diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this one at {address}: {reason}")
+        diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this node at {address}: {reason}")
 
 
 def _resolve_writers(merged: Merged) -> None:
@@ -218,10 +216,10 @@ def _resolve_advertised(merged: Merged, machine: Machine, diagnostics: Diagnosti
         merged.derive("advertise_addr_wan", values[source], merged.origins[source])
     for path in ("advertise_addr", "advertise_addr_wan"):
         if values[path] and is_unspecified(values[path]):
-            diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is not an address that other nodes can reach")
+            diagnostics.problem(merged.origin(path), f"{path}: cannot advertise {values[path]}: other nodes cannot connect to this address")
     if (address := values["advertise_addr"]) and ip_address(address).is_link_local:
         origin = merged.origin(source or "bind_addr")
-        diagnostics.warn(origin, f"the link-local address {address} is advertised: other nodes may not reach it")
+        diagnostics.warn(origin, f"advertising the link-local address {address}: other nodes may be unable to reach it")
 
 
 def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
@@ -232,7 +230,7 @@ def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
     if ipv6_addresses and len(private) != 1:
         private, kind = ipv6_addresses, "IPv6"
     elif ipv6_addresses and private != ipv6_addresses:
-        diagnostics.warn(merged.origin("bind_addr"), f"the private address {private[0].address} is advertised: set advertise_addr for "
+        diagnostics.warn(merged.origin("bind_addr"), f"advertising the private address {private[0].address}: set advertise_addr to use "
                          f"another, such as {ipv6_addresses[0].address}")  # fmt: skip
     if kind == "private":
         private = _avoid_loopback(private, diagnostics)
@@ -243,7 +241,7 @@ def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) 
         listed = ", ".join(f"{one.address} ({one.interface})" for one in private[:_LISTED_MAX])
         if len(private) > _LISTED_MAX:
             listed += f" and {len(private) - _LISTED_MAX} more"
-        diagnostics.problem("-advertise", f"this machine has several {kind} addresses, {listed}: choose one with -advertise or -bind")
+        diagnostics.problem("-advertise", f"this machine has multiple {kind} addresses ({listed}): choose one with -advertise or -bind")
     else:
         diagnostics.problem("-advertise", "this machine has no private address: set the address to advertise with -advertise or -bind")
 
@@ -253,7 +251,7 @@ def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[Int
     private = machine.private()
     first = _first_addresses(machine).private()
     if len(first) == 1 and first != private:
-        diagnostics.warn("-advertise", f"{first[0].address} is advertised, the first of several private addresses: {_CONFIRM}")
+        diagnostics.warn("-advertise", f"advertising {first[0].address}, the first of multiple private addresses: {_CONFIRM}")
         return first
     return private
 
@@ -261,10 +259,12 @@ def _private_candidates(machine: Machine, diagnostics: Diagnostics) -> tuple[Int
 def _avoid_loopback(private: tuple[InterfaceAddress, ...], diagnostics: Diagnostics) -> tuple[InterfaceAddress, ...]:
     """Drops the addresses of loopback interfaces, unless there is no other. Many machines may share such an address, as on WSL 2."""
     if len(private) == 1 and private[0].is_on_loopback:
-        diagnostics.warn("-advertise", f"{private[0].address} is advertised, although it is on a loopback interface: {_CONFIRM}")
+        diagnostics.warn("-advertise", f"advertising {private[0].address}, although it is on a loopback interface: {_CONFIRM}")
     others = tuple(one for one in private if not one.is_on_loopback)
     if len(others) == 1 and others != private:
-        diagnostics.warn("-advertise", f"{others[0].address} is advertised, and not {private[-1].address} on loopback: {_CONFIRM}")
+        diagnostics.warn(
+            "-advertise", f"advertising {others[0].address} instead of {private[-1].address}, which is on a loopback interface: {_CONFIRM}"
+        )
     return others or private
 
 
@@ -275,7 +275,7 @@ def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
     owners: dict[str, str] = {}
     for path, socket in listeners:
         if owners.setdefault(socket, path) != path:
-            diagnostics.problem(merged.origin(path), f"{owners[socket]} and {path} are both at {socket}")
+            diagnostics.problem(merged.origin(path), f"{owners[socket]} and {path} use the same socket {socket}")
     if listeners:
         try:
             Ownership.of(*(merged.values[f"unix_sockets.{name}"] for name in ("user", "group", "mode")))
@@ -291,7 +291,7 @@ def check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
         for other_path, other_port, other_addresses in listeners[:position]:
             if port == other_port and port > 0 and (shared := _shared_address(addresses, other_addresses)):
                 culprit = path if path in merged.given or other_path not in merged.given else other_path
-                diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} are both {port} on {shared}")
+                diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} both use port {port} on {shared}")
 
 
 def _listed(value: str | tuple[str, ...]) -> tuple[str, ...]:

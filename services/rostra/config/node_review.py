@@ -51,7 +51,7 @@ def _problems(reviews: Mapping[str, Review]) -> list[str]:
     problems = []
     for problem in _unique(each.problems for each in reviews.values()):
         roles = [role for role, each in reviews.items() if problem in each.problems]
-        problems.append(problem if len(roles) == len(reviews) else f"{problem} (refused by {', '.join(roles)})")
+        problems.append(problem if len(roles) == len(reviews) else f"{problem} (rejected by {', '.join(roles)})")
     return problems
 
 

@@ -31,7 +31,7 @@ def resolve_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, V
     if effects:
         port = merged.values["ports.grpc"]
         advice = f"set ports.grpc = {port} to configure it separately" if port > 0 else "set ports.grpc to open it"
-        note = f"no setting mentions the gRPC port, so it is no more open than the HTTP API: it {', and '.join(effects)}; {advice}"
+        note = f"the gRPC port is not configured, so it inherits the restrictions of the HTTP API: it {', and '.join(effects)}; {advice}"
         diagnostics.warn("ports.grpc", note)
     return {"public_grpc.follows_http": follows, "public_grpc.refuses_ipv4": refuses_ipv4, "public_grpc.note": note}
 
@@ -52,18 +52,18 @@ def _restrict_like_http(merged: Merged) -> tuple[list[str], bool]:
         return _close(merged, "neither HTTP nor HTTPS listens on a TCP port")
     needs_tls_1_3 = values["tls.https.tls_min_version"] == "tlsv1_3"
     if not plain and needs_tls_1_3:
-        return _close(merged, "HTTPS demands TLS 1.3")
+        return _close(merged, "HTTPS requires TLS 1.3")
     has_other_suites = values["tls.https.tls_cipher_suites"] not in ("", values["tls.grpc.tls_cipher_suites"])
     if not plain and has_other_suites:
-        return _close(merged, "HTTPS has cipher suites of its own")
+        return _close(merged, "HTTPS uses different cipher suites")
     effects = []
     if not plain and not _is_as_strict_as_https(merged):
         _take_tls_of_https(merged)
-        effects.append(f"uses the TLS of HTTPS{' with client certificates' if values['tls.grpc.verify_incoming'] else ''}")
+        effects.append(f"uses the TLS settings of HTTPS{' with client certificates' if values['tls.grpc.verify_incoming'] else ''}")
     permitted = (*plain, *(secure if _is_as_strict_as_https(merged) and not needs_tls_1_3 and not has_other_suites else ()))
     addresses = _narrowed(values["addresses.grpc"], permitted)
     if not addresses:
-        return _close(merged, "the HTTP API listens on none of the addresses of client_addr")
+        return _close(merged, "the HTTP API does not listen on any address in client_addr")
     if implies_ipv6(addresses) and ALL_IPV6 not in permitted:
         addresses += tuple(dict.fromkeys(address for address in permitted if ":" in address))  # only these, not all of IPv6
     if set(addresses) != set(values["addresses.grpc"]):
@@ -71,14 +71,14 @@ def _restrict_like_http(merged: Merged) -> tuple[list[str], bool]:
         effects.append(f"listens only on {' '.join(addresses)}")
     refuses_ipv4 = ALL_IPV6 in addresses and ALL_IPV4 not in permitted
     if refuses_ipv4:
-        effects.append("refuses calls of other machines over IPv4")
-    effects += [f"obeys {path}" for path in REQUEST_RULES if values[path]]
+        effects.append("rejects IPv4 requests from other machines")
+    effects += [f"enforces {path}" for path in REQUEST_RULES if values[path]]
     return effects, refuses_ipv4
 
 
 def _close(merged: Merged, reason: str) -> tuple[list[str], bool]:
     merged.derive("ports.grpc", -1, ORIGIN)
-    return [f"stays closed, because {reason}"], False
+    return [f"is disabled, because {reason}"], False
 
 
 def _listeners(merged: Merged, name: str) -> tuple[str, ...]:

@@ -77,7 +77,7 @@ class Diagnostics(Struct):
         if key.kind is not Kind.DURATION or key.minimum is None or value >= key.minimum:
             return value
         minimum = format_duration(key.minimum)
-        self.warn(origin, f"{subject}{': ' if subject else ''}{format_duration(value)} is too short: the minimum, {minimum}, is used")
+        self.warn(origin, f"{subject}{': ' if subject else ''}{format_duration(value)} is too short: using the minimum of {minimum}")
         return key.minimum
 
     def check_support(self, key: Key, value: Value, origin: str, *, subject: str = "") -> bool:
@@ -96,7 +96,7 @@ class Diagnostics(Struct):
         note = f": {key.note}" if key.note else ""
         if key.support is Support.REFUSED and (key.restricts is None or key.restricts(value)):
             self.bad_paths.add(key.path)
-            self.problem(origin, f"{subject}{' is ' if subject else ''}not in this version{note}")
+            self.problem(origin, f"{subject}{' is ' if subject else ''}not supported in this version{note}")
             return False
         self.ignore(origin, f"{subject}{' ' if subject else ''}has no effect in this version{note}")
         return True

@@ -21,7 +21,9 @@ def resolve_repeated_ids(merged: Merged, diagnostics: Diagnostics) -> None:
             service_id = definition.get("id") or definition.get("name", "")
             earlier = latest.pop(service_id, None)
             if service_id and earlier is not None:
-                message = f"the service ID {shown(service_id)} is defined twice: this definition replaces that of {earlier.source.origin}"
+                message = (
+                    f"the service ID {shown(service_id)} is defined twice: this definition replaces the one in {earlier.source.origin}"
+                )
                 diagnostics.warn(source.origin, message)
                 latest[service_id] = _Service(_with_earlier_checks(service_id, definition, earlier.definition), source)
             else:

@@ -23,9 +23,9 @@ DIRECTORY_PREFIX: Final = "rostra-replica-"
 _PER_CLIENT: Final = ("limits.http_max_conns_per_client", "limits.http_max_watch_conns_per_client")
 """The per-client limits. They are disabled unless one of them is set, because all clients behind a load balancer share its address."""
 
-_NO_SERVER: Final = "a replica is no server"
-_NO_GOSSIP: Final = "a replica joins no gossip"
-_NO_NODE: Final = "a replica belongs to no node"
+_NO_SERVER: Final = "a replica is not a server"
+_NO_GOSSIP: Final = "a replica does not join the gossip pool"
+_NO_NODE: Final = "a replica is not part of a node"
 REFUSED_WITH_SERVERS: Final = {
     "server": _NO_SERVER,
     "bootstrap": _NO_SERVER,
@@ -41,7 +41,7 @@ REFUSED_WITH_SERVERS: Final = {
     "upstreams.consensus": _NO_NODE,
     "upstreams.local": _NO_NODE,
     "upstreams.catalog": "a replica uses the catalogs of the servers",
-    "grpc_addr": "no other role calls a replica",
+    "grpc_addr": "other roles do not connect to a replica",
 }
 
 
@@ -55,17 +55,17 @@ def resolve_replica(merged: Merged, role: str | None, machine: Machine, diagnost
     if is_dev or not roles or not WITHOUT_LISTENER.issuperset(roles):
         diagnostics.problem(
             origin,
-            "servers is only for rostra dns, rostra gateway and rostra agent -roles dns,gateway, without -dev; "
-            "a node finds its cluster with -retry-join",
+            "servers is only valid for rostra dns, rostra gateway and rostra agent -roles dns,gateway, without -dev; "
+            "to join a node to a cluster, use -retry-join",
         )
         merged.derive("servers", (), origin)
         return
     for path, why in REFUSED_WITH_SERVERS.items():
         if values[path]:
-            diagnostics.problem(merged.origin(path), f"{path} contradicts -servers: {why}")
+            diagnostics.problem(merged.origin(path), f"{path} conflicts with -servers: {why}")
             merged.derive(path, type(values[path])(), origin)
     if values["dns_config.workers"] > 1:
-        diagnostics.problem(merged.origin("dns_config.workers"), "dns_config.workers contradicts -servers: start more replicas instead")
+        diagnostics.problem(merged.origin("dns_config.workers"), "dns_config.workers conflicts with -servers: start more replicas instead")
     if not merged.given.intersection(_PER_CLIENT):
         for path in _PER_CLIENT:
             merged.derive(path, 0, origin)

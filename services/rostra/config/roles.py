@@ -44,17 +44,19 @@ def resolve_roles(merged: Merged, role: str | None, diagnostics: Diagnostics) ->
     """Decides ``roles`` and, for a role that only servers have, ``server``. Must run first, because other rules depend on both."""
     if role is not None:
         if "roles" in merged.given:
-            hint = ". To run local in the gateway, use -full-gateway" if role == "gateway" else ""
-            diagnostics.problem(merged.origin("roles"), f"this process is the role {role}; -roles belongs to the agent{hint}")
+            hint = ". To run the local role in the gateway, use -full-gateway" if role == "gateway" else ""
+            diagnostics.problem(
+                merged.origin("roles"), f"this process runs only the {role} role; -roles is only valid for rostra agent{hint}"
+            )
         merged.derive("roles", (role,), f"rostra {role}")
         if role in SERVER_ROLES:
             merged.derive("server", True, f"rostra {role}")
         return
     if "roles" not in merged.given:
         is_server = bool(merged.values["server"])
-        merged.derive("roles", ALL_ROLES if is_server else CLIENT_ROLES, merged.origins["server"] if is_server else "default of a client")
+        merged.derive("roles", ALL_ROLES if is_server else CLIENT_ROLES, merged.origins["server"] if is_server else "client default")
     elif "consensus" in merged.values["roles"] and not merged.values["server"]:
-        diagnostics.problem(merged.origin("roles"), "the role consensus is for servers: add -server")
+        diagnostics.problem(merged.origin("roles"), "the consensus role runs only on servers: add -server")
 
 
 def resolve_upstreams(merged: Merged, role: str | None, directory: str, diagnostics: Diagnostics, *, is_dev: bool) -> bool:
@@ -69,7 +71,7 @@ def resolve_upstreams(merged: Merged, role: str | None, directory: str, diagnost
     for upstream in ("gossip", "consensus", "catalog", "local"):
         path = f"upstreams.{upstream}"
         if upstream in own_roles and merged.values[path]:
-            diagnostics.problem(merged.origin(path), f"the role {upstream} runs in this process: change -roles, or leave this setting out")
+            diagnostics.problem(merged.origin(path), f"the {upstream} role runs in this process: change -roles, or remove this setting")
     needed: dict[str, str] = {}
     for name in merged.values["roles"]:
         for upstream in NEEDS[name]:
@@ -99,7 +101,7 @@ def _missing_upstream_message(role: str, upstream: str, *, is_dev: bool) -> str:
     advice = f"specify its address with -{upstream}"
     if not is_dev:  # -dev ignores -data-dir
         advice += ", or the directory of its socket with -data-dir"
-    return f"the role {role} needs {upstream}, which does not run in this process: {advice}"
+    return f"the {role} role requires {upstream}, which does not run in this process: {advice}"
 
 
 def _resolve_wants(merged: Merged, own_roles: set[str], directory: str) -> None:
@@ -114,9 +116,9 @@ def check_listeners(merged: Merged, role: str | None, diagnostics: Diagnostics, 
     """Reports a single role that other roles cannot reach, and ``-observer`` in a process without a catalog. An observer is a catalog that
     only follows the log."""
     if merged.values["observer"] and "catalog" not in merged.values["roles"]:
-        diagnostics.problem(merged.origin("observer"), "only the role catalog can be an observer")
+        diagnostics.problem(merged.origin("observer"), "only the catalog role can be an observer")
     if role is None or role in WITHOUT_LISTENER or is_dev or merged.values["data_dir"]:
         return
     if not merged.values["grpc_addr"] and not {"data_dir", "grpc_addr"} & diagnostics.bad_paths:
         advice = "add -data-dir for a socket in that directory, or -grpc-addr for TCP"
-        diagnostics.problem("-data-dir", f"the role {role} has no address to listen on: {advice}")
+        diagnostics.problem("-data-dir", f"the {role} role has no address to listen on: {advice}")

@@ -58,9 +58,7 @@ def resolve_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics)
     if "datacenter" in merged.given or has_gossip or values["servers"]:
         datacenter = values["datacenter"].lower()
         if not _DATACENTER.fullmatch(datacenter):
-            diagnostics.problem(
-                merged.origin("datacenter"), f"datacenter: {shown(datacenter)} has more than letters, digits, - and _, at most 64"
-            )
+            diagnostics.problem(merged.origin("datacenter"), f"datacenter: {shown(datacenter)} must be 1 to 64 letters, digits, - and _")
         merged.derive("datacenter", datacenter, merged.origins["datacenter"])
     else:
         merged.derive("datacenter", "", "gossip")
@@ -70,28 +68,33 @@ def resolve_identity(merged: Merged, machine: Machine, diagnostics: Diagnostics)
 def _check_node_name(name: str, origin: str, diagnostics: Diagnostics) -> None:
     if not name or not name.isprintable() or len(name.encode()) > NODE_NAME_MAX or re.search(r"[\s/]", name):
         diagnostics.problem(
-            origin, f"node_name: {shown(name)} is not a valid node name: 1 to {NODE_NAME_MAX} characters without spaces and slashes"
+            origin, f"node_name: {shown(name)} is not a valid node name: must be 1 to {NODE_NAME_MAX} characters, without spaces or slashes"
         )
         return
-    faults = [fault for found, fault in ((len(name) > LABEL_MAX, f"is over {LABEL_MAX} characters"), ("." in name, "has a dot"),
-                                         ("_" in name, "has an underscore")) if found]  # fmt: skip
+    faults = [fault for found, fault in ((len(name) > LABEL_MAX, f"is longer than {LABEL_MAX} characters"), ("." in name, "contains a dot"),
+                                         ("_" in name, "contains an underscore")) if found]  # fmt: skip
     if not faults and not _LABEL.fullmatch(name.lower()):
-        faults = ["has more than letters, digits and inner dashes"]
+        faults = ["is not a valid DNS label (only letters, digits and inner dashes)"]
     if faults:
-        diagnostics.warn(origin, f"the node name {shown(name)} {' and '.join(faults)}: DNS look-ups of it can fail, and NS answers leave "
-                         "it out; choose another with -node")  # fmt: skip
+        diagnostics.warn(
+            origin,
+            f"the node name {shown(name)} {' and '.join(faults)}: DNS lookups for it may fail, and NS responses omit it; "
+            "choose another name with -node",
+        )
 
 
 def _check_meta(meta: dict[str, str], origin: str, diagnostics: Diagnostics) -> None:
     if len(meta) > META_COUNT_MAX:
-        diagnostics.problem(origin, f"node_meta: {len(meta)} pairs, at most {META_COUNT_MAX}")
+        diagnostics.problem(origin, f"node_meta: {len(meta)} pairs exceed the limit of {META_COUNT_MAX}")
     for key, value in meta.items():
         if not _META_KEY.fullmatch(key) or len(key) > META_KEY_MAX:
-            diagnostics.problem(origin, f"node_meta: the key {shown(key)} is not 1 to {META_KEY_MAX} letters, digits, - and _")
+            diagnostics.problem(origin, f"node_meta: the key {shown(key)} must be 1 to {META_KEY_MAX} letters, digits, - and _")
         elif key.startswith("consul-"):
-            diagnostics.problem(origin, f"node_meta: the key {shown(key)} begins with consul-, which is reserved")
+            diagnostics.problem(origin, f"node_meta: the key {shown(key)} uses the reserved prefix consul-")
         if len(value) > META_VALUE_MAX:
-            diagnostics.problem(origin, f"node_meta: the value of {shown(key)} has {len(value)} characters, at most {META_VALUE_MAX}")
+            diagnostics.problem(
+                origin, f"node_meta: the value of {shown(key)} has {len(value)} characters, which exceeds the limit of {META_VALUE_MAX}"
+            )
 
 
 def resolve_domains(merged: Merged, diagnostics: Diagnostics) -> None:
@@ -104,7 +107,7 @@ def resolve_domains(merged: Merged, diagnostics: Diagnostics) -> None:
         if not text:
             domain = SETTINGS[path].default.removesuffix(".")
         if len(domain) > DOMAIN_MAX or not all(_LABEL.fullmatch(label) for label in domain.split(".")):
-            diagnostics.problem(merged.origin(path), f"{path}: {shown(text)} is not a domain name")
+            diagnostics.problem(merged.origin(path), f"{path}: {shown(text)} is not a valid domain name")
         merged.derive(path, f"{domain}.", merged.origins[path])
 
 
@@ -113,7 +116,7 @@ def check_web_origins(merged: Merged, diagnostics: Diagnostics) -> None:
     path = "http_config.web_origins"
     for origin in merged.values[path]:
         if not _ORIGIN.fullmatch(origin):
-            diagnostics.problem(merged.origin(path), f"{path}: {shown(origin)} is not a web origin, such as https://ops.example")
+            diagnostics.problem(merged.origin(path), f"{path}: {shown(origin)} is not a valid web origin, such as https://ops.example")
 
 
 def resolve_http_timeouts(merged: Merged) -> None:
@@ -134,15 +137,18 @@ def resolve_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, ex
     is_server, expected = bool(values["server"]), int(values["bootstrap_expect"])
     for path in ("bootstrap", "bootstrap_expect"):
         if values[path] and not is_server:
-            diagnostics.problem(merged.origin(path), f"{path} is for servers: add -server")
+            diagnostics.problem(merged.origin(path), f"{path} is only valid on servers: add -server")
     if not values[path := "disable_kv_key_validation"] and not is_server and not {"consensus", "catalog"} & set(values["roles"]):
-        diagnostics.warn(merged.origin(path), f"{path} has no effect in this process: set it on the servers, which check all key names")
+        diagnostics.warn(merged.origin(path), f"{path} has no effect in this process: set it on the servers, which validate all key names")
     if values["bootstrap"] and expected > 1:
-        diagnostics.problem(merged.origin("bootstrap"), f"bootstrap contradicts bootstrap_expect = {expected}: leave one of them out")
+        diagnostics.problem(merged.origin("bootstrap"), f"bootstrap conflicts with bootstrap_expect = {expected}: remove one of them")
     if is_dev and expected > 1:
-        diagnostics.problem(merged.origin("bootstrap_expect"), "bootstrap_expect: with -dev there is one server, and it elects itself")
+        diagnostics.problem(
+            merged.origin("bootstrap_expect"),
+            "bootstrap_expect: cannot be greater than 1 with -dev, which runs a single server that elects itself",
+        )
     if values["leave_on_terminate"] is None:
-        merged.derive("leave_on_terminate", not is_server, "default of a server" if is_server else "default of a client")
+        merged.derive("leave_on_terminate", not is_server, "server default" if is_server else "client default")
     if expected_voters is not None:
         return 1 if is_server and values["consensus_engine"] == "etcd" else expected_voters
     if is_dev or values["bootstrap"] or is_on_etcd(merged):
@@ -152,7 +158,8 @@ def resolve_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, ex
         _check_first_election(merged, expected, diagnostics)
         if values["raft_first_index"] > 1 and expected != 1:
             diagnostics.problem(
-                merged.origin("raft_first_index"), "raft_first_index is for a server that starts a cluster alone: add -bootstrap-expect=1"
+                merged.origin("raft_first_index"),
+                "raft_first_index is only valid on a server that bootstraps a cluster alone: add -bootstrap-expect=1",
             )
     return expected
 
@@ -166,11 +173,11 @@ def resolve_log_level(merged: Merged) -> None:
 def check_telemetry(merged: Merged, diagnostics: Diagnostics) -> None:
     """Reports invalid telemetry addresses, prefixes and tags. A filter rule without a sign is only a warning, as in Consul."""
     forms = {
-        "statsd_address": (r"(\S*:(?P<port>[0-9]{1,5}))?", "is not HOST:PORT"),
-        "dogstatsd_addr": (r"(unix://[^\0]+|\S*:(?P<port>[0-9]{1,5}))?", "is neither HOST:PORT nor unix://PATH"),
-        "metrics_prefix": (r"([A-Za-z_][\w.-]*)?", "must begin with a letter, and have only letters, digits and . _ -"),
-        "dogstatsd_tags": (r"[^|\n]*", "has | or a line end"),
-        "prefix_filter": (r"[-+].*", "is ignored: it must begin with + or -"),
+        "statsd_address": (r"(\S*:(?P<port>[0-9]{1,5}))?", "must be HOST:PORT"),
+        "dogstatsd_addr": (r"(unix://[^\0]+|\S*:(?P<port>[0-9]{1,5}))?", "must be HOST:PORT or unix://PATH"),
+        "metrics_prefix": (r"([A-Za-z_][\w.-]*)?", "must start with a letter, and contain only letters, digits and . _ -"),
+        "dogstatsd_tags": (r"[^|\n]*", "must not contain | or a newline"),
+        "prefix_filter": (r"[-+].*", "is ignored: it must start with + or -"),
     }
     for name, (form, mistake) in forms.items():
         path, report = f"telemetry.{name}", diagnostics.warn if name == "prefix_filter" else diagnostics.problem
@@ -186,7 +193,7 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
         for entry in merged.values[path]:
             for key in entry.unknown_keys if isinstance(entry, LookUp) else ():
                 hint = did_you_mean(key, KEYS[entry.provider])  # the key is not quoted: it may be a part of a secret
-                diagnostics.warn(merged.origin(path), f"provider={entry.provider}: an unknown key is ignored{hint}")
+                diagnostics.warn(merged.origin(path), f"provider={entry.provider}: ignoring an unknown key{hint}")
 
 
 def resolve_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
@@ -217,7 +224,7 @@ def check_external_checks(merged: Merged, diagnostics: Diagnostics) -> None:
         problem = 'external_checks.allow is required: list the networks that the checks may connect to, such as ["10.20.0.0/16"]'
         diagnostics.problem(merged.origin("external_checks.enabled"), problem)
     if (group := values["external_checks.group"]) and not (_META_KEY.fullmatch(group) and len(group) <= LABEL_MAX):
-        problem = f"external_checks.group: {shown(group)} must have at most {LABEL_MAX} letters, digits, - and _"
+        problem = f"external_checks.group: {shown(group)} must be at most {LABEL_MAX} letters, digits, - and _"
         diagnostics.problem(merged.origin("external_checks.group"), problem)
 
 
@@ -247,17 +254,19 @@ def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
             diagnostics.problem(merged.origin("backup.seal_to"), f'backup.seal_to: {error}, or "{NOT_SEALED}"')
     if not values["backup.to"]:
         if "backup.to" not in merged.given and (given := sorted({"backup.interval", "backup.keep", "backup.keep_daily"} & merged.given)):
-            diagnostics.warn(merged.origin(given[0]), f"{given[0]} has no effect without backup.to: no backups are made")
+            diagnostics.warn(merged.origin(given[0]), f"{given[0]} has no effect without backup.to: backups are disabled")
         return
     if not 1 <= values["backup.interval"] <= 366 * 86400:  # 0 is not raised to a minimum: that would soon delete all older backups
-        diagnostics.problem(merged.origin("backup.interval"), 'backup.interval: expected 1s to a year; to = "" disables backups')
+        diagnostics.problem(
+            merged.origin("backup.interval"), 'backup.interval: must be between 1s and one year; to disable backups, set backup.to = ""'
+        )
     try:
         if bucket_and_prefix(values["backup.to"]) and "catalog" in values["roles"]:
             require_extra("botocore", "aws", "S3")
     except ValueError as error:
         diagnostics.problem(origin, f"backup.to: {error}")  # the value is not quoted: a URL may have a secret
     if not values["server"] and "catalog" not in values["roles"]:
-        diagnostics.ignore(origin, "backup.to has no effect on this node: only servers make backups")
+        diagnostics.ignore(origin, "backup.to has no effect on this node: only servers take backups")
 
 
 def _check_first_election(merged: Merged, expected: int, diagnostics: Diagnostics) -> None:
@@ -269,9 +278,11 @@ def _check_first_election(merged: Merged, expected: int, diagnostics: Diagnostic
                          "number of servers) for the first servers of a cluster, or -retry-join=ADDRESS to join one")  # fmt: skip
     origin = merged.origin("bootstrap" if merged.values["bootstrap"] else "bootstrap_expect")
     if expected == 1:
-        diagnostics.warn(origin, "this is the only server: if its disk is lost, the catalog is lost; three servers survive the loss of one")
+        diagnostics.warn(
+            origin, "this is the only server: if its disk is lost, the catalog is lost; three servers tolerate the loss of one"
+        )
     elif expected and expected % 2 == 0:
-        diagnostics.warn(origin, f"{expected} servers survive no more failures than {expected - 1}")
+        diagnostics.warn(origin, f"{expected} servers tolerate no more failures than {expected - 1}")
 
 
 def has_room_for_sockets(directory: str) -> bool:
@@ -284,7 +295,7 @@ def resolve_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics,
     values = merged.values
     if is_dev:
         if values["data_dir"]:
-            diagnostics.ignore(merged.origin("data_dir"), "data_dir is not used: with -dev nothing is stored")
+            diagnostics.ignore(merged.origin("data_dir"), "data_dir is ignored: -dev does not persist any data")
         merged.derive("data_dir", "", "-dev")
         return
     if values["servers"]:  # the directory of a replica has no sockets
@@ -293,22 +304,24 @@ def resolve_data_dir(merged: Merged, role: str | None, diagnostics: Diagnostics,
         merged.derive("data_dir", own, merged.origins["data_dir"])
     if not has_room_for_sockets(values["data_dir"]):
         room = SOCKET_PATH_MAX - len(_LONGEST_SOCKET)
-        diagnostics.problem(merged.origin("data_dir"), f"data_dir: the path is too long for the sockets in it, at most {room} bytes")
+        diagnostics.problem(
+            merged.origin("data_dir"), f"data_dir: the path is too long for the unix sockets in it: must be at most {room} bytes"
+        )
     stateful = STATEFUL_ROLES & set(values["roles"])
     if values["data_dir"] or not stateful or "data_dir" in diagnostics.bad_paths or diagnostics.is_partial:
         return
     if is_on_etcd(merged):
         if len(stateful) > 1:
             diagnostics.warn(
-                "-data-dir", "without a data directory a restart forgets the node ID, and the services and checks registered here"
+                "-data-dir", "without a data directory, the node ID and the locally registered services and checks are lost on restart"
             )
     elif role is None:
-        diagnostics.problem("-data-dir", "the agent needs a directory for its data: add -data-dir=FOLDER, or -dev to try it out")
+        diagnostics.problem("-data-dir", "the agent requires a data directory: add -data-dir=DIR, or use -dev for development")
     elif role in SERVER_ROLES:
-        diagnostics.problem("-data-dir", f"the role {role} needs a directory for its log: add -data-dir=FOLDER, or -dev to try it out")
+        diagnostics.problem("-data-dir", f"the {role} role requires a data directory: add -data-dir=DIR, or use -dev for development")
     elif values["grpc_addr"]:
-        lost = "the node ID and the known members" if role == "gossip" else "the services and checks registered here"
-        diagnostics.warn("-data-dir", f"without a data directory {lost} are forgotten at a restart")
+        lost = "the node ID and the known members" if role == "gossip" else "the locally registered services and checks"
+        diagnostics.warn("-data-dir", f"without a data directory, {lost} are lost on restart")
 
 
 def resolve_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...]:
@@ -317,12 +330,14 @@ def resolve_watches(merged: Merged, diagnostics: Diagnostics) -> tuple[Plan, ...
     tables = [(one.origin, table) for one in diagnostics.values if one.key.path == "watches" for table in one.value]
     for number, (origin, table) in enumerate(tables, start=1):
         if isinstance(table, dict) and table.get("type") in MESH_WATCH_TYPES:
-            diagnostics.warn(origin, f"watch {number} has no effect: the type {table['type']} belongs to the service mesh")
+            diagnostics.warn(origin, f"watch {number} has no effect: type {table['type']} requires the service mesh")
             continue
         try:
             plans.append(read_plan(table))
         except ValueError as error:
             diagnostics.problem(origin, f"watch {number}: {error}")
     if plans and "local" not in merged.values["roles"] and not merged.values["full_gateway"]:
-        diagnostics.warn(merged.origin("watches"), "watches do not run in this process, but in the process that runs the node's local role")
+        diagnostics.warn(
+            merged.origin("watches"), "watches have no effect in this process: they run in the process that has the node's local role"
+        )
     return tuple(plans)

@@ -112,7 +112,7 @@ def _has_listener_for_agents(merged: Merged) -> bool:
 def _check_files(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
     for name, other in (("cert_file", "key_file"), ("key_file", "cert_file")):
         if merged.values[f"tls.{section}.{name}"] and not merged.values[f"tls.{section}.{other}"]:
-            diagnostics.problem(merged.origin(_source(merged, section, name)), f"tls.{section}.{name} needs {other} too")
+            diagnostics.problem(merged.origin(_source(merged, section, name)), f"tls.{section}.{name} requires {other}")
 
 
 def _resolve_protocol(merged: Merged, section: str, diagnostics: Diagnostics) -> None:
@@ -121,7 +121,7 @@ def _resolve_protocol(merged: Merged, section: str, diagnostics: Diagnostics) ->
     version = LEGACY_VERSIONS.get(merged.values[path], merged.values[path])
     if version in ("tlsv1_0", "tlsv1_1"):
         source = _source(merged, section, "tls_min_version")
-        diagnostics.warn(merged.origin(source), f"{source}: the oldest version that this agent speaks is TLS 1.2")
+        diagnostics.warn(merged.origin(source), f"{source}: the minimum version that this agent supports is TLS 1.2")
     merged.derive(path, version if version in ("tls_auto", "tlsv1_3") else "tlsv1_2", merged.origins[path])
     try:
         openssl_names(merged.values[f"tls.{section}.tls_cipher_suites"])
@@ -137,26 +137,30 @@ def _resolve_agents(merged: Merged, diagnostics: Diagnostics) -> None:
     has_certificate, has_authority = bool(values["tls.internal_rpc.cert_file"]), _has_authority(merged, INTERNAL_RPC)
     has_listener = _has_listener_for_agents(merged)
     if has_authority and not has_certificate and not has_listener:
-        merged.derive("tls.internal_rpc.verify_incoming", False, "no port for other agents")
+        merged.derive("tls.internal_rpc.verify_incoming", False, "no listener for other agents")
         # so that the printed configuration has the same effect when it is loaded again
         if not _source(merged, INTERNAL_RPC, "verify_outgoing").startswith("tls."):
-            merged.derive("tls.internal_rpc.verify_outgoing", True, "with an authority")
+            merged.derive("tls.internal_rpc.verify_outgoing", True, "CA configured")
             merged.given.add("tls.internal_rpc.verify_outgoing")
     elif has_authority and has_certificate:
         if not _source(merged, INTERNAL_RPC, "verify_incoming"):
-            merged.derive("tls.internal_rpc.verify_incoming", True, "with a certificate")
+            merged.derive("tls.internal_rpc.verify_incoming", True, "certificate configured")
     else:
         needed = (("ca_file (or ca_path)", has_authority), ("cert_file and key_file", has_certificate or not has_listener))
         missing = ", ".join(name for name, is_there in needed if not is_there)
         files = [_source(merged, INTERNAL_RPC, name) for name in FILES if values[f"tls.internal_rpc.{name}"]]
         for source in verify_settings or [source for source in files[:1] if source.startswith("tls.internal_rpc.")]:
-            diagnostics.problem(merged.origin(source), f"{source} asks for TLS between agents: add {missing} to tls.internal_rpc")
+            diagnostics.problem(merged.origin(source), f"{source} requires TLS between agents: add {missing} to tls.internal_rpc")
         if files:
-            diagnostics.warn(merged.origin(files[0]), f"connections between agents have no TLS: for that, add {missing} to tls.defaults")
+            diagnostics.warn(
+                merged.origin(files[0]), f"connections between agents do not use TLS: to enable it, add {missing} to tls.defaults"
+            )
         _clear(merged, INTERNAL_RPC, FILES, "incomplete" if files else "default")
         values["tls.internal_rpc.verify_incoming"] = False
     if values["tls.internal_rpc.verify_server_hostname"] and not values["datacenter"]:
-        diagnostics.problem("-datacenter", "verify_server_hostname checks names that contain the datacenter: set it here too")
+        diagnostics.problem(
+            "-datacenter", "verify_server_hostname verifies names that contain the datacenter: set the datacenter for this process too"
+        )
 
 
 def _resolve_older_keys(merged: Merged, diagnostics: Diagnostics) -> None:
@@ -181,30 +185,30 @@ def _check_clients(merged: Merged, section: str, diagnostics: Diagnostics) -> No
     origin = merged.origin(source)
     if merged.values[f"tls.{section}.cert_file"]:
         if not _has_authority(merged, section):
-            diagnostics.problem(
-                origin, f"tls.{section}.verify_incoming needs a ca_file or ca_path to check the certificates of clients with"
-            )
+            diagnostics.problem(origin, f"tls.{section}.verify_incoming requires ca_file or ca_path to verify client certificates")
     elif source in ("tls.defaults.verify_incoming", "verify_incoming"):
         merged.derive(f"tls.{section}.verify_incoming", False, "no certificate")
     elif section == "grpc" and merged.values["ports.grpc"] > 0:
-        diagnostics.problem(origin, f"{source} asks for TLS: add cert_file and key_file to tls.grpc, or set ports.grpc = -1")
+        diagnostics.problem(origin, f"{source} requires TLS: add cert_file and key_file to tls.grpc, or set ports.grpc = -1")
     else:
-        diagnostics.ignore(origin, f"{source} has no effect: without cert_file and key_file, the port of tls.{section} stays closed")
+        diagnostics.ignore(origin, f"{source} has no effect: without cert_file and key_file, the port for tls.{section} is disabled")
 
 
 def _check_use_in_checks(merged: Merged, diagnostics: Diagnostics) -> None:
     path = "enable_agent_tls_for_checks"
     if merged.values[path] and not (_has_authority(merged, INTERNAL_RPC) or merged.values["tls.https.cert_file"]):
-        diagnostics.ignore(merged.origin(path), f"{path} has no effect: the agent has neither a certificate nor an authority")
+        diagnostics.ignore(merged.origin(path), f"{path} has no effect: the agent has neither a certificate nor a CA")
         merged.derive(path, False, "no certificate")
     if merged.values["server_name"] and not merged.values[path]:
-        diagnostics.ignore(merged.origin("server_name"), f"server_name has no effect without {path}: a certificate has its own names")
+        diagnostics.ignore(
+            merged.origin("server_name"), f"server_name has no effect without {path}: it does not change the names in a certificate"
+        )
 
 
 def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
     for path, role in (("ports.https", "gateway"), ("ports.dns_tls", "dns")):
         if merged.values[path] > 0 and role in merged.values["roles"] and not merged.values["tls.https.cert_file"]:
-            diagnostics.warn(merged.origin(path), f"{path}: there is no certificate for it, so it stays closed: add tls.https.cert_file "
+            diagnostics.warn(merged.origin(path), f"{path}: the port is disabled, because it has no certificate: add tls.https.cert_file "
                              "and key_file")  # fmt: skip
             merged.derive(path, -1, "no certificate")
 
@@ -233,7 +237,7 @@ def check_grpc_protocol(merged: Merged, diagnostics: Diagnostics) -> None:
         return
     for name in ("tls_min_version", "tls_cipher_suites"):
         if len({values[f"tls.{section}.{name}"].replace("tls_auto", "tlsv1_2") for section in ("grpc", INTERNAL_RPC)}) > 1:
-            diagnostics.warn(f"tls.grpc.{name}", f"it differs from tls.internal_rpc.{name}: both accept only what both settings permit")
+            diagnostics.warn(f"tls.grpc.{name}", f"differs from tls.internal_rpc.{name}: both ports accept only what both settings permit")
 
 
 def _plaintext_listeners(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
@@ -244,7 +248,7 @@ def _plaintext_listeners(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
 
     def danger(exposure: str) -> str:
         if needs_token:
-            return "not encrypted: anyone who can read its traffic gets the tokens that callers send"
+            return "not encrypted: anyone who can read its traffic can obtain the tokens that clients send"
         return f"neither encrypted nor authenticated: anyone who can connect to it {exposure}"
 
     if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there

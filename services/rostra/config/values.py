@@ -82,9 +82,9 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.BOOL:
             if text in _TRUE or text in _FALSE:
                 return text in _TRUE
-            raise ValueError(f"{shown(text)} is neither true nor false")
+            raise ValueError(f"{shown(text)} must be true or false")
         case Kind.INT | Kind.PORT:
-            return _check(key, _number(text, int, "a whole number"))
+            return _check(key, _number(text, int, "an integer"))
         case Kind.FLOAT:
             return _check(key, _number(text, float, "a number"))
         case Kind.HOSTS if key.path == "servers":
@@ -96,7 +96,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.MAP:
             name, colon, value = text.partition(":")
             if not colon:
-                raise ValueError(f"{shown(text)} is not key:value")
+                raise ValueError(f"{shown(text)} must be key:value")
             return {name: value}
         case _:
             return _check(key, text)
@@ -145,7 +145,7 @@ def from_document(key: Key, value: Any) -> Value:
     if kind is Kind.BOOL:
         return _expect(value, isinstance(value, bool), "true or false")
     if kind in (Kind.INT, Kind.PORT):
-        return _check(key, _expect(value, isinstance(value, int) and not isinstance(value, bool), "a whole number"))
+        return _check(key, _expect(value, isinstance(value, int) and not isinstance(value, bool), "an integer"))
     if kind is Kind.FLOAT:
         return _check(key, float(_expect(value, isinstance(value, int | float) and not isinstance(value, bool), "a number")))
     if kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS):
@@ -208,7 +208,7 @@ def _check(key: Key, value: Any) -> Value:
             if value <= 0 and lowest < 0:
                 return -1  # as in Consul, each of these switches the port off
             if not (lowest <= value <= 65535):
-                raise ValueError(f"{value} is not a port: 1 to 65535" + (", or -1 to turn it off" if lowest < 0 else ""))
+                raise ValueError(f"{value} is not a valid port: must be 1 to 65535" + (", or -1 to disable it" if lowest < 0 else ""))
             return value
         case Kind.DURATION:
             if key.zero is not None and (not value or parse_duration(value) <= 0):
@@ -241,9 +241,9 @@ def _check(key: Key, value: Any) -> Value:
 
 def _in_range(key: Key, value: float) -> float:
     if key.minimum is not None and value < key.minimum:
-        raise ValueError(f"{value} is too small: at least {key.minimum:g}")
+        raise ValueError(f"{value} is too small: must be at least {key.minimum:g}")
     if key.maximum is not None and value > key.maximum:
-        raise ValueError(f"{value} is too large: at most {key.maximum:.15g}")
+        raise ValueError(f"{value} is too large: must be at most {key.maximum:.15g}")
     if abs(value) >= 2**63:
         raise ValueError(f"{value} is out of range")
     return value
@@ -257,7 +257,7 @@ def _choice(key: Key, text: str) -> str:
     if lowered not in key.choices:
         lowered = {"err": "error", "warning": "warn"}.get(lowered, lowered)
     if lowered not in key.choices:
-        raise ValueError(f"{shown(text)} is not one of {', '.join(key.choices)}")
+        raise ValueError(f"{shown(text)} must be one of: {', '.join(key.choices)}")
     return lowered
 
 
@@ -265,7 +265,7 @@ def _duration(text: str) -> float:
     """Returns the seconds of a duration, which must not be negative. ``Diagnostics.take`` applies the key's minimum, with a warning."""
     seconds = parse_duration(text)
     if seconds < 0:
-        raise ValueError(f"{text} is too short: at least 0s")
+        raise ValueError(f"{text} must not be negative")
     return seconds
 
 
@@ -276,11 +276,11 @@ def _address(text: str, *, takes_sockets: bool = False) -> str:
     if text.startswith("unix:"):
         path = text.removeprefix(UNIX)
         if not takes_sockets:
-            raise ValueError(f"{shown(text)}: a unix socket cannot be here, only in addresses.http, https, grpc and dns")
+            raise ValueError(f"{shown(text)}: unix sockets are supported only in addresses.http, https, grpc and dns")
         if not text.startswith(UNIX) or not path:
-            raise ValueError(f"{shown(text)} has no path: write unix:///run/rostra/http.sock")
+            raise ValueError(f"{shown(text)} has no path: use the form unix:///run/rostra/http.sock")
         if len(path.encode()) > PATH_MAX:
-            raise ValueError(f"{shown(text)}: the path of a unix socket has at most {PATH_MAX} bytes")
+            raise ValueError(f"{shown(text)}: the unix socket path exceeds the limit of {PATH_MAX} bytes")
         return text
     if text.startswith("[") and text.endswith("]") and address_family(text[1:-1]) is socket.AF_INET6:
         return text[1:-1]
@@ -306,9 +306,9 @@ def _split_port(text: str, *, needed: bool) -> tuple[str, str]:
         host, colon, port = text.partition(":")
         valid = _HOST.fullmatch(host) is not None and bool(port) == bool(colon)
     if not valid or (needed and not port):
-        raise ValueError(f"{shown(text)} is not host:port" if needed else f"{shown(text)} is neither a host nor host:port")
+        raise ValueError(f"{shown(text)} must be host:port" if needed else f"{shown(text)} must be host or host:port")
     if port and not (port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535):
-        raise ValueError(f"{shown(text)}: {shown(port)} is not a port: 1 to 65535")
+        raise ValueError(f"{shown(text)}: {shown(port)} is not a valid port: must be 1 to 65535")
     return host, port
 
 
@@ -323,10 +323,10 @@ def _host(key: Key, text: str) -> str:
     text = text.strip()
     if is_look_up(text) or "provider=" in text:  # no message may quote it: it may have access keys
         if not key.path.startswith("retry_join"):
-            raise ValueError(f"exec= and provider= work only in {'retry_join_wan' if key.path.endswith('wan') else 'retry_join'}")
+            raise ValueError(f"exec= and provider= are supported only in {'retry_join_wan' if key.path.endswith('wan') else 'retry_join'}")
         return read_look_up(text)
     if key.path == "etcd.endpoints" and "@" in text:  # no message may quote it
-        raise ValueError("an address has no user and password: set etcd.user and etcd.password_file")
+        raise ValueError("the address must not contain a user or password: set etcd.user and etcd.password_file")
     if not is_template(text):
         _split_port(without_scheme(text) if key.path == "etcd.endpoints" else text, needed=False)
     return text
@@ -351,7 +351,7 @@ def _network(text: str) -> str:
     try:
         return str(ipaddress.ip_network(text, strict=False))
     except ValueError:
-        raise ValueError(f"{shown(text)} is not a network, as in 192.168.1.0/24") from None
+        raise ValueError(f"{shown(text)} is not a valid CIDR network, such as 192.168.1.0/24") from None
 
 
 def _gossip_key(text: str) -> str:
@@ -375,7 +375,7 @@ def _secret(text: str) -> str:
 def _roles(names: list[str]) -> tuple[str, ...]:
     for name in names:
         if name not in ALL_ROLES:
-            raise ValueError(f"{shown(name)} is not a role: {', '.join(ALL_ROLES)}")
+            raise ValueError(f"unknown role {shown(name)}: must be one of: {', '.join(ALL_ROLES)}")
     if not names:
-        raise ValueError(f"needs at least one role: {', '.join(ALL_ROLES)}")
+        raise ValueError(f"at least one role is required: {', '.join(ALL_ROLES)}")
     return tuple(name for name in ALL_ROLES if name in names)

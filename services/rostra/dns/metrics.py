@@ -14,9 +14,9 @@ from rostra.dns.core.wire import Rcode, Transport
 ANSWERS: Final[dict[Transport, list[int]]] = {transport: [0] * 16 for transport in Transport}
 """Response counts by transport and by response code, which is the low half of the fourth byte of a response."""
 
-DROPPED: Final = Counter("rostra_dns_dropped_total", "Messages that got no response, by reason", ("reason",))
+DROPPED: Final = Counter("rostra_dns_dropped_total", "DNS messages dropped without a response, by reason", ("reason",))
 ERRORS: Final = Counter("rostra_dns_errors_total", "Queries that failed because of an internal error")
-PENDING: Final = Gauge("rostra_dns_pending_questions", "Queries waiting for a view or a recursor")
+PENDING: Final = Gauge("rostra_dns_pending_questions", "Queries waiting for catalog data or a recursor")
 CONNECTIONS: Final = Gauge("rostra_dns_tcp_connections", "Open TCP connections")
 
 NO_QUESTION: Final = DROPPED.labels("no_question")

@@ -75,7 +75,7 @@ class QueryRunner:
         except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
             return None
         except TimeoutError:
-            raise Timeout("the prepared query took too long") from None
+            raise Timeout("the prepared query timed out") from None
         found = result.value
         ttl_s = parse_duration(found.dns_ttl) if found.dns_ttl else None
         return PreparedQueryResult(found.service, found.datacenter, found.instances, ttl_s, found.sorted)

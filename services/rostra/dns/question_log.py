@@ -33,4 +33,4 @@ def log_answer(response: bytes, transport: Transport, client: str) -> None:
         "from": client,
         "network": transport.value,
     }
-    log.debug("question answered", extra=about)
+    log.debug("request served", extra=about)

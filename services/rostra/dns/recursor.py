@@ -89,7 +89,7 @@ class Recursor:
                 response = await self._query_server(server, outside)
                 if response.rcode() in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
                     return _merged(outside, response)
-        return _failed(outside, "no recursor answered")
+        return _failed(outside, "no recursor responded")
 
     async def _query_server(self, server: Server, outside: OutsideName) -> dns.message.Message:
         """Returns the response of ``server``. After a truncated response, the query is retried over TCP, unless the client accepts no more

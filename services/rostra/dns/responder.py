@@ -64,7 +64,7 @@ Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter |
 Send: TypeAlias = Callable[[bytes | None], None]
 """Sends the response to a deferred query. The argument is None if no response is due."""
 
-_TOO_OLD: Final = "no server answers, and the last answer is older than max_stale"
+_TOO_OLD: Final = "no server is responding, and the cached data is older than max_stale"
 _TOO_FAST: Final = "the catalog changes faster than it can be read"
 
 _log = logging.getLogger("rostra.dns")
@@ -213,7 +213,7 @@ class Responder:
         if self.tasks is None:
             self._complete(deferred, None)
         else:
-            self.tasks.create_task(self._finish_in_task(deferred, fetched), name="dns question")
+            self.tasks.create_task(self._finish_in_task(deferred, fetched), name="dns query")
 
     async def _finish_in_task(self, deferred: _DeferredQuery, fetched: dict[Topic, View]) -> None:
         response = None
@@ -228,7 +228,7 @@ class Responder:
 
     def refuse_as_busy(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """Returns the SERVFAIL response for a query that ``defer`` has rejected."""
-        response = self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "too many questions are waiting"), client)
+        response = self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "too many pending queries"), client)
         _record_outcome(response, transport, client)
         return response
 
@@ -361,7 +361,7 @@ class Responder:
         return responder if responder.freshness.can_serve_immediately else None
 
     async def _forward(self, datacenter: str, message: bytes, transport: Transport, client: str) -> bytes | None:
-        assert self._responder_for is not None, "a core that knows other datacenters needs their responders"
+        assert self._responder_for is not None, "a core with other datacenters requires their responders"
         try:
             responder = self._responder_for(datacenter)
         except RostraError as error:
@@ -414,7 +414,7 @@ class Responder:
             if key not in self._reported and len(self._reported) < MAX_REPORTED:
                 self._reported.add(key)
                 about = {"node": unusable.node, "service_id": unusable.service_id, "address": unusable.address}
-                _log.warning("DNS leaves out an address that is neither an IP address nor a host name", extra=about)
+                _log.warning("address excluded from DNS: not a valid IP address or host name", extra=about)
         self._unusable.clear()
 
     def _read_failed(self, missing: MissingView, error: RostraError, message: bytes, transport: Transport, client: str) -> Outcome:
@@ -434,7 +434,7 @@ class Responder:
         now = asyncio.get_running_loop().time()
         if now - self._last_report >= REPORT_INTERVAL_S:
             self._last_report = now
-            _log.exception("dns question failed")
+            _log.exception("failed to serve DNS query")
         return self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "internal error"), client)
 
     async def read(self, topics: Sequence[Topic]) -> Sequence[View]:

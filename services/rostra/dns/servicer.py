@@ -35,14 +35,14 @@ class DnsServicer(dns_pb2_grpc.DnsServiceServicer):
         client = _address(request.client) if request.client and context.peer() == IN_PROCESS else _NO_CLIENT
         response = await self._responder.respond(_question(request), transport, client)
         if response is None:
-            raise BadRequest("message is no DNS question", field="message")
+            raise BadRequest("message is not a valid DNS query", field="message")
         if request.name:
             return _readable(response)
         return dns_pb2.QueryResponse(message=response, ttl_s=lifetime_s(response))
 
     async def Explain(self, request: dns_pb2.ExplainRequest, context: Any) -> dns_pb2.ExplainResponse:
         if not request.service:
-            raise BadRequest("service is missing", field="service")
+            raise BadRequest("service is required", field="service")
         instances = [(instance.node, instance.id) for instance in request.instances]
         explained = await self._explainer.explain(request.service, instances, request.header.datacenter)
         explanations = [
@@ -56,14 +56,14 @@ class DnsServicer(dns_pb2_grpc.DnsServiceServicer):
 
 def _question(request: dns_pb2.QueryRequest) -> bytes:
     if request.name and request.message:
-        raise BadRequest("give name or message, not both", field="name")
+        raise BadRequest("specify name or message, not both", field="name")
     if not request.name:
         if request.type:
-            raise BadRequest("type needs a name", field="name")
+            raise BadRequest("type requires a name", field="name")
         return request.message
     labels = request.name.removesuffix(".").encode().split(b".") if request.name != "." else []
     if not all(0 < len(label) <= _MAX_LABEL for label in labels) or len(b".".join(labels)) > _MAX_NAME:
-        raise BadRequest(f"name must have at most {_MAX_NAME} bytes, and 1 to {_MAX_LABEL} between its dots", field="name")
+        raise BadRequest(f"name must be at most {_MAX_NAME} bytes, with labels of 1 to {_MAX_LABEL} bytes", field="name")
     kind = dnslib.QTYPE.reverse.get(request.type.upper() or "A")
     if kind is None:
         raise BadRequest("type is not a DNS record type, such as A, AAAA, SRV or TXT", field="type")
@@ -92,4 +92,4 @@ def _address(text: str) -> str:
     try:
         return str(ip_address(text.partition("%")[0]))
     except ValueError:
-        raise BadRequest("client is no IP address", field="client") from None
+        raise BadRequest("client is not a valid IP address", field="client") from None

@@ -33,7 +33,7 @@ class Shares:
         """Holds one of the ``slots`` for a query. Raises ``Busy`` if the upstream already has its share, and logs that once a minute."""
         if self._held[upstream] >= slots - self._held.total():
             self._warn(upstream)
-            raise Busy(f"too many questions are waiting for {upstream}")
+            raise Busy(f"too many pending queries for {upstream}")
         self._held[upstream] += 1
         try:
             yield

@@ -67,7 +67,7 @@ def reserved_ports() -> Iterator[Ports]:
             if all(_free_port(SHARED_HOST, port) == port for port in ports):
                 yield Ports(*ports)
                 return
-    raise OSError(f"no free ports at {SHARED_HOST}")
+    raise OSError(f"no free ports on {SHARED_HOST}")
 
 
 def _cycle_from(found: ipaddress.IPv4Network, number: int) -> Iterator[str]:
@@ -87,4 +87,4 @@ def _free_port(host: str, preferred: int) -> int:
             except OSError:
                 continue
             return int(tcp.getsockname()[1])
-    raise OSError(f"no free port at {host}")
+    raise OSError(f"no free port on {host}")

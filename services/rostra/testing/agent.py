@@ -192,7 +192,7 @@ class Agent:
             if not self.token and self.request("GET", "/v1/acl/token/self").text != "ACL support disabled":
                 return  # access control hides the servers
             index = response.index
-            self._raise_if_failed(deadline, f"{servers} servers are not in its catalog")
+            self._raise_if_failed(deadline, f"its catalog does not list {servers} healthy servers")
 
     def _wait_until_serving(self, deadline: float) -> None:
         """Reads the agent's systemd status notifications, until all its roles serve."""
@@ -209,7 +209,7 @@ class Agent:
 
     def _raise_if_failed(self, deadline: float, status: str) -> None:
         if (code := self._process.poll()) is not None:
-            raise AgentFailed(f"rostra {shlex.join(self._arguments)}\nended with exit code {code}:\n{self.log}")
+            raise AgentFailed(f"rostra {shlex.join(self._arguments)}\nterminated with exit code {code}:\n{self.log}")
         if time.monotonic() > deadline:
             raise AgentFailed(f"the agent {self.name} was not ready within {START_LIMIT_S:.0f} s: {status}\n{self.log}")
 

@@ -74,7 +74,7 @@ class Cluster:
                 if address and 2 * votes > len(self.servers):
                     return self._server_at(address)
             time.sleep(_POLL_INTERVAL_S)
-        raise TimeoutError(f"a majority of the servers has had no leader for {LEADER_LIMIT_S:.0f} s")
+        raise TimeoutError(f"no leader was elected by a majority of the servers within {LEADER_LIMIT_S:.0f} s")
 
     def cut(self, one: Agent | Iterable[Agent], other: Agent | Iterable[Agent], *, one_way: bool = False) -> None:
         """Partitions the network between the agents ``one`` and the agents ``other``, until ``heal``. Their clients still reach all of
@@ -86,7 +86,7 @@ class Cluster:
         for sender in _agents(one):
             for receiver in receivers:
                 if sender is receiver:
-                    raise ValueError(f"{sender.name} is on both sides of the cut")
+                    raise ValueError(f"{sender.name} is on both sides of the partition")
                 self._cuts |= {(sender, receiver)} if one_way else {(sender, receiver), (receiver, sender)}
         self._apply_partitions()
 

@@ -14,11 +14,15 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addini("rostra_network", "Loopback addresses for the agents of rostra_agent and rostra_cluster", default="127.64.0.0/10")
+    parser.addini(
+        "rostra_network",
+        "Loopback network from which the agents of rostra_agent and rostra_cluster get their addresses",
+        default="127.64.0.0/10",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "rostra(*flags, token=''): flags for the agent of rostra_agent; a token enables access control")
+    config.addinivalue_line("markers", "rostra(*flags, token=''): agent flags for the rostra_agent fixture; a token enables access control")
 
 
 @pytest.fixture

@@ -30,7 +30,7 @@ Options = tuple[tuple[str, ...], str]
 def run_of(config: pytest.Config) -> Run:
     """Returns the ``Run`` of this pytest session, and creates it if necessary. Skips the test on platforms where no agent can run."""
     if not RUNS_AGENTS:
-        pytest.skip("an agent of rostra runs only on Linux and macOS")
+        pytest.skip("the rostra agent runs only on Linux and macOS")
     run = config.pluginmanager.get_plugin(_NAME)
     if run is None:
         run = Run(config)
@@ -148,4 +148,4 @@ def options_of(item: pytest.Item) -> Options:
 def log_tail(log: str) -> str:
     lines = log.splitlines()
     left_out = len(lines) - LINES_MAX
-    return "\n".join([f"({left_out} earlier lines)", *lines[-LINES_MAX:]] if left_out > 0 else lines)
+    return "\n".join([f"({left_out} earlier lines omitted)", *lines[-LINES_MAX:]] if left_out > 0 else lines)

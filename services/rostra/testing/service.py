@@ -90,5 +90,7 @@ class Service:
             if found == [status][: bool(status)]:
                 return
             if time.monotonic() > deadline:
-                raise TimeoutError(f"{self.id} is {found or 'not there'} after {VISIBLE_TIMEOUT_S:.0f} s, not {status or 'removed'}")
+                raise TimeoutError(
+                    f"{self.id} is {found or 'not registered'} after {VISIBLE_TIMEOUT_S:.0f} s, expected {status or 'removed'}"
+                )
             index = response.index

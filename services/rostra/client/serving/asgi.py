@@ -89,10 +89,10 @@ class _Registered:
     def _start_without_lifespan(self) -> None:
         name, server = self._registration.service.name, uvicorn_server()
         if server is not None and server.config.lifespan == "off":
-            log.warning("%s is registered only now, at its first request: leave out --lifespan off to have it found from the start", name)
+            log.warning("%s was not registered until its first request: remove --lifespan off to register it at startup", name)
             self._register()
         elif server is not None:
-            log.warning("%s is not registered: it got no lifespan events; call registered() on the outermost application", name)
+            log.warning("%s is not registered: it received no lifespan events; call registered() on the outermost application", name)
         elif "daphne.server" in sys.modules:
             log.warning("%s is not registered: daphne sends no lifespan events; use another server, such as uvicorn", name)
 

@@ -52,7 +52,7 @@ class SigtermDelay:
         if _is_handled_by_event_loop(self._original_handlers[signal.SIGTERM]) or (
             self._original_handlers[signal.SIGTERM] == signal.SIG_DFL and stop is None
         ):
-            log.warning("SIGTERM cannot be held back from this server: its instance is found until it has stopped")
+            log.warning("cannot delay SIGTERM for this server: its instance remains discoverable until it has stopped")
             return
         signal.signal(signal.SIGTERM, self._on_term)
         presence.finished.add_done_callback(lambda _: self._wake())

@@ -29,7 +29,7 @@ async def warn_of_loopback(http: Http, service: Service) -> None:
         await asyncio.sleep(RETRY_S)
     if not all(map(_is_loopback, servers)):
         log.warning(
-            "%s is registered with the address %s, at which other machines of the cluster cannot reach it. Let the server listen on "
+            "%s is registered with the address %s, at which other machines of the cluster cannot reach it. Make the server listen on "
             "0.0.0.0 (uvicorn --host, gunicorn --bind), or confirm the address with Service(%r, address=%r)",
             *(service.name, service.address) * 2,
         )

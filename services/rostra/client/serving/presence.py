@@ -122,9 +122,9 @@ class Presence:
             with asyncio.Runner(loop_factory=forks.new_loop) as runner:  # not uvloop, which would block gevent
                 runner.run(self._main())
         except BadSetting as error:
-            log.error("this process is not registered: %s", error)
+            log.error("failed to register this process: %s", error)
         except Exception:
-            log.exception("this process is not registered")
+            log.exception("failed to register this process")
         atexit.unregister(self.stop)
         self.finished.set_result(None)
 
@@ -138,7 +138,7 @@ class Presence:
         try:
             async with asyncio.TaskGroup() as group:
                 heartbeat_task = group.create_task(self._keep_registered(Agent(http), service), name="stay registered")
-                startup_task = group.create_task(self._after_first_registration(http, service), name="look around")
+                startup_task = group.create_task(self._after_first_registration(http, service), name="after first registration")
                 await self._leaving.wait()
                 heartbeat_task.cancel()
                 startup_task.cancel()
@@ -180,7 +180,7 @@ class Presence:
                     await agent.register(service, timeout=interval)
                     is_registered = True
                     self._registered.set()
-                    log.info("registered %s with the port %d", service.id, service.port)
+                    log.info("registered %s on port %d", service.id, service.port)
                 self._last_warning = ""
             except NotReachable as error:
                 self._warn_once(f"the agent does not answer; the application continues without it: {error}")
@@ -188,9 +188,9 @@ class Presence:
                 if is_registered and isinstance(error, Refused):  # the agent has lost the instance, as after a restart without its data
                     is_registered, due = False, clock()
                 else:
-                    self._warn_once(f"not registered: {error}")
+                    self._warn_once(f"failed to register: {error}")
             except TimeoutError:
-                self._warn_once("the event loop of the application is stuck: no heartbeat is sent")
+                self._warn_once("the application's event loop is blocked: not sending heartbeats")
             await asyncio.sleep(due - clock())
 
     async def _deregister(self, agent: Agent, service: Service) -> None:
@@ -199,13 +199,15 @@ class Presence:
         was_registered = self._registered.is_set()
         is_replaced = was_registered and await await_successor(agent, service, self._listening, self._skip_wait)
         if was_registered and self._is_replaced and await leave_behind(agent, service, DEREGISTER_TIMEOUT_S):
-            log.info("%s is found until the next worker is registered", service.id)
+            log.info("%s remains discoverable until the next worker is registered", service.id)
             return
         try:
             await agent.deregister(service.id, timeout=max(wait, DEREGISTER_TIMEOUT_S) if was_registered else NO_AGENT_TIMEOUT_S)
         except ClientError as error:
             if was_registered:
-                log.warning("%s can still be found for up to %g s: %s", service.id, self._registration.ttl, error)
+                log.warning(
+                    "failed to deregister %s, which remains discoverable for up to %g s: %s", service.id, self._registration.ttl, error
+                )
         else:
             log.info("deregistered %s", service.id)
             await is_set_within(self._skip_wait, 0 if is_replaced else wait)

@@ -52,11 +52,11 @@ class Registration:
         if isinstance(service, str):
             service = Service(service)
         if not isinstance(service, Service) or not service.name:
-            raise BadSetting(f"service: expected a name or a Service with one, not {service!r}")
+            raise BadSetting(f"service: expected a name, or a Service with a name, not {service!r}")
         if service.id:
-            raise BadSetting(f"service.id: omit it, because each process gets its own; given: {service.id!r}")
+            raise BadSetting(f"service.id: must be omitted, because each process gets its own ID; got {service.id!r}")
         if not 0 <= service.port <= PORT_MAX:
-            raise BadSetting(f"service.port: expected 1 to {PORT_MAX}, or 0 for that of the server, not {service.port}")
+            raise BadSetting(f"service.port: expected 1 to {PORT_MAX}, or 0 to use the server's port, not {service.port}")
         if not isinstance(wait, int | float) or not 0 <= wait < float("inf"):
             raise BadSetting(f"wait: expected seconds, not {wait!r}")
         if not isinstance(ttl, int | float) or not TTL_MIN_S <= ttl < float("inf"):
@@ -101,12 +101,12 @@ def _needs_copy(check: Check) -> bool:
 def _only_port(sockets: Collection[SocketAddress] | None) -> int:
     if sockets is None:
         raise BadSetting(
-            "service.port: only Linux tells at which port this server listens: specify the port, as in Service('web', port=80)"
+            "service.port: only Linux tells which port this server listens on: specify the port, as in Service('web', port=80)"
         )
     ports = sorted({port for _, port in sockets})
     if len(ports) != 1:
         found = f"listens on the ports {', '.join(map(str, ports))}" if ports else "listens on no TCP port"
-        raise BadSetting(f"service.port: the process {found}: specify the one that clients use, as in Service('web', port=80)")
+        raise BadSetting(f"service.port: the process {found}: specify the port that clients use, as in Service('web', port=80)")
     return ports[0]
 
 

@@ -215,14 +215,14 @@ def sort(orders: str, candidates: Candidates) -> Candidates:
 def unique(attribute: str, candidates: Candidates) -> Candidates:
     """Returns the first candidate for each address or for each name."""
     if attribute.lower() not in ("address", "name"):
-        raise ValueError(f'unique takes "address" or "name", not "{attribute}"')
+        raise ValueError(f'unique expects "address" or "name", not "{attribute}"')
     return tuple({_ATTRIBUTES[attribute.lower()](one): one for one in reversed(candidates)}.values())[::-1]
 
 
 def limit(count: int, candidates: Candidates) -> Candidates:
     """Returns the first ``count`` candidates."""
     if count < 0:
-        raise ValueError(f"limit takes a number from 0, not {count}")
+        raise ValueError(f"limit must be at least 0, not {count}")
     return candidates[:count]
 
 
@@ -246,9 +246,11 @@ def math(operation: str, value: str, candidates: Candidates) -> Candidates:
     bits to zero."""
     operation = operation.lower()
     if operation not in ("address", "network", "mask"):
-        raise ValueError(f'math takes "address", "network" or "mask", not "{operation}"')
+        raise ValueError(f'math expects "address", "network" or "mask", not "{operation}"')
     if not re.fullmatch(r"\d{1,3}" if operation == "mask" else r"[+-]\d{1,38}", value):
-        raise ValueError(f'math "{operation}" takes {"bits" if operation == "mask" else "a number with its sign"}, not "{value}"')
+        raise ValueError(
+            f'math "{operation}" expects {"a number of bits" if operation == "mask" else "a number with a + or - sign"}, not "{value}"'
+        )
     return tuple(replace(one, ip=_apply_math(one.ip, operation, int(value))) for one in candidates)
 
 
@@ -256,7 +258,7 @@ def _apply_math(ip: IPv4Interface | IPv6Interface, operation: str, value: int) -
     network = ip.network
     if operation == "mask":
         if value > ip.max_prefixlen:
-            raise ValueError(f"an IPv{ip.version} address has no {value} bits")
+            raise ValueError(f"a mask of {value} bits is too long for an IPv{ip.version} address")
         return type(ip)((int(type(ip)((int(ip.ip), value)).network.network_address), min(value, network.prefixlen)))
     if operation == "network":
         return type(ip)((int(network.network_address) + value % network.num_addresses, network.prefixlen))
@@ -269,7 +271,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
             try:
                 pattern = re.compile(wanted)
             except re.error as error:
-                raise ValueError(f'"{wanted}" is not a regular expression: {error}') from None
+                raise ValueError(f'invalid regular expression "{wanted}": {error}') from None
             return [lambda one: pattern.search(str(_ATTRIBUTES[selector.lower()](one))) is not None]
         case "flag" | "flags":
             return [_lookup(_FLAGS, name, "flag") for name in wanted.split("|")]
@@ -284,7 +286,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
             return [lambda one: one.ip.version in versions]
         case _:
             pass  # refused below
-    raise ValueError(f'addresses are chosen by address, flag, name, network, port, rfc, size or type, not by "{selector}"')
+    raise ValueError(f'unknown selector "{selector}": must be one of: address, flag, name, network, port, rfc, size, type')
 
 
 def _rfc_tests(number: str) -> Sequence[Callable[[Candidate], bool]]:
@@ -299,11 +301,11 @@ def _in_networks(texts: Sequence[str]) -> Callable[[Candidate], bool]:
 
 def _of_family(one: Candidate, version: int, value: object) -> object:
     if one.ip.version != version:
-        raise ValueError(f"{one.address} has no such attribute: only an IPv{version} address has")
+        raise ValueError(f"{one.address}: this attribute is available only for IPv{version} addresses")
     return value
 
 
 def _lookup(table: Mapping[str, Any], name: str, what: str) -> Any:
     if name.lower() not in table:
-        raise ValueError(f'"{name}" is not a known {what}: use one of {", ".join(table)}')
+        raise ValueError(f'unknown {what} "{name}": must be one of: {", ".join(table)}')
     return table[name.lower()]

@@ -45,14 +45,14 @@ def expand_template(template: str, machine: Machine) -> ExpandedTemplate:
     def expand_range(found: re.Match[str]) -> str:
         interfaces = _Pipeline(found[1], functions).value()
         if not isinstance(interfaces, tuple):
-            raise ValueError(f"{found[1].strip()}: range needs interfaces")
+            raise ValueError(f"{found[1].strip()}: range requires a list of interfaces")
         if not interfaces:
             empty.append(found[0])
         return "".join(_ACTION.sub(partial(expand_action, dot=(interface,)), found[2]) for interface in interfaces)
 
     text = _ACTION.sub(expand_action, _RANGE.sub(expand_range, template))
     if "{{" in text:
-        raise ValueError(f"{template.strip()} has {{{{ without }}}}")
+        raise ValueError(f"{template.strip()}: {{{{ without a closing }}}}")
     return ExpandedTemplate(text.strip(), tuple(empty))
 
 
@@ -75,7 +75,7 @@ class _Pipeline:
         """Returns the text that replaces the action."""
         value = self.value()
         if isinstance(value, tuple):
-            raise ValueError(f'{self._text} gives interfaces, not an address: add | attr "address"')
+            raise ValueError(f'{self._text} returns interfaces, not an address: add | attr "address"')
         return str(value)
 
     def _split(self) -> Iterator[tuple[str, Any]]:
@@ -100,7 +100,7 @@ class _Pipeline:
         try:
             return json.loads(text, strict=False)
         except ValueError:
-            raise ValueError(f"{self._text}: {text} has an invalid escape: write the backslash twice, or use backticks") from None
+            raise ValueError(f"{self._text}: {text} contains an invalid escape sequence: double the backslash, or use backticks") from None
 
     def _pipeline(self) -> object:
         value = self._command(())
@@ -114,7 +114,7 @@ class _Pipeline:
         if kind != "name":
             value = self._operand()
             if piped:
-                raise ValueError(f"{self._text}: a function must follow |")
+                raise ValueError(f"{self._text}: expected a function after |")
             return value
         self._tokens.pop(0)
         arguments = []
@@ -137,10 +137,10 @@ class _Pipeline:
     def _call(self, name: str, arguments: tuple[object, ...]) -> object:
         function = self._functions.get(name)
         if function is None:
-            raise ValueError(f"{self._text}: {name} is not a known function: use one of {', '.join(self._functions)}")
+            raise ValueError(f"{self._text}: unknown function {name}: must be one of: {', '.join(self._functions)}")
         try:
             return function(*arguments)
         except (TypeError, AttributeError):
-            raise ValueError(f"{self._text}: {name} does not accept these arguments") from None
+            raise ValueError(f"{self._text}: invalid arguments for {name}") from None
         except ValueError as error:
             raise ValueError(f"{self._text}: {error}") from None

@@ -24,7 +24,7 @@ def resolve_dev_node(merged: Merged, role: str | None, diagnostics: Diagnostics,
     if not is_dev or role is None or has_upstreams:
         return "", ""
     if role == "local":
-        diagnostics.problem(DEV, "rostra gateway -dev already runs the role local. To run it separately, replace -dev with -data-dir")
+        diagnostics.problem(DEV, "rostra gateway -dev already runs the local role. To run it separately, replace -dev with -data-dir")
     if role == "gateway":
         merged.derive("roles", ("gateway", "local"), DEV)
     if (

@@ -71,13 +71,13 @@ def _check_layout(merged: Merged, admitted: AdmissionResult) -> None:
     if values["consensus_engine"] == "etcd":
         raise RostraError("the roles of a secure server on etcd must share a data directory: omit the node key, or use Raft")
     if admitted.expected_voters is None or not values["server"]:
-        raise RostraError("it is for a server of a secure cluster: add -data-dir and -init-from cluster.json")
+        raise RostraError("only valid on a server in a secure cluster: add -data-dir and -init-from cluster.json")
     if not values["node_name"]:
-        raise RostraError("add -node, with the same name for each process of the server")
+        raise RostraError("a node name is required: add -node, with the same name for each process of the server")
     if values["node_id"]:
-        raise RostraError("the node ID follows from the key: leave node_id out")
+        raise RostraError("the node ID is derived from the key: remove node_id")
     if "gossip" not in values["roles"] and SERVER_ROLES.intersection(values["roles"]) and not tcp_addresses(values["upstreams.gossip"]):
-        raise RostraError("add -gossip HOST:PORT. Or run this role in the gossip process, with -roles")
+        raise RostraError("the gossip address is required: add -gossip HOST:PORT, or use -roles to run this role in the gossip process")
     if admitted.credentials is not None:
         return
     if values["init"] and not values["init_from"]:
@@ -91,20 +91,21 @@ def _read_key(file: str, directory: AdmissionDirectory, credentials: NodeCredent
 
     if credentials is not None and not credentials.shares_key:
         raise RostraError(
-            f"the node in {directory.data} has a key of its own: omit the file, or remove the node and use an empty directory"
+            f"the node in {directory.data} already has its own key: omit the key file, or remove the node and use an empty directory"
         )
     stored = _stored_key(directory)
     if credentials is not None and not (file and Path(file).is_file()):
         if stored is None:
-            raise RostraError(f"{directory.key} is missing or damaged: start with the key of this server as -node-key-file")
+            raise RostraError(f"{directory.key} is missing or corrupt: pass this server's key with -node-key-file")
         return stored
     if is_pipe(file):
-        raise RostraError(f"{file}: the agent reads the key more than once, so save it as a file")
+        raise RostraError(f"{file}: cannot use a pipe, because the agent reads the key more than once: save it as a file")
     key = read_node_key(Path(file))
     is_own = credentials is None or (stored == key if stored is not None else credentials.token == token_of(key, credentials.node))
     if not is_own:
         raise RostraError(
-            f"{directory.data} has another key than {file}: use that key. To change it, remove the node and use empty directories"
+            f"the key in {directory.data} does not match {file}: use the original key. "
+            "To change it, remove the node and use empty directories"
         )
     return key
 

@@ -12,7 +12,7 @@ from rostra.config.raw_values import Diagnostics
 from rostra.config.values import lacks_port, shown
 
 FULL_GATEWAY: Final = "full_gateway"
-LOCAL_IN_GATEWAY: Final = "with full_gateway, rostra gateway runs local: unset it to run rostra local"
+LOCAL_IN_GATEWAY: Final = "with full_gateway, rostra gateway already runs the local role: unset full_gateway to run rostra local"
 
 
 def imply_server(merged: Merged, role: str | None) -> None:
@@ -58,5 +58,5 @@ def _with_port(address: str, service: str | None, origin: str, diagnostics: Diag
     if not lacks_port(address):
         return address
     if not (port := DEV_PORTS.get(service or "", 0)):
-        diagnostics.problem(origin, f"{shown(address)} is not host:port. Only {', '.join(DEV_PORTS)} have a default port")
+        diagnostics.problem(origin, f"{shown(address)} must be host:port. Only {', '.join(DEV_PORTS)} have a default port")
     return host_port(address.strip("[]"), port)

@@ -13,26 +13,30 @@ WORKS = Support.WORKS
 TARGETS, STRING = Kind.TARGETS, Kind.STRING
 
 ROLES = (
-    Key(WORKS, "roles", Kind.ROLES, (), "Roles of this process: gossip, consensus, catalog, dns, gateway, local; all for a server.",
+    Key(WORKS, "roles", Kind.ROLES, (),
+        "Roles that this process runs: gossip, consensus, catalog, dns, gateway, local. A server runs all of them by default.",
         flags=("roles",), field="roles.run"),
-    Key(WORKS, "servers", Kind.HOSTS, (), "Run dns or the gateway as a replica without gossip. Addresses of the hosts that run consensus, "
-        "or one name for all: host[:port][,...]. The default port is ports.server.", flags=("servers",), field="roles.servers"),
+    Key(WORKS, "servers", Kind.HOSTS, (),
+        "Run dns or the gateway as a replica, without gossip. Specify the hosts that run consensus, or one DNS name for all of them: "
+        "host[:port][,...]. The default port is ports.server.", flags=("servers",), field="roles.servers"),
     Key(WORKS, "upstreams.gossip", TARGETS, (), "Address of the gossip service: host[:port] or unix:PATH. The default port is 8511.",
         flags=("gossip",), field="roles.gossip"),
     Key(WORKS, "upstreams.consensus", TARGETS, (), "Address of the consensus service. The default port is 8512.", flags=("consensus",),
         field="roles.consensus"),
     Key(WORKS, "upstreams.catalog", TARGETS, (), "Addresses of catalog services. The default port is 8513.", flags=("catalog",),
         field="roles.catalog"),
-    Key(WORKS, "upstreams.local", TARGETS, (), "Address of the local role in another process.", flags=("local",), field="roles.local"),
-    Key(WORKS, "grpc_addr", Kind.LISTEN, "", "TCP address for the node's other services; TLS as in tls.internal_rpc. Without a port, "
-        "gossip uses 8511, consensus 8512, catalog 8513 and dns 8514.", flags=("grpc-addr",), field="roles.grpc_addr",
-        why="clients of this port have full control of the node, so it is opened only on request"),
+    Key(WORKS, "upstreams.local", TARGETS, (), "Address of the local role, if it runs in another process.", flags=("local",),
+        field="roles.local"),
+    Key(WORKS, "grpc_addr", Kind.LISTEN, "",
+        "TCP listen address for the node's other services; tls.internal_rpc configures its TLS. "
+        "Without a port, gossip uses 8511, consensus 8512, catalog 8513 and dns 8514.", flags=("grpc-addr",), field="roles.grpc_addr",
+        why="clients of this port have full control of the node, so it is disabled by default"),
     Key(WORKS, "full_gateway", Kind.BOOL, False,
-        "As with -dev, rostra gateway also runs local (service registration and health checks), and serves the web console by default.",
-        flags=("full-gateway",), field="roles.full_gateway"),
+        "Make rostra gateway also run the local role (service registration and health checks) and serve the web console by default, as "
+        "with -dev.", flags=("full-gateway",), field="roles.full_gateway"),
     Key(WORKS, "observer", Kind.BOOL, False,
-        "This catalog only follows the Raft log: it takes no snapshots and never does the leader's work.", flags=("observer",),
-        field="roles.observer"),
+        "Run this catalog as an observer, which only follows the Raft log: it takes no snapshots and never performs leader tasks.",
+        flags=("observer",), field="roles.observer"),
 )  # fmt: skip
 
 ADMISSION = (
@@ -40,24 +44,26 @@ ADMISSION = (
         "Bootstrap a cluster with TLS, encrypted gossip and access control, and write admin.env to the data directory. Ignored on later "
         "starts.", flags=("init",), field="admission.init"),
     Key(WORKS, "init_from", STRING, "",
-        "The cluster.json from rostra init: this server joins that cluster, or bootstraps it with the others (bootstrap_expect). Or a "
-        "backup, from which it bootstraps a cluster alone. Ignored on later starts.", flags=("init-from",), field="admission.init_from"),
+        "Path to the cluster.json from rostra init, or to a backup. With cluster.json, this server joins that cluster, or bootstraps it "
+        "with the other servers (bootstrap_expect). With a backup, it bootstraps a cluster alone. Ignored on later starts.",
+        flags=("init-from",), field="admission.init_from"),
     Key(WORKS, "invite", STRING, "", "Join a cluster with this invitation from rostra invite. Ignored on later starts.",
         flags=("invite",), field="admission.invite", secret=True),
-    Key(WORKS, "backup_key_file", STRING, "", "Key file for an encrypted backup in init_from.", flags=("backup-key-file",),
+    Key(WORKS, "backup_key_file", STRING, "", "Key file for decrypting the backup in init_from.", flags=("backup-key-file",),
         field="admission.backup_key_file"),
-    Key(WORKS, "invite_file", STRING, "", "File with the invitation.", flags=("invite-file",)),
+    Key(WORKS, "invite_file", STRING, "", "File that contains the invitation from rostra invite.", flags=("invite-file",)),
     Key(WORKS, "node_key_file", STRING, "", "File with the output of rostra node key, for a secure server whose roles run on several "
-        "hosts. Each of its processes gets the same file.", flags=("node-key-file",)),
+        "hosts. Give all of its processes the same file.", flags=("node-key-file",)),
     Key(WORKS, "certificate_lifetime", Kind.DURATION, 72 * 3600.0,
-        "Lifetime of the certificates that this server issues. Each is renewed automatically halfway through.",
+        "Lifetime of the certificates that this server issues. Each is renewed automatically after half of its lifetime.",
         field="admission.certificate_lifetime_s", minimum=10.0, maximum=3650 * 86400.0),
     Key(WORKS, "certificate_names", Kind.STRINGS, (),
         "Additional DNS names for this server's certificate in a secure cluster, such as a load balancer's name.",
         field="admission.certificate_names"),
     Key(WORKS, "credential_lifetime", Kind.DURATION, 30 * 86400.0,
-        "The leader removes an admitted client that has not renewed its certificate for this long. At least twice certificate_lifetime; "
-        "the default is raised to that if necessary.", field="admission.credential_lifetime_s", minimum=20.0, maximum=36500 * 86400.0),
+        "The leader removes an admitted client that has not renewed its certificate for this long. "
+        "Must be at least twice certificate_lifetime; the default is raised to that if necessary.", field="admission.credential_lifetime_s",
+        minimum=20.0, maximum=36500 * 86400.0),
 )  # fmt: skip
 
 ENGINE = (
@@ -65,24 +71,24 @@ ENGINE = (
         "Storage backend for the replicated log: the servers' data directories (raft), or an etcd cluster (etcd).",
         flags=("consensus-engine",), field="etcd.engine", choices=("raft", "etcd")),
     Key(WORKS, "raft_first_index", Kind.INT, 0,
-        "Index at which the log of a new cluster starts; a recovery may choose a higher one. Only for a server that starts alone. If set "
-        "to 1 on all servers, a restore does not raise indexes, so fencing tokens can decrease.", field="server.raft_first_index",
+        "First Raft log index of a new cluster; a recovery may choose a higher one. Only for a server that bootstraps a cluster alone. "
+        "If set to 1 on all servers, a restore does not raise indexes, so fencing tokens can decrease.", field="server.raft_first_index",
         minimum=0),
-    Key(WORKS, "etcd.endpoints", Kind.HOSTS, (), "Address or URL of a member of the etcd cluster, port 2379 if none is given; repeatable.",
+    Key(WORKS, "etcd.endpoints", Kind.HOSTS, (), "Address or URL of an etcd member; repeatable. The default port is 2379.",
         flags=("etcd-endpoint",), field="etcd.endpoints"),
     Key(WORKS, "etcd.prefix", STRING, "", "Key prefix in etcd. Default: /rostra/DATACENTER/.", flags=("etcd-prefix",),
         field="etcd.prefix"),
     Key(WORKS, "etcd.ca_file", STRING, "", "CA certificates for verifying etcd's certificate, PEM. Enables TLS.",
         field="etcd.ca_file"),
     Key(WORKS, "etcd.cert_file", STRING, "", "Client certificate for etcd, PEM.", field="etcd.cert_file"),
-    Key(WORKS, "etcd.key_file", STRING, "", "Private key of that certificate, PEM.", field="etcd.key_file"),
+    Key(WORKS, "etcd.key_file", STRING, "", "Private key for etcd.cert_file, PEM.", field="etcd.key_file"),
     Key(WORKS, "etcd.user", STRING, "", "User name for etcd authentication.", field="etcd.user"),
-    Key(WORKS, "etcd.password_file", STRING, "", "File with the password of that user.", field="etcd.password_file"),
+    Key(WORKS, "etcd.password_file", STRING, "", "File that contains the password of etcd.user.", field="etcd.password_file"),
     Key(WORKS, "etcd.compact", Kind.BOOL, False,
         "Allow rostra to compact the etcd cluster. This discards revision history for all of its users.", field="etcd.compact"),
     Key(WORKS, "etcd.first_index", Kind.INT, 0,
-        "Like raft_first_index, for a new log on etcd. Until it is set, a server with a Raft log does not create a log on etcd.",
-        field="etcd.first_index", minimum=0),
+        "Like raft_first_index, for a new log in etcd. "
+        "A server that already has a Raft log does not create a log in etcd unless this is set.", field="etcd.first_index", minimum=0),
 )  # fmt: skip
 
 SOURCES = (

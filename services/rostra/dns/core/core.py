@@ -328,4 +328,4 @@ def _stale(answer: Answer) -> ExtendedError:
     """Returns the extended error for an answer that may be old (RFC 8914 sections 4.4 and 4.20). Its text includes the answer's own
     error."""
     code = ErrorCode.STALE_NXDOMAIN if answer.rcode is Rcode.NXDOMAIN else ErrorCode.STALE_ANSWER
-    return ExtendedError(code, f"{answer.error.text}; no leader is known" if answer.error else "no leader is known")
+    return ExtendedError(code, f"{answer.error.text}; no cluster leader" if answer.error else "no cluster leader")

@@ -90,9 +90,9 @@ def _describe(view: View, zone: Zone, settings: DnsSettings) -> _Service:
     srv_records = Counter(instance.srv.body for instance in usable if instance.srv)
     limit = ""
     if 0 < settings.a_record_limit < max(len(v4), len(v6)):
-        limit = f"an answer has at most {settings.a_record_limit} addresses (dns_config.a_record_limit)"
+        limit = f"responses are limited to {settings.a_record_limit} addresses (dns_config.a_record_limit)"
     elif sum(map(len, srv_records)) + 2 * len(srv_records) > _LARGEST_RRSET:
-        limit = f"an answer has at most {TCP_SIZE} bytes"
+        limit = f"responses are limited to {TCP_SIZE} bytes"
     has_weights = any(instance.weight for instance in usable)
     return _Service(len(usable), {"A": bool(v4), "AAAA": bool(v6)}, limit, has_weights, srv_records)
 

@@ -26,15 +26,15 @@ def refusal(request: Request, settings: DnsSettings) -> Answer | None:
     """Returns REFUSED for every class except IN and for zone transfers, NOTIMP for other meta types (RFC 6895 section 3.1), and None for an
     acceptable query."""
     if request.qclass not in (CLASS_IN, CLASS_ANY) and not settings.compat.lenient_questions:
-        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is served"))
+        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is supported"))
     if request.qtype in _TRANSFERS:
-        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.PROHIBITED, "zone transfers are not served"))
+        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.PROHIBITED, "zone transfers are not supported"))
     return Answer(Rcode.NOTIMP, authoritative=False) if request.qtype in _NOT_IMPLEMENTED else None
 
 
 def answer_outside(question: Question) -> Answer:
     """Returns REFUSED for names of other domains. ``outside`` lets a recursor resolve the name instead."""
-    error = ExtendedError(ErrorCode.NOT_AUTHORITATIVE, "outside of the domains served here")
+    error = ExtendedError(ErrorCode.NOT_AUTHORITATIVE, "not authoritative for this domain")
     return Answer(Rcode.REFUSED, authoritative=False, error=error, outside=question.labels)
 
 

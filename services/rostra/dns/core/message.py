@@ -55,7 +55,7 @@ _ADVERTISED_SIZE: Final = 1232
 _OPT: Final = struct.Struct("!BHHIH")
 _OPTION: Final = struct.Struct("!HH")
 _BODY: Final = attrgetter("body")
-_CUT: Final = ExtendedError(ErrorCode.OTHER, "cut to fit")
+_CUT: Final = ExtendedError(ErrorCode.OTHER, "response truncated")
 _HAPROXY_EDNS: Final = (Edns(UDP_SIZE), Edns(8192))
 """HAProxy's default, and the size that the manual advises. Resolvers that retry over TCP offer the sizes between them."""
 

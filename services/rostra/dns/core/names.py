@@ -86,7 +86,7 @@ def _address(words: tuple[str, ...]) -> Form:
             packed = bytes.fromhex(digits)
             return AddressName(IPv4Address(packed) if len(packed) == 4 else IPv6Address(packed))
         case _:
-            return UnknownName("addr takes 8 or 32 hexadecimal digits")
+            return UnknownName("addr requires 8 or 32 hexadecimal digits")
 
 
 def _query(words: tuple[str, ...]) -> Form:
@@ -110,7 +110,7 @@ def _port(words: tuple[str, ...]) -> Form:
     form = _read_kind(words[:-1]) if len(words) > 1 else _EMPTY
     if isinstance(form, ServiceName) and not form.port:
         return replace(form, port=words[-1])
-    return form if form is _EMPTY else UnknownName("only a service has ports")
+    return form if form is _EMPTY else UnknownName("port lookups require a service name")
 
 
 KINDS: Final[Mapping[str, Callable[[tuple[str, ...]], Form]]] = {
@@ -131,7 +131,7 @@ def read_form(labels: tuple[bytes, ...], datacenter: str) -> Form:
     try:
         words = tuple(map(bytes.decode, labels))
     except UnicodeDecodeError:
-        return UnknownName("no name of a node or service")
+        return UnknownName("invalid node or service name")
     if not words:
         return Apex()
     if words[-1] in KINDS or _is_underscored(words):
@@ -157,7 +157,7 @@ def _in_datacenter(words: tuple[str, ...], named: str, datacenter: str) -> Form:
         # An address does not depend on the datacenter.
         return _read_kind(words)
     if named != datacenter.lower():
-        reason = f"names under {named} are not served" if named in _NOT_SERVED else "no such kind of name and no such datacenter"
+        reason = f"names under {named} are not supported" if named in _NOT_SERVED else "unknown lookup type or datacenter"
         return UnknownName(reason, named)
     if not words:
         return _EMPTY
@@ -174,7 +174,7 @@ def _read_kind(words: tuple[str, ...]) -> Form:
         case (tag,) if tag.startswith("_"):
             return _EMPTY
         case _:
-            return UnknownName(f"names under {words[-1]} are not served")
+            return UnknownName(f"names under {words[-1]} are not supported")
 
 
 def _is_underscored(words: tuple[str, ...]) -> bool:

@@ -23,7 +23,9 @@ from rostra.views.view import View
 
 MAX_REVERSE_SERVICES: Final = 256
 """Maximum number of services that a reverse lookup searches at a server up to version 0.6, which has no address index."""
-_OLDER_SERVER: Final = ExtendedError(ErrorCode.NOT_SUPPORTED, "reverse lookups in this many services need a server of version 0.7")
+_OLDER_SERVER: Final = ExtendedError(
+    ErrorCode.NOT_SUPPORTED, "too many services for a reverse lookup: the server has no address index; upgrade the servers"
+)
 
 
 def answer_address(question: Question, address: IPv4Address | IPv6Address) -> Answer:

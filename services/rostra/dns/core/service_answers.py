@@ -119,8 +119,8 @@ def _no_service(question: Question, form: ServiceName) -> Answer:
 def _none_usable(question: Question, selection: Selection) -> Answer:
     """Returns the answer for a service that exists, but has no usable instance."""
     if selection.unusable:
-        return no_data(question, "the address of each instance is neither an IP address nor a host name")
-    reason = "no instance is passing" if question.settings.only_passing else f"every instance is critical ({selection.matching})"
+        return no_data(question, "no instance has a valid IP address or host name")
+    reason = "no instance is passing" if question.settings.only_passing else f"all instances are critical ({selection.matching})"
     if question.settings.compat.all_critical_nxdomain:
         return no_name(question, reason)
     return no_data(question, reason)
