@@ -177,10 +177,10 @@ class Control:
             if whole_node:  # notify the other processes first, because a process with only gossip exits as soon as it has left
                 outcomes = await self.node.order(ProcessOrder(leaving_ms=round(drain_s * 1000)))
                 if outcomes.missed:
-                    log.warning("some processes of this node cannot be stopped from here", extra={"processes": outcomes.missed_text})
+                    log.warning("failed to stop some processes of this node", extra={"processes": outcomes.missed_text})
             await self._leave_gossip(stays_out=whole_node, keeps_cluster=is_member)
             if drain_s != STOP_DELAY_S:
-                log.info("draining: still answering current requests", extra={"seconds": drain_s})
+                log.info("draining: still serving current requests", extra={"seconds": drain_s})
         except RemovalRefused:
             self._leave_task = None
             raise
@@ -194,8 +194,8 @@ class Control:
             return await self._remove_from_raft(whole_node)
         except RostraError as error:
             if whole_node and isinstance(error, RemovalRefused):
-                log.warning("the leave has failed: this server keeps serving", extra={"reason": error})
-                raise RemovalRefused(f"Raft has not removed this server: {error}. {STOP_ANYWAY}") from None
+                log.warning("failed to leave: this server keeps serving", extra={"reason": error})
+                raise RemovalRefused(f"failed to remove this server from the Raft configuration: {error}. {STOP_ANYWAY}") from None
             log.warning(NOT_REMOVED, extra={"reason": error})
             return isinstance(error, RemovalRefused)
 
@@ -227,7 +227,7 @@ class Control:
             if outcome.HasField("stays_in_raft"):
                 return outcome.stays_in_raft
         if names := self._consensus_processes():
-            raise RemovalRefused(f"{names[0]} has not confirmed it ({outcomes.missed.get(names[0], 'no response')})")
+            raise RemovalRefused(f"{names[0]} did not confirm the removal ({outcomes.missed.get(names[0], 'no response')})")
         raise Unavailable("consensus is down")
 
     def _consensus_processes(self) -> list[str]:
@@ -276,7 +276,7 @@ class Control:
                 await self._gossip.leave(stays_out=stays_out, keeps_cluster=keeps_cluster)
             log.info("left the gossip pools", extra={"node": self.identity.name})
         except (RostraError, TimeoutError) as error:
-            log.warning("the gossip pools were not notified; other members will see this node fail", extra={"reason": error})
+            log.warning("failed to leave the gossip pools; other members will mark this node as failed", extra={"reason": error})
 
 
 def _consensus_at(channel: aio.Channel) -> Consensus:

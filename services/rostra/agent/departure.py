@@ -58,7 +58,7 @@ async def leave_raft(consensus: Consensus, node_id: str) -> bool:
                     if own is None:
                         return False
                     if [member for member in members if member.voter] == [own]:
-                        log.info("the only voter stays in the raft configuration and continues after a restart")
+                        log.info("this server is the only voter: it stays in the raft configuration and resumes after a restart")
                         return True
                     await _remove(consensus, own)
                     return False
@@ -66,16 +66,16 @@ async def leave_raft(consensus: Consensus, node_id: str) -> bool:
                     return False
                 except (Unavailable, Conflict, Timeout) as error:  # the new leader may be slow or may have failed
                     reason = NO_LEADER if isinstance(error, NotLeader) else str(error)
-                    log.debug("not removed yet", extra={"reason": error})
+                    log.debug("not yet removed from the raft configuration", extra={"reason": error})
                 await asyncio.sleep(RETRY_S)
     raise RemovalRefused(reason) if own is not None and own.voter else Unavailable(reason)
 
 
 async def _remove(consensus: Consensus, own: RaftMember) -> None:
     if (await consensus.get_status()).leadership.is_leader:
-        log.info("handing over leadership")
+        log.info("transferring leadership")
         leader = await consensus.transfer_leadership()
-        log.info("leadership handed over", extra={"leader": leader})
+        log.info("leadership transferred", extra={"leader": leader})
     await consensus.remove(own)
     log.info("removed from the raft configuration")
 
@@ -103,6 +103,6 @@ async def hand_over(consensus: Consensus) -> None:
         async with asyncio.timeout(HANDOVER_TIMEOUT_S):
             voters = [member for member in (await consensus.get_configuration()).members if member.voter]
             if len(voters) > 1 and (await consensus.get_status()).leadership.is_leader:
-                log.info("leadership handed over", extra={"leader": await consensus.transfer_leadership()})
+                log.info("leadership transferred", extra={"leader": await consensus.transfer_leadership()})
     except (RostraError, TimeoutError) as error:
-        log.info("leadership not handed over before stopping", extra={"reason": error})
+        log.info("failed to transfer leadership before stopping", extra={"reason": error})

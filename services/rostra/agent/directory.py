@@ -47,15 +47,15 @@ class DataDirectory:
             make_directory(path)
             _require_writable(path)
         except FileExistsError:
-            raise RostraError(f"data directory {path}: it is a file, not a directory") from None
+            raise RostraError(f"data directory {path} is a file, not a directory") from None
         except PermissionError as error:
             raise RostraError(
-                f"data directory {path}: {error.strerror}: the user that rostra runs as ({_user()}) must be able to write there"
+                f"data directory {path}: {error.strerror}: the user that rostra runs as ({_user()}) needs write permission"
             ) from None
         except OSError as error:
             raise RostraError(f"data directory {path}: {error.strerror}") from None
         if path.stat().st_mode & stat.S_IWOTH:
-            log.warning("everybody on this machine can write to the data folder", extra={"folder": path, "advice": f"chmod o-w {path}"})
+            log.warning("data directory is world-writable", extra={"folder": path, "advice": f"chmod o-w {path}"})
         is_shared = WITHOUT_LISTENER.issuperset(roles)
         for role in roles:
             self._lock(role, is_shared=is_shared)
@@ -116,7 +116,7 @@ class DataDirectory:
             self._locks.append(lock_file(self.path / f"{role}.lock", is_shared=is_shared))
         except Taken as owner:
             self.release()
-            raise RostraError(f"data directory {self.path}: {owner} runs the role {role} on it") from None
+            raise RostraError(f"data directory {self.path}: the {role} role is already running in {owner}") from None
 
     def _claim_free_name(self, role: str) -> str:
         for number in range(1, MAX_PROCESSES_PER_ROLE + 1):
@@ -124,7 +124,7 @@ class DataDirectory:
                 self._locks.append(lock_file(self.path / f"{role}-{number}.lock"))
                 return role if number == 1 else f"{role}-{number}"
         self.release()
-        raise RostraError(f"data directory {self.path}: {MAX_PROCESSES_PER_ROLE} processes run the role {role} on it, and no more can")
+        raise RostraError(f"data directory {self.path}: the limit of {MAX_PROCESSES_PER_ROLE} processes with the {role} role is reached")
 
 
 def _require_writable(path: Path) -> None:

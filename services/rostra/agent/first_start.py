@@ -80,7 +80,7 @@ class BootstrapWait(Part):
             return error
         own = next((each for each in members if each.name == process.identity.name), None)
         if own is None or not is_server(own.tags, process.identity.datacenter):
-            return RostraError("gossip does not list this server")
+            return RostraError("this server is not in the gossip member list")
         return await self._elections.query(server_address(own))
 
     def _delayed(self, measure: Measure) -> Measure:

@@ -53,7 +53,7 @@ class OwnPorts:
             found.append(f"Closed: {', '.join(closed)}.")
         if self._had_network and _has_network() is False:
             numbers = sorted({port.number for port in self._on_all_addresses})
-            found.append(f"The process has lost its network, so no other machine reaches port {', '.join(map(str, numbers))}.")
+            found.append(f"The process has lost its network, so other hosts cannot reach port {', '.join(map(str, numbers))}.")
         return found
 
 

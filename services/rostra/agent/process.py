@@ -109,7 +109,7 @@ class Process:
                     self._failure = innermost(error)
                     # One line is enough for an operator; only a bug needs the traceback.
                     bug = None if isinstance(self._failure, RostraError) else error
-                    log.error("role failed, so the process ends", extra={"role": task.get_name(), "error": self._failure}, exc_info=bug)
+                    log.error("role failed: shutting down", extra={"role": task.get_name(), "error": self._failure}, exc_info=bug)
         finally:
             for task in (stop_requested, chores):
                 await _cancel_and_wait(task)
@@ -127,7 +127,7 @@ class Process:
                 async with asyncio.timeout(STOP_LIMIT_S):
                     await part.stop()
             except TimeoutError:
-                log.warning("did not stop in time", extra={"part": getattr(part, "name", "door")})
+                log.warning("timed out while stopping", extra={"part": getattr(part, "name", "listener")})
         self._started.clear()
 
 
@@ -140,7 +140,7 @@ def handle_loop_exception(loop: asyncio.AbstractEventLoop, context: dict[str, An
     """Handles errors that no task received. uvloop leaves one for each TLS handshake that fails after its connection was closed. Clients
     can cause any number of them, and they are not errors of rostra, so they are logged at DEBUG."""
     if isinstance(error := context.get("exception"), OSError) and "never retrieved" in context["message"]:
-        log.debug("a closed connection failed", extra={"reason": error})
+        log.debug("error on a closed connection", extra={"reason": error})
     else:
         loop.default_exception_handler(context)
 

@@ -75,7 +75,7 @@ class SignalHandlers:
 
         log = logging.getLogger("rostra.agent")
         if self.is_stopping:
-            log.warning("second signal: ending at once")
+            log.warning("caught second signal: exiting immediately")
             QUEUE.flush(within_s=0.2)
             os._exit(1)
         self.is_stopping = True

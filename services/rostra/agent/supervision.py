@@ -161,7 +161,7 @@ class ServiceManager:
             return False
         except OSError as error:
             if not self._failed:
-                log.warning("the service manager cannot be notified", extra={"socket": self._address, "reason": error.strerror})
+                log.warning("failed to notify the service manager", extra={"socket": self._address, "reason": error.strerror})
             self._failed = True
             return False
         return True

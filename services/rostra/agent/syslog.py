@@ -50,9 +50,9 @@ def add_syslog(settings: Logs) -> None:
     handler.setFormatter(JsonFormatter() if settings.json else TextFormatter())
     logging.getLogger("rostra").addHandler(handler)
     if facility is None:
-        log.warning("syslog_facility is not known, so LOCAL0 is used", extra={"facility": settings.syslog_facility})
+        log.warning("unknown syslog_facility: using LOCAL0", extra={"facility": settings.syslog_facility})
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
             probe.connect(settings.syslog_socket)
     except OSError as error:
-        log.warning("syslog cannot be reached", extra={"syslog_socket": settings.syslog_socket, "reason": error.strerror or error})
+        log.warning("failed to connect to syslog", extra={"syslog_socket": settings.syslog_socket, "reason": error.strerror or error})

@@ -106,8 +106,8 @@ class AgentTokens:
             for slot, secret in stored.items():
                 if getattr(configured, slot) not in ("", secret):
                     log.warning(
-                        "the configured token is not used, because the API has set another one: to use it, remove the other one from the "
-                        "file and reload",
+                        "the configured token is overridden by one set through the API: "
+                        "to use the configured token, remove the other one from the file and reload",
                         extra={"token": slot, "file": self._file},
                     )
             self._activate({**{slot: getattr(configured, slot) for slot in SLOTS}, **stored})
@@ -143,14 +143,14 @@ class AgentTokens:
             self._activate({**self._tokens, slot: secret})
         if self.after_set is not None:
             await self.after_set()
-        log.info("the API has set a token of this agent" if secret else "the API has removed a token of this agent", extra={"token": slot})
+        log.info("agent token set through the API" if secret else "agent token removed through the API", extra={"token": slot})
 
     def _activate(self, tokens: Mapping[str, str]) -> None:
         if tokens == self._tokens:
             return
         self._tokens = tokens
         if self.recovery in [secret for slot, secret in tokens.items() if secret and slot != "agent_recovery"]:
-            log.warning("the recovery token has the secret of another token, which can therefore operate this agent")
+            log.warning("the recovery token has the same secret as another token, which can therefore control this agent")
         for changed in tuple(self._listeners):
             changed()
 
@@ -162,10 +162,10 @@ def _read(file: Path) -> Mapping[str, str]:
     except FileNotFoundError:
         return {}
     except OSError as error:
-        raise RostraError(f"{file}: the stored tokens cannot be read: {error}") from None
+        raise RostraError(f"{file}: cannot read the stored tokens: {error}") from None
     except (UnicodeDecodeError, msgspec.DecodeError) as error:
         raise RostraError(
-            f"{file}: the stored tokens cannot be read: {error}. Delete the file, start again, and set the tokens again with "
+            f"{file}: cannot read the stored tokens: {error}. Delete the file, start again, and set the tokens again with "
             "rostra acl set-agent-token"
         ) from None
     stored = {}
@@ -185,4 +185,4 @@ def _write(file: Path, stored: Mapping[str, str]) -> None:
     try:
         replace_file(file, content.encode())
     except OSError as error:
-        raise RostraError(f"nothing was changed: {file} cannot be written: {error.strerror}") from error
+        raise RostraError(f"nothing was changed: cannot write {file}: {error.strerror}") from error

@@ -34,7 +34,7 @@ PORT_CHECK_INTERVAL_S: Final = 6.0
 """How often the ports are checked. A check takes a few system calls per port, which is noticeable in an idle process."""
 
 _LAG = Gauge(
-    "rostra_lag_seconds", "How long an expected effect has been overdue. After 15 s it is reported as a problem of this kind", ["kind"]
+    "rostra_lag_seconds", "Seconds that an expected update has been overdue. After 15 s, it is reported as a problem of this kind", ["kind"]
 )
 
 Measure: TypeAlias = Callable[[], Lag | Mapping[str, Lag] | None]

@@ -115,7 +115,7 @@ class DnsWorkers:
             self._write()
         except OSError as error:  # a client agent must start on a full disk
             self._file.unlink(missing_ok=True)  # a crash may have left an outdated one
-            log.error("dns workers wait until their configuration can be written", extra={"reason": error})
+            log.error("failed to write dns worker configuration: workers start once it is written", extra={"reason": error})
 
     async def run(self) -> None:
         """Runs until it is cancelled."""
@@ -144,7 +144,7 @@ class DnsWorkers:
                 await on_disk(self._write)
             except OSError as error:
                 if not has_failed:
-                    log.error("dns workers keep their former configuration", extra={"reason": error})
+                    log.error("failed to update dns worker configuration: keeping the previous one", extra={"reason": error})
                 has_failed = True
                 await asyncio.sleep(_RESTART_DELAY_S)
                 self._changed.set()
@@ -170,7 +170,7 @@ class DnsWorkers:
             try:
                 process = _start(command, environment)
             except OSError as error:  # no memory, process or file descriptor is free
-                log.error("dns worker cannot be started: trying again", extra={"worker": number, "reason": error})
+                log.error("failed to start dns worker: retrying", extra={"worker": number, "reason": error})
                 await asyncio.sleep(_RESTART_DELAY_S + back_off.next_delay_s())
                 continue
             exited = watch_exit(process)
@@ -182,7 +182,7 @@ class DnsWorkers:
                 self._running.discard(process)
                 await _terminate(process, exited)
             self._restarts += 1
-            log.error("dns worker ended and is started again", extra={"worker": number, "pid": process.pid, "code": process.returncode})
+            log.error("dns worker exited: restarting", extra={"worker": number, "pid": process.pid, "code": process.returncode})
             await asyncio.sleep(_RESTART_DELAY_S + back_off.next_delay_s())
 
 
@@ -221,4 +221,4 @@ def exit_with_parent() -> None:
         return
     terminate_with_parent(int(parent))
     if os.getppid() != int(parent):  # the parent exited before that call
-        raise ConfigError([f"{PARENT_VARIABLE}: process {parent} has ended"])
+        raise ConfigError([f"{PARENT_VARIABLE}: process {parent} has exited"])

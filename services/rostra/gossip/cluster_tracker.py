@@ -159,7 +159,11 @@ class ClusterTracker:
             if None not in self._servers.values():  # older servers may be the cluster of this member
                 self.cluster = largest
         elif self.lacks_servers and (join_succeeded or is_restored or self._own_servers & self._servers.keys()):
-            why = "the addresses to join lead to it" if join_succeeded else "its server has replaced those of the former one"
+            why = (
+                "the join addresses point to the new cluster"
+                if join_succeeded
+                else "a server of the new cluster has replaced those of the previous one"
+            )
             _log.warning("this node now belongs to another cluster", extra={"was": self.cluster, "is": largest, "reason": why})
             self.cluster, self._own_servers = largest, set()
 
@@ -173,11 +177,11 @@ class ClusterTracker:
         if not foreign or (is_alone and not self._has_tried):
             troubles.clear("other_cluster", source=self)
             return
-        details = f"Server {foreign[0]} is of cluster {self._servers[foreign[0]]}, this node is of cluster {own}."
+        details = f"Server {foreign[0]} belongs to cluster {self._servers[foreign[0]]}, but this node belongs to cluster {own}."
         if is_alone:
             details += (
-                " No server of its own is alive. To move this node to that cluster, run rostra join on that server, with the address of "
-                "this node."
+                " No server of this node's cluster is alive. "
+                "To move this node to that cluster, run rostra join on that server, with the address of this node."
             )
         troubles.report("other_cluster", details, about=foreign[0], source=self)
 

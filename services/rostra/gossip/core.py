@@ -283,7 +283,7 @@ class Core:
         """Counts a stream that could not be read. Returns the response to send, or None. Only encryption problems get a response."""
         self.refused[error.reason] += 1
         if error.reason in (Reason.ENCRYPTED, Reason.NOT_ENCRYPTED, Reason.WRONG_KEY):
-            return self._encode_for_stream(Err(error=error.detail or "no key of this pool decrypts the stream"), dialled=False)
+            return self._encode_for_stream(Err(error=error.detail or "no installed key can decrypt the stream"), dialled=False)
         return None
 
     def _on_request(self, message: StreamMessage, now: float) -> StreamMessage | None:
@@ -315,14 +315,14 @@ class Core:
                     self._start_merge(self._merge_response(exchange, response), size(response), now)
                     return
                 self.refused[Reason.QUEUE_FULL] += 1
-                error = "too many push-pulls at once"
+                error = "too many concurrent push/pull requests"
             case Ack(sequence=known.sequence) if known.kind is ExchangeKind.PING:
                 self._prober.on_stream_ack(known.sequence)
                 error = ""
             case Err(error=text):
                 error = f"refused: {text}"
             case _:
-                error = "unexpected answer"
+                error = "unexpected response"
         self.on_stream_failure(exchange, error)
 
     def on_stream_failure(self, exchange: int, error: str) -> None:

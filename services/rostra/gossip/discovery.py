@@ -103,7 +103,7 @@ class PoolDiscovery:
             results = await self._join(settings.start, ignore_old_events=is_new)
             if all(each.error for each in results):
                 problems = "; ".join(f"{each.address}: {each.error}" for each in results)
-                raise Unavailable(f"could not join the {self._pool.upper()} pool: {problems}")
+                raise Unavailable(f"failed to join the {self._pool.upper()} pool: {problems}")
             self._record_attempt(succeeded=True)
         rejoining = asyncio.create_task(self._rejoin_known_peers(settings), name=f"gossip {self._pool}: known peers")
         try:
@@ -167,9 +167,9 @@ class PoolDiscovery:
                 return True
             results = await self._join_others(shuffled[start : start + _PARALLEL_JOINS], ignore_old_events=False)
             if any(not result.error for result in results):
-                _log.info("returned to known peers", extra={"pool": self._pool})
+                _log.info("rejoined known peers", extra={"pool": self._pool})
                 return True
-        _log.info("no known peer answered", extra={"pool": self._pool, "peers": len(peers)})
+        _log.info("failed to rejoin any known peer", extra={"pool": self._pool, "peers": len(peers)})
         return False
 
     async def _retry_known_peers(self, settings: DiscoverySettings) -> None:

@@ -163,7 +163,7 @@ class Driver:
     async def _dial(self, stream: OpenStream) -> None:
         self.counters["streams_opened"] += 1
         response: StreamMessage | None = None
-        error = "it closed the stream without an answer"
+        error = "connection closed without a response"
         try:
             async with asyncio.timeout_at(stream.deadline):
                 reader, writer = await asyncio.open_connection(*stream.address.endpoint)
@@ -174,12 +174,12 @@ class Driver:
                 finally:
                     writer.transport.abort()
         except TimeoutError:
-            error = "it did not answer in time"
+            error = "timed out waiting for a response"
         except OSError as problem:
             error = os.strerror(problem.errno) if problem.errno else str(problem)
         except WireError as refusal:
             self._core.refused[refusal.reason] += 1
-            error = f"its answer was refused: {refusal}"
+            error = f"invalid response: {refusal}"
         finally:
             self._outbound_streams -= 1
         if response is None:
@@ -234,7 +234,7 @@ class Driver:
                 held_bytes += len(data)
                 self._buffered_bytes += len(data)
                 if self._buffered_bytes > _BUFFERED_BYTES_MAX:
-                    raise WireError(Reason.OVERSIZED, "all streams together")
+                    raise WireError(Reason.OVERSIZED, "total size of all streams")
                 # Large messages may take long to decompress, so they are decoded in a thread and do not block the event loop.
                 large = held_bytes > _DECODE_IN_LOOP_BYTES
                 message = await asyncio.to_thread(decoder.feed, data) if large else decoder.feed(data)

@@ -20,7 +20,7 @@ from rostra.gossip.wire.address import Address
 _log = logging.getLogger("rostra.gossip")
 
 FIRST_RETRY_S: Final = 1.0
-ONLY_ITSELF: Final = "only this member is there"
+ONLY_ITSELF: Final = "the address points to this node itself"
 REFUSED: Final = "Connection refused"
 MAX_AUTO_JOIN_ADDRESSES: Final = 16
 """The most addresses from an auto-join lookup that are tried in one attempt. A cloud tag may match thousands of machines."""
@@ -39,12 +39,12 @@ def split(text: str, default_port: int) -> tuple[str, int]:
     if host.startswith("["):
         host, closed, rest = host[1:].partition("]")
         if not closed or (rest and not rest.startswith(":")):
-            raise BadRequest(f"{text!r} is not an address", field="address")
+            raise BadRequest(f"invalid address {text!r}", field="address")
         port = rest[1:]
     elif host.count(":") == 1:
         host, _, port = host.partition(":")
     if not host or (port and not (port.isascii() and port.isdigit() and 0 < int(port) < 65536)):
-        raise BadRequest(f"{text!r} is not an address", field="address")
+        raise BadRequest(f"invalid address {text!r}", field="address")
     return host, int(port) if port else default_port
 
 
@@ -95,7 +95,7 @@ async def join_once(
     results += [result for search in searches for result in search.result()]
     if any(not result.error for result in results):
         return ""
-    return "; ".join(f"{result.address}: {result.error}" for result in results) or "there is no address"
+    return "; ".join(f"{result.address}: {result.error}" for result in results) or "no addresses to join"
 
 
 async def join_with_retries(
@@ -119,7 +119,7 @@ async def join_with_retries(
             _log.info("joined", extra={"pool": pool, "attempt": attempt})
             return
         if retry.attempts and waited_s >= retry.interval_s * (retry.attempts - 1):
-            raise Unavailable(f"could not join the {pool.upper()} pool in {attempt} attempts: {problems}")
+            raise Unavailable(f"failed to join the {pool.upper()} pool after {attempt} attempts: {problems}")
         pause = pause_s * rng.uniform(0.75, 1.25)
         is_expected = retry.may_stay_alone and all(each.endswith(ONLY_ITSELF) for each in problems.split("; "))
         level = logging.DEBUG if is_expected else logging.WARNING  # it keeps trying, because a name may get more addresses

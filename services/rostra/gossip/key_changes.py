@@ -36,7 +36,7 @@ class KeyChanges:
         try:
             self._waiting.put_nowait(change)
         except asyncio.QueueFull:
-            asyncio.get_running_loop().call_soon(self._finish, change, "too many key changes are waiting for the disk")
+            asyncio.get_running_loop().call_soon(self._finish, change, "too many key changes are waiting to be written to disk")
 
     async def run(self, keyring: Keyring) -> None:
         """Handles the queued key queries until cancelled."""

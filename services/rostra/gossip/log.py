@@ -73,12 +73,12 @@ class PoolLog:
                 _log.info("member suspected", extra={"pool": pool, "member": node.name, "accuser": accuser})
             case OnlyTcp(node=node):
                 where = {"pool": pool, "member": node.name, "address": str(node.address)}
-                _log.warning("a member answers over TCP, but not over UDP: check the firewalls of both machines", extra=where)
+                _log.warning("member is reachable over TCP, but not over UDP: check the firewalls of both hosts", extra=where)
             case Refuted(incarnation=incarnation):
                 _log.info("refuted a message about this member", extra={"pool": pool, "incarnation": incarnation})
             case NameClaimed(node=node, address=address):
                 where = {"address": str(node.address), "other": str(address)}
-                _log.debug("member named with another address", extra={"pool": pool, "member": node.name, **where})
+                _log.debug("conflicting address for member", extra={"pool": pool, "member": node.name, **where})
             case Namesake(holder=holder, rival=rival, lasts=True) if holder.name == rival.name:
                 where = {"address": str(holder.address), "other": str(rival.address)}
                 _log.warning("two processes use one name", extra={"pool": pool, "member": holder.name, **where})
@@ -89,7 +89,7 @@ class PoolLog:
                 _log.info("keyring changed", extra={"pool": pool, "keys": len(keys)})
             case NameLost(votes=votes, responses=responses):
                 _log.error(
-                    "the pool voted for another process with the name of this member",
+                    "lost the name conflict vote: another process keeps this node name",
                     extra={"pool": pool, "votes": votes, "responses": responses},
                 )
             case UserEvent(name=name, ltime=ltime):
@@ -102,7 +102,7 @@ class PoolLog:
             return
         self._warned_of_consul = True
         _log.warning(
-            "this pool has Consul servers: membership and events work with them; "
-            "Consul clients cannot use our servers, nor our clients theirs, and neither replicates the other's catalog",
+            "this pool contains Consul servers: membership and events are shared, but Consul clients cannot use rostra servers, rostra "
+            "clients cannot use Consul servers, and the catalogs are not replicated between them",
             extra={"pool": self._pool, "member": member.name},
         )

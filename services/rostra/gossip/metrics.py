@@ -13,7 +13,7 @@ FLAP_S: Final = 60.0
 
 GOSSIP: Final = ConsulMetrics(
     {
-        "memberlist.health.score": (MetricKind.GAUGE, "How late this node's own probes are in the LAN pool, from 0 (on time) to 7"),
+        "memberlist.health.score": (MetricKind.GAUGE, "Local health score in the LAN pool, from 0 (this node's probes are on time) to 7"),
         "memberlist.msg.suspect": (MetricKind.COUNTER, "Times a member became suspected"),
         "serf.member.failed": (MetricKind.COUNTER, "Times a member failed"),
         "serf.member.flap": (MetricKind.COUNTER, "Times a member returned within a minute after it had failed"),

@@ -18,5 +18,5 @@ def report_namesake(event: Namesake, own_name: str, own_tags: Mapping[str, str])
     if not event.lasts:
         troubles.clear("namesake", source=rival)
     elif holder.name == own_name or own_tags.get(ROLE_TAG) == SERVER_ROLE:
-        details = f"{holder.name} at {holder.address} and {rival.name} at {rival.address} both answer."
+        details = f"{holder.name} at {holder.address} and {rival.name} at {rival.address} are both responding."
         troubles.report("namesake", details, about=holder.name, source=rival)

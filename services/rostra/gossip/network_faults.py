@@ -40,7 +40,7 @@ class NetworkFaults:
             self._had_address = True
             troubles.clear("address_lost", source=self)
         elif has_it is not None and self._had_address:
-            troubles.report("address_lost", f"The {self._pool} pool knows this node at {self._address.host}.", source=self)
+            troubles.report("address_lost", f"This node advertises {self._address.host} in the {self._pool} pool.", source=self)
 
     def close(self) -> None:
         """Clears the reported faults, because the pool has stopped."""

@@ -41,12 +41,12 @@ class Persistence:
             return tuple(given)
         stored = self._storage.load_keys()
         if given and stored and given[0] not in stored:
-            _log.warning("the key given is not in the keyring that was kept: using the keyring", extra={"pool": self._pool})
+            _log.warning("the configured gossip key is not in the stored keyring: using the stored keyring", extra={"pool": self._pool})
         if given and not stored:
             try:
                 self._storage.save_keys(given)
             except OSError as error:
-                raise ConfigError([f"the keyring of the {self._pool.upper()} pool cannot be written: {error}"]) from None
+                raise ConfigError([f"cannot write the keyring of the {self._pool.upper()} pool: {error}"]) from None
         return stored or tuple(given)
 
     def load_peers(self) -> KnownPeers:
@@ -58,7 +58,7 @@ class Persistence:
             if self._storage is not None:
                 await _in_order(partial(self._storage.save_keys, keys))
         except OSError as error:
-            raise Unavailable(f"the keyring of the {self._pool.upper()} pool cannot be written: {error.strerror}") from None
+            raise Unavailable(f"cannot write the keyring of the {self._pool.upper()} pool: {error.strerror}") from None
 
     def on_change(self) -> None:
         """Marks the known peers as changed."""
@@ -87,4 +87,4 @@ class Persistence:
             if self._storage is not None:
                 self._storage.save_peers(peers)
         except OSError as error:
-            _log.warning("known peers could not be written", extra={"pool": self._pool, "error": error.strerror})
+            _log.warning("failed to save known peers", extra={"pool": self._pool, "error": error.strerror})

@@ -419,7 +419,7 @@ class Pool:
         """Installs, uses or removes a key on every member, including this one. If ``only`` is not empty, only the members that it names get
         the change."""
         if self._own_keyring().is_private and not only:
-            raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip")
+            raise Conflict("the gossip keys of this cluster are managed by the servers, and cannot be distributed through gossip")
         expected = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
         request = QueryRequest(operation.value, encode_serf(KeyRequest(key=key)), relay_factor=relay_factor, only=only)
         return await collect_key_responses(self.query(request), expected)
@@ -527,8 +527,8 @@ class Pool:
         wanted = known.addresses if config.rejoins_after_leave or not (known.has_left or known.stays_out) else ()
         peers = [address for address in wanted if address != str(self.address)]
         if self.stays_out and known.addresses and not (config.start_join or config.retry_join):
-            advice = "Ctrl-C on a client agent is a leave too. To return, run rostra join, or restart with -rejoin."
-            _log.warning("this node does not rejoin its former peers after rostra leave", extra={"pool": config.pool, "advice": advice})
+            advice = "Ctrl-C on a client agent also counts as a leave. To rejoin, run rostra join, or restart with -rejoin."
+            _log.warning("not rejoining previous peers after rostra leave", extra={"pool": config.pool, "advice": advice})
         retry = config.retry_join
         if retry is not None and (known.cluster or known.members):  # this is not the first start
             retry = replace(retry, awaits_others=False)
@@ -566,7 +566,7 @@ class Pool:
             new_refusals = dict(total - reported)
             new_refusals.pop(Reason.STALE.value, None)  # normal: networks delay some packets
             if new_refusals:
-                _log.warning("input was refused", extra={"pool": self.config.pool, "reasons": new_refusals})
+                _log.warning("rejected incoming gossip messages", extra={"pool": self.config.pool, "reasons": new_refusals})
             reported = total
 
     def _on_events(self, events: Sequence[CoreEvent]) -> None:

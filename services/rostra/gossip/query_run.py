@@ -69,7 +69,7 @@ async def collect_key_responses(run: QueryRun, members: Collection[str]) -> Keyr
             primary_keys[response.primary_key] += 1
         if not silent:
             break
-    errors.update(dict.fromkeys(sorted(silent), "it did not answer in time"))
+    errors.update(dict.fromkeys(sorted(silent), "timed out waiting for a response"))
     return KeyringResult(len(members), responses, errors, messages, dict(keys), dict(primary_keys))
 
 
@@ -77,7 +77,7 @@ def _key_response(reply: QueryResponded) -> KeyResponse:
     try:
         response = decode_query_payload(reply.payload)
     except WireError as error:
-        return KeyResponse(result=False, message=f"its answer cannot be read: {error}")
+        return KeyResponse(result=False, message=f"cannot decode the response: {error}")
     if not isinstance(response, KeyResponse):
-        return KeyResponse(result=False, message="its answer has the wrong type")
+        return KeyResponse(result=False, message="unexpected response type")
     return response

@@ -106,7 +106,7 @@ async def _join_missing(lan: Pool, wan: Pool, datacenter: str) -> None:
     addresses = missing_in_wan(lan.members(), wan.members(), datacenter)
     for result in await wan.join(addresses):
         if result.error:
-            log.info("could not join a server to the WAN pool", extra={"address": result.address, "reason": result.error})
+            log.info("failed to join server to the WAN pool", extra={"address": result.address, "reason": result.error})
 
 
 def missing_in_wan(lan: Sequence[Member], wan: Sequence[Member], datacenter: str) -> list[str]:

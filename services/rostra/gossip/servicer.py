@@ -226,7 +226,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def Join(self, request: gossip_pb2.JoinRequest, context: Any) -> gossip_pb2.JoinResponse:
         if not request.addresses:
-            raise BadRequest("addresses: at least one is needed", field="addresses")
+            raise BadRequest("addresses: at least one is required", field="addresses")
         _, pool = self._pool(request.pool)
         results = await pool.join(list(request.addresses))
         pool.on_join_attempt(any(not result.error for result in results))
@@ -307,9 +307,9 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         (name, pool), factor = self._pool(request.pool), _relay_factor(request.relay_factor)
         operation = _OPERATIONS.get(request.action)
         if operation is None:
-            raise BadRequest(f"action {request.action} is not one that this version knows", field="action")
+            raise BadRequest(f"unknown action {request.action}", field="action")
         if len(request.key) not in KEY_SIZES:
-            raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(request.key)}", field="key")
+            raise BadRequest(f"key: must be 16, 24 or 32 bytes long, got {len(request.key)}", field="key")
         if not request.only and (replicated := await self._replicated_keys_for(pool)) is not None:
             done = await replicated.change_key(KeyAction(request.action), request.key, name)
         else:
@@ -318,7 +318,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def SetKeys(self, request: gossip_pb2.SetKeysRequest, context: Any) -> gossip_pb2.SetKeysResponse:
         if not request.keys or any(len(key) not in KEY_SIZES for key in request.keys):
-            raise BadRequest("keys: at least one is needed, and each has 16, 24 or 32 bytes", field="keys")
+            raise BadRequest("keys: at least one is required, and each must be 16, 24 or 32 bytes long", field="keys")
         for pool in self._gossip.pools.values():
             await pool.set_keys(list(request.keys))
         return gossip_pb2.SetKeysResponse()
@@ -342,9 +342,9 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
     def _pool(self, number: gossip_pb2.Pool.ValueType) -> tuple[str, GossipPool]:
         name = _POOL_NAMES.get(number)
         if name is None:
-            raise BadRequest(f"pool {number} is not one that this version knows", field="pool")
+            raise BadRequest(f"unknown pool {number}", field="pool")
         if name not in self._gossip.pools:
-            raise BadRequest("pool: a client is not in the WAN pool", field="pool")
+            raise BadRequest("pool: client agents are not members of the WAN pool", field="pool")
         return name, self._gossip.pools[name]
 
 
@@ -357,7 +357,7 @@ async def _yielding_between(members: Sequence[gossip_pb2.Member]) -> AsyncIterat
 
 def _relay_factor(number: int) -> int:
     if number > RELAY_FACTOR_MAX:
-        raise BadRequest(f"relay_factor: at most {RELAY_FACTOR_MAX}", field="relay_factor")
+        raise BadRequest(f"relay_factor: must be at most {RELAY_FACTOR_MAX}", field="relay_factor")
     return number
 
 

@@ -78,7 +78,7 @@ class PoolStorage:
             return KnownPeers()
         except (OSError, ValueError, msgspec.DecodeError) as error:
             advice = "if this agent does not find its cluster, run rostra join with the address of a member"
-            _log.warning("the known peers are lost", extra={"file": self._peers_file, "reason": error, "advice": advice})
+            _log.warning("failed to read known peers", extra={"file": self._peers_file, "reason": error, "advice": advice})
             return KnownPeers()
         return content.peers if content.format == _FORMAT else KnownPeers()
 
@@ -94,13 +94,13 @@ class PoolStorage:
         try:
             keys = tuple(decode_key(key) for key in json.loads(self.keyring_file.read_bytes()))
             if not keys:
-                raise BadRequest("it is empty")
+                raise BadRequest("the file contains no keys")
         except FileNotFoundError:
             return ()
         except OSError as error:
-            raise ConfigError([f"the keyring {self.keyring_file} cannot be read: {error.strerror}"]) from None
+            raise ConfigError([f"cannot read the keyring {self.keyring_file}: {error.strerror}"]) from None
         except (ValueError, TypeError, BadRequest) as error:
-            raise ConfigError([f"the keyring {self.keyring_file} cannot be read: {error}. {_NEW_KEYRING}"]) from None
+            raise ConfigError([f"cannot read the keyring {self.keyring_file}: {error}. {_NEW_KEYRING}"]) from None
         return keys
 
     def save_keys(self, keys: Sequence[bytes]) -> None:

@@ -38,7 +38,7 @@ class AuthorityFiles:
                 await on_disk(self._refresh)
                 self._refresh_at = self._clock() + CACHE_TTL_S
         if not self._cached.all:
-            raise Unavailable("this agent knows no authority yet: it has not received its certificate from a server")
+            raise Unavailable("no CA certificate is available yet: this agent has not received its certificate from a server")
         return self._cached
 
     def _refresh(self) -> None:
@@ -50,7 +50,7 @@ class AuthorityFiles:
             own_certificate = directory.certificate.read_bytes() if directory.certificate in stamps else b""
             found = _parse_authorities([file.read_bytes() for file in stamps if file != directory.certificate], own_certificate)
         except (OSError, ValueError) as error:
-            raise Unavailable(f"the authorities of this agent cannot be read: {type(error).__name__}") from None
+            raise Unavailable(f"cannot read the CA certificates of this agent: {type(error).__name__}") from None
         self._stamps = stamps
         if found != self._cached.all:  # the index is the files' modification time, so that it does not go back after a restart
             written_ms = max((modified_ns for _, _, modified_ns, _ in stamps.values()), default=0) // 10**6

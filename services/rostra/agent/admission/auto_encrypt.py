@@ -116,7 +116,7 @@ class AutoEncrypt:
         """Requests and stores a new certificate. Tries the previous issuer first, because applications already trust its CA."""
         admission, issuers = self._settings.admission, self._view.issuers
         if not issuers:
-            raise Unavailable("gossip shows no living server that issues certificates")
+            raise Unavailable("no server that issues certificates is alive in gossip")
         issuers = sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by)
         key = await on_disk(self._keys.public_key)
         request = Renew(self._identity.name, key.decode(), self._token(), admission.dns_san, admission.ip_san)
@@ -148,7 +148,7 @@ class AutoEncrypt:
             try:
                 authority = first_certificate((await self._send(issuer.address, ShowAuthority())).authority.encode())
             except (Unavailable, ValueError) as error:
-                failure = Unavailable(f"the authority of another server is unknown: {error}")
+                failure = Unavailable(f"failed to fetch the CA certificate of another server: {error}")
                 continue
             if authority not in (known := await on_disk(lambda: file.read_bytes() if file.exists() else b"")):
                 await on_disk(replace_file, file, known + authority)

@@ -49,6 +49,9 @@ class CatchUp:
         if self._reporter.epoch != before:
             return
         if not self._has_warned:
-            log.warning("gossip has other secrets, and no server has sent newer ones", extra={"reason": reason, "advice": ADVICE})
+            log.warning(
+                "cluster secrets differ from those of the gossip process, and no server has sent newer ones",
+                extra={"reason": reason, "advice": ADVICE},
+            )
             self._has_warned = True
         await asyncio.sleep(RETRY_DELAY_S)

@@ -31,7 +31,7 @@ class Referred(Unavailable):
     """The host does not admit nodes, and has redirected the caller to ``ports``. These are unverified, like any other server address."""
 
     def __init__(self, address: str, ports: Sequence[str]) -> None:
-        super().__init__(f"{address}: its catalog runs on another host")
+        super().__init__(f"{address}: the catalog of this server runs on another host")
         self.ports = [each for each in ports[:MAX_REFERRALS] if re.fullmatch(r"[0-9a-fA-F.:\[\]]{1,47}:[0-9]{1,5}", each)]
 
 
@@ -168,11 +168,11 @@ async def send_request(
         finally:
             writer.transport.abort()
     except ssl.SSLCertVerificationError as error:
-        raise Unavailable(f"{address}: its certificate is refused: {error.verify_message}") from None
+        raise Unavailable(f"{address}: certificate verification failed: {error.verify_message}") from None
     except OSError as error:
-        raise Unavailable(f"{address}: {error.strerror or 'no answer'}") from None
+        raise Unavailable(f"{address}: {error.strerror or 'no response'}") from None
     except (EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
-        raise Unavailable(f"{address}: no answer of an admission port") from None
+        raise Unavailable(f"{address}: no valid response; this may not be an admission port") from None
     return raise_for_error(address, request, response)
 
 
@@ -181,7 +181,7 @@ def raise_for_error(address: str, request: Request, response: AdmissionResponse)
     if response.error and response.issuers:
         raise Referred(address, response.issuers)
     if response.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its error text is not passed on
-        raise Unavailable(f"{address}: it shows no authority")
+        raise Unavailable(f"{address}: the server returned no CA certificate")
     if response.error:
         raise PermissionDenied(response.error) if response.is_final else Unavailable(f"{address}: {response.error}")
     return response

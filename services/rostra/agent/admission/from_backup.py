@@ -44,7 +44,7 @@ def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint]
     make_directory(copy.parent)
     try:
         with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
-            log.info("reading the backup", extra={"file": name})
+            log.info("reading backup", extra={"file": name})
             meta = _store(parts, draft) if keeps_copy else _verify(parts, lambda data: None)
         cluster_secrets = _validated_secrets(meta, loaded)
         if keeps_copy:
@@ -54,11 +54,11 @@ def secrets_in_backup(loaded: Loaded) -> tuple[ClusterSecrets, str, BackupPoint]
         raise RostraError(f"-init-from {admission.init_from}: {error}") from None
     finally:
         draft.unlink(missing_ok=True)
-    log.info("the backup is verified", extra={"file": name, "saved": meta.time, "cluster": meta.cluster, "index": meta.index})
+    log.info("backup verified", extra={"file": name, "saved": meta.time, "cluster": meta.cluster, "index": meta.index})
     wall_s = time.time()
     index = first_index(wall_s, configured=loaded.settings.first_index, backup=meta.saved)
     for warning in recovery_warnings(meta.saved, wall_s, index):
-        log.warning("check the indexes of the recovery", extra={"problem": warning})
+        log.warning("check the Raft indexes for this recovery", extra={"problem": warning})
     return cluster_secrets, meta.datacenter, meta.saved
 
 
@@ -96,13 +96,13 @@ def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
     size = 0
     for data in parts:
         if not size and without_spacing(data[:HEAD_BYTES]).startswith(b"{"):
-            raise RostraError("this is JSON, and no backup. cluster.json must be a regular file: it is read at every start")
+            raise RostraError("this file is JSON, not a backup. cluster.json must be a regular file, because it is read at every start")
         for _ in reader.feed(data):
             pass
         write(data)
         size += len(data)
         if time.monotonic() >= due:
-            log.info("still reading the backup", extra={"bytes": size})
+            log.info("still reading backup", extra={"bytes": size})
             due = time.monotonic() + PROGRESS_EVERY_S
     return reader.finish()[0]
 
@@ -110,12 +110,12 @@ def _verify(parts: Iterator[bytes], write: Callable[[bytes], object]) -> Meta:
 def _validated_secrets(meta: Meta, loaded: Loaded) -> ClusterSecrets:
     if not isinstance(meta.cluster_secrets, ClusterSecrets):
         raise RostraError(
-            "the backup has no authority. If its cluster encrypts its backups, use an encrypted one. Otherwise bootstrap a new cluster, "
+            "the backup contains no CA. If its cluster encrypts its backups, use an encrypted one. Otherwise bootstrap a new cluster, "
             "and run rostra snapshot restore there"
         )
     for path, saved in (("datacenter", meta.datacenter), ("domain", meta.cluster_secrets.domain)):
         if loaded.origins[path] not in ("default", "admission") and loaded.values[path] != saved:
-            raise RostraError(f"the backup has the {path} {saved}: omit {path}")
+            raise RostraError(f"the backup was saved with {path} {saved}: omit the {path} setting")
     return meta.cluster_secrets
 
 

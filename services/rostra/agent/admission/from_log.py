@@ -94,14 +94,15 @@ class LogReader:
                 secrets, node_id = secrets_for(store, ClusterEvidence((invite.fingerprint,), invite.secret)), node_id_of_name(store, name)
                 if not self._has_lease(name):
                     return ServerAssignment(secrets, node_id, await self._log.cluster_id(REQUEST_TIMEOUT_S))
-                log.warning("a server with this name has a lease in etcd: waiting for its end", extra={"node": name})
+                log.warning("another server with this name holds a lease in etcd: waiting for it to expire", extra={"node": name})
                 while self._has_lease(name):  # noqa: ASYNC110
                     await asyncio.sleep(RETRY_DELAY_S)
 
         if initial_secrets is None and not await self.has_log():
             raise RostraError(
-                f"etcd has no log at {self._log.prefix}, but the cluster has begun: check the endpoints and the prefix. If etcd has lost "
-                "the log, save a running server's copy with rostra snapshot save -stale FILE, stop all servers, and restore from a backup"
+                f"etcd has no log at {self._log.prefix}, but the cluster was already bootstrapped: check the endpoints and the prefix. "
+                "If etcd has lost the log, save a running server's copy with rostra snapshot save -stale FILE, stop all servers, "
+                "and restore from a backup"
             )
         return await self._while_following(find)
 
@@ -165,7 +166,7 @@ class LogReader:
             except RostraError as error:
                 if str(error) != self._last_logged_error:
                     self._last_logged_error = str(error)
-                    log.warning("this server waits for the secrets in etcd", extra={"reason": self._last_logged_error})
+                    log.warning("waiting for the cluster secrets in etcd", extra={"reason": self._last_logged_error})
             await asyncio.sleep(RETRY_DELAY_S)
 
 

@@ -105,7 +105,7 @@ class AdmissionHandler:
     async def _admit(self, request: Admit, host: str) -> AdmissionResponse:
         admissions, reports = self._catalog.admissions, self._catalog.reports
         if admissions is None or reports is None:
-            raise PermissionDenied("this cluster has no invitations")
+            raise PermissionDenied("this cluster does not use invitations")
         key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
         has_key = is_signed(request, await on_disk(self._keys.public_key))
         terms = await admissions.admit(
@@ -119,7 +119,7 @@ class AdmissionHandler:
             is_signed=has_key,
         )
         kind = "server" if terms.for_servers else "replica" if request.is_edge else "client"
-        log.info("admitted a node", extra={"node": request.node, "as": kind, "from": host})
+        log.info("node admitted", extra={"node": request.node, "as": kind, "from": host})
         if terms.for_servers:
             response = self._with_servers(AdmissionResponse(cluster_secrets=reports.secrets()))
         else:
@@ -132,13 +132,13 @@ class AdmissionHandler:
     async def _admit_link(self, request: AdmitLink, host: str) -> AdmissionResponse:
         provider, reports = self._catalog.link_provider, self._catalog.reports
         if provider is None or reports is None:
-            raise PermissionDenied("this cluster has no invitations")
+            raise PermissionDenied("this cluster does not use invitations")
         key = key_digest(read_public_key(request.key.encode()))
         if request.is_dry_run:
             await provider.check(request.invitation, request.expires_s)
             return AdmissionResponse()
         member = await provider.admit(request.invitation, request.expires_s, key, host)
-        log.info("admitted a link", extra={"node": member, "from": host})
+        log.info("link admitted", extra={"node": member, "from": host})
         return self._for_link(reports.secrets(), member, request.key)
 
     async def _renew(self, request: Renew, host: str) -> AdmissionResponse:
@@ -163,7 +163,7 @@ class AdmissionHandler:
             return replace(self._for_link(secrets or reports.secrets(), request.node.lower(), request.key), cluster=reports.cluster)
         if membership.is_edge and request.replica_state == STOPPED:
             await reports.sign_off(request.node)
-            log.info("a replica has signed off", extra={"node": request.node})
+            log.info("replica deregistered", extra={"node": request.node})
             return AdmissionResponse(is_recorded=True)
         if membership.is_edge and request.replica_state:
             is_recorded = await reports.heartbeats.record(request.node, is_disconnected=request.replica_state == DISCONNECTED)
@@ -217,7 +217,8 @@ class AdmissionHandler:
         for name in request.names:
             if not HOST_NAME.fullmatch(name.lower()) or is_server_name(name, self._names):
                 raise BadRequest(
-                    f"auto_encrypt.dns_san: {name[:255]!r} is not a host name, or could be mistaken for a server's", field="dns_san"
+                    f"auto_encrypt.dns_san: {name[:255]!r} is not a valid host name, or could be mistaken for a server name",
+                    field="dns_san",
                 )
         authority, public = await on_disk(self._keys.authority), read_public_key(request.key.encode())
         names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]

@@ -61,7 +61,9 @@ class JoiningNode:
         self._name = CertificateNames.of(invite.datacenter, invite.domain).server
         self._flag = "-invite" if settings.admission.invite else "-init-from"
         self._source = "the invitation" if settings.admission.invite else "this cluster.json"
-        self._advice = "rostra invite makes a new one" if settings.admission.invite else "rostra secrets export writes a present one"
+        self._advice = (
+            "run rostra invite to create a new one" if settings.admission.invite else "run rostra secrets export to write a current one"
+        )
         self._last_logged_error = ""
         self._saw_bootstrapping_server = False
         """Whether a server has responded that its cluster has not bootstrapped yet."""
@@ -194,16 +196,16 @@ class JoiningNode:
         response = await self._environment.send(address, client_context(is_verified=False), self._name, ShowAuthority())
         shown = authorities_in(response)
         if not shown:
-            raise Unavailable(f"{address}: it shows no authority")
+            raise Unavailable(f"{address}: the server returned no CA certificate")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
         if authority is None:
-            outdated = f"{self._source} is outdated: that server does not know its CA. {self._advice}"
+            outdated = f"{self._source} is outdated: that server does not recognize its CA; {self._advice}"
             raise OtherAuthority(f"{address} is a server of another cluster, or {outdated}")
         if response.is_new:
             self._saw_bootstrapping_server = True
-            raise Unavailable(f"{address}: its cluster has not begun yet")
+            raise Unavailable(f"{address}: the cluster is not bootstrapped yet")
         if self._settings.roles.is_replica and not response.knows_edges:
-            raise Unavailable(f"{address}: replicas need version 0.6 on all servers")
+            raise Unavailable(f"{address}: the server does not support replicas; upgrade all servers")
         return authority.decode()
 
     def _raise_if_hopeless(self, failure: NoAnswer) -> None:
@@ -215,7 +217,7 @@ class JoiningNode:
             raise RostraError(f"{self._flag}: {failure}")
         if 0 < self._invite.expires_s < self._environment.date().timestamp():
             expired_at = f"{datetime.fromtimestamp(self._invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
-            raise RostraError(f"{self._flag}: the invitation expired on {expired_at}, and no server answers: {failure}")
+            raise RostraError(f"{self._flag}: the invitation expired on {expired_at}, and no server responds: {failure}")
 
 
 class LateAdmission(Part):
@@ -248,7 +250,7 @@ class LateAdmission(Part):
                     break
             except OtherAuthority as error:
                 if not has_warned:
-                    log.warning("this server cannot join the cluster that it has found", extra={"reason": error, "advice": RESTART_ADVICE})
+                    log.warning("cannot join the discovered cluster", extra={"reason": error, "advice": RESTART_ADVICE})
                 has_warned = True
             except RostraError as error:
                 raise RostraError(f"{error}: {RESTART_ADVICE}") from None
@@ -269,7 +271,7 @@ async def find_any_server(settings: Settings, environment: Environment) -> str:
 
     async def probe(address: str) -> str:
         if address in own:
-            raise Unavailable(f"{address}: it is the catalog of this server")
+            raise Unavailable(f"{address}: this is the local server's own catalog")
         await environment.send(address, client_context(is_verified=False), "server", ShowAuthority())
         return address
 

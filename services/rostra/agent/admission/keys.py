@@ -119,7 +119,7 @@ class NodeKeys:
         try:
             return public_part(self.directory.key.read_bytes())
         except ValueError:
-            raise RostraError(f"{self.directory.key} holds no private key in PEM") from None
+            raise RostraError(f"{self.directory.key} contains no PEM-encoded private key") from None
 
     def authority(self) -> KeyPair:
         """Returns the CA certificate and key from this server's files. With ``auto_encrypt``, this CA signs client certificates."""
@@ -181,7 +181,7 @@ class NodeKeys:
         try:
             keys = storage.load_keys()
         except ConfigError:
-            raise RostraError(f"{storage.keyring_file} cannot be read: restart this agent to replace the file if it is corrupt") from None
+            raise RostraError(f"cannot read {storage.keyring_file}: if the file is corrupt, restart this agent to replace it") from None
         if not keys:
             raise RostraError(f"{self.directory.data}/gossip/{pool}.keyring is missing: copy it from a server")
         return keys
@@ -211,7 +211,7 @@ class NodeKeys:
             authority = self.authority()
             return ClusterSecrets(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.directory.secrets} is damaged: restart this server, or copy it from another server") from None
+            raise RostraError(f"{self.directory.secrets} is corrupt: restart this server, or copy it from another server") from None
 
 
 def _signer(secrets: ClusterSecrets) -> KeyPair:

@@ -63,7 +63,9 @@ class LinkDialler:
                 raise Unavailable("the provider's response has no valid member name")
             return updated_by(response, replace(link, member=response.member))
         except Unavailable as error:
-            raise Conflict(f"the link was not stored: {error}. The invitation may be spent: try again, or request a new one") from None
+            raise Conflict(
+                f"the link was not stored: {error}. The invitation may have been used up: try again, or request a new one"
+            ) from None
 
     def _describe_unused(self, invite: LinkInvite) -> str:
         if 0 < invite.expires_s < self._environment.date().timestamp():
@@ -114,9 +116,9 @@ class _InvitingProvider:
         response = await self._send(address, client_context(is_verified=False), self._name, ShowAuthority())
         authority = next((each for each in authorities_in(response) if fingerprint(each) == self._fingerprint), None)
         if authority is None:
-            raise Unavailable(f"{address}: it does not have the invitation's CA")
+            raise Unavailable(f"{address}: the server does not have the invitation's CA")
         if not response.knows_links:
-            raise Unavailable(f"{address}: links require version 0.7 on all servers")
+            raise Unavailable(f"{address}: the server does not support links; upgrade all servers of the provider")
         try:
             return client_context(authorities=authority.decode())
         except INVALID_PEM:
@@ -136,7 +138,7 @@ class _InvitingProvider:
             await self._send(address, client_context(authorities="".join(replaced.authorities)), replaced.server_name, capture_certificate)
         except (Unavailable, *INVALID_PEM):
             advice = f"use another -name, or first run rostra link remove {replaced.name}"
-            raise Unavailable(f"the link {replaced.name} exists, and its CA does not verify this provider: {advice}") from None
+            raise Unavailable(f"link {replaced.name} already exists, and its CA cannot verify this provider: {advice}") from None
         return seen[0]
 
 

@@ -145,7 +145,7 @@ async def send_to_any(
             [partial(try_address, each) for each in addresses], next_after_s=next_after_s, within_s=REQUEST_TIMEOUT_S
         )
     except RostraError:
-        raise Unavailable(printable("; ".join(sorted(set(reasons.values()))) or "no address of the provider is known")) from None
+        raise Unavailable(printable("; ".join(sorted(set(reasons.values()))) or "no known address for the provider")) from None
     if isinstance(result, PermissionDenied):
         raise PermissionDenied(printable(str(result)))
     return result

@@ -30,9 +30,9 @@ def secrets_for(store: Store, known: ClusterEvidence) -> ClusterSecrets:
     """Returns the cluster secrets in a non-empty log. Raises ``Conflict`` unless the log belongs to the server's own cluster."""
     secrets = store.access.cluster_secrets
     if secrets is None:
-        raise Conflict("it is the log of a cluster that did not begin with rostra init: choose another etcd.prefix")
+        raise Conflict("the log belongs to a cluster that was not created with rostra init: choose another etcd.prefix")
     if not set(secrets.fingerprints) & set(known.fingerprints) and store.access.tokens.find(digest(known.token)) is None:
-        raise Conflict("it is the log of another cluster: use the files of that cluster, or choose another etcd.prefix")
+        raise Conflict("the log belongs to another cluster: use the files of that cluster, or choose another etcd.prefix")
     return secrets
 
 
@@ -44,7 +44,7 @@ def require_unused(store: Store, saved: ClusterSecrets) -> None:
     secrets = store.access.cluster_secrets
     if secrets is None or secrets.authority != saved.authority or is_bootstrapped(store):
         raise Conflict(
-            "it has a cluster already, and a backup bootstraps a new one. To join that cluster, start with its cluster.json. To replace "
+            "a cluster already exists, and a backup bootstraps a new one. To join that cluster, start with its cluster.json. To replace "
             "it, stop its servers and choose another etcd.prefix"
         )
 
@@ -56,7 +56,7 @@ def node_id_of_name(store: Store, name: str) -> str:
     """
     node, is_member = store.nodes.get(fold(name)), store.access.member(name) is not None
     if is_member and not is_admitted_server(store, name):
-        raise Conflict(f"a client has the name {name}: choose another with -node, or run rostra node remove {name}")
+        raise Conflict(f"a client agent already uses the name {name}: choose another with -node, or run rostra node remove {name}")
     if not is_member and node is not None and (fold(name), fold(SERF_HEALTH)) not in store.checks:
-        raise Conflict(f"the catalog has a node with the name {name}: choose another with -node, or deregister that node")
+        raise Conflict(f"a node named {name} is already registered in the catalog: choose another name with -node, or deregister that node")
     return node.id if is_member and node is not None else ""

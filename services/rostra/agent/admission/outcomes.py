@@ -17,9 +17,9 @@ log = logging.getLogger("rostra.agent")
 WARNING_INTERVAL_S: Final = 600.0
 FAILURE_GRACE_S: Final = 10.0
 """How long failures must last before they are logged. Servers are unknown at startup, and busy during an election."""
-NOT_RENEWED: Final = "the certificates of this node cannot be renewed"
+NOT_RENEWED: Final = "failed to renew node certificates"
 
-RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node to renew its certificate", ["outcome"])
+RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts to renew this node's certificate", ["outcome"])
 
 
 class FailureLog:
@@ -48,6 +48,6 @@ def record_renewal(own: Certificates, date: datetime) -> None:
     """Counts and logs a new certificate. Raises ``RostraError`` if it is already due for renewal, which indicates a wrong clock."""
     lifetime = own.material.lifetimes[0]
     if lifetime.is_due(date):
-        raise RostraError("the new certificate is due already: this machine's clock differs from that of the servers")
+        raise RostraError("the new certificate is already due for renewal: this host's clock differs from the servers' clocks")
     RENEWALS.labels("renewed").inc()
-    log.info("renewed the certificate", extra={"until": f"{lifetime.expires_at:%Y-%m-%d %H:%M:%S} UTC"})
+    log.info("certificate renewed", extra={"until": f"{lifetime.expires_at:%Y-%m-%d %H:%M:%S} UTC"})

@@ -104,7 +104,7 @@ class AdmissionPort(Part):
         except (OSError, EOFError, ValueError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
             _DROPPED.labels("malformed").inc()
         except Exception:
-            log.exception("a request to the admission port has failed")  # an unauthenticated caller must not be able to stop the process
+            log.exception("failed to handle admission request")  # an unauthenticated caller must not be able to stop the process
         finally:
             if transport is not None:
                 transport.abort()

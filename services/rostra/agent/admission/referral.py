@@ -87,7 +87,7 @@ class Referral(Part):
         try:
             await self._listener.start()
         except RostraError as error:  # usually another process of this server has the port
-            log.debug("cannot refer callers to the catalog", extra={"reason": error})
+            log.debug("cannot redirect admission requests to the catalog", extra={"reason": error})
             return
         try:
             async with asyncio.TaskGroup() as tasks:

@@ -134,7 +134,7 @@ class Renewal(Part):
                 await self._certificates.follow()
             except RostraError as error:
                 if stamps != self._failed_stamps:
-                    log.error("the new certificate cannot be used", extra={"reason": error})
+                    log.error("failed to load new certificate", extra={"reason": error})
                 self._failed_stamps = stamps
             else:
                 self._stamps = stamps

@@ -62,7 +62,7 @@ class FileRepair:
         if not admission.is_on:
             return self._corrupt_auto_encrypt_files()
         if not admission.node_key and not is_intact(directory.key, public_part):
-            raise RostraError(f"{directory.key} holds no private key in PEM: {directory.recovery_advice()}")
+            raise RostraError(f"{directory.key} contains no PEM-encoded private key: {directory.recovery_advice()}")
         readers: dict[Path, Callable[[bytes], object]] = {
             directory.key: public_part,
             directory.certificate: _parse_certificates,
@@ -97,7 +97,7 @@ class FileRepair:
         if not (corrupt := self.corrupt_files()):
             return
         advice = "start or restart the gossip process to replace the file"
-        log.warning("a file is damaged: waiting for a new one", extra={"file": corrupt[0], "advice": advice})
+        log.warning("file is corrupt: waiting for a replacement", extra={"file": corrupt[0], "advice": advice})
         while self.corrupt_files():  # noqa: ASYNC110
             await asyncio.sleep(FILE_POLL_INTERVAL_S)
 
@@ -109,7 +109,7 @@ class FileRepair:
         except OSError:
             return
         if b"CONSUL_HTTP_TOKEN=" not in text or not text.endswith(b"\n"):
-            log.warning("the file with the management token is empty or incomplete", extra={"file": file, "advice": ADMIN_ADVICE})
+            log.warning("management token file is empty or incomplete", extra={"file": file, "advice": ADMIN_ADVICE})
 
     def _corrupt_keyrings(self) -> list[Path]:
         if "gossip" not in self._settings.roles.run:
@@ -170,14 +170,14 @@ class FileRepair:
                 return await first_response(addresses, partial(self._fetch_from, credentials, self._directory.authority not in corrupt))
             except PermissionDenied as error:
                 raise RostraError(
-                    f"{files}: damaged, and the servers send no new one ({error}): {self._directory.recovery_advice()}"
+                    f"{files}: corrupt, and the servers refused to send a replacement ({error}): {self._directory.recovery_advice()}"
                 ) from None
             except NoAnswer as failure:
                 if str(failure) != logged:
                     logged = str(failure)
                     advice = f"start a server, or specify one with -retry-join. If that is impossible, {self._directory.recovery_advice()}"
                     extra = {"file": files, "reason": logged, "advice": advice}
-                    log.warning("a file is damaged, and no server has sent a new one yet: trying again", extra=extra)
+                    log.warning("file is corrupt, and no server has sent a replacement yet: retrying", extra=extra)
             await asyncio.sleep(RETRY_DELAY_S)
 
     async def _fetch_from(self, credentials: NodeCredentials, has_authority: bool, address: str) -> AdmissionResponse:
@@ -193,7 +193,7 @@ class FileRepair:
             if credentials.is_server
             else response.certificate and (response.gossip_keys or not self._corrupt_keyrings())
         ):
-            raise Unavailable(f"{address}: its answer lacks the secrets")
+            raise Unavailable(f"{address}: the response does not contain the cluster secrets")
         return response
 
     async def _fetch_authority(self, credentials: NodeCredentials, address: str, name: str) -> str:
@@ -203,7 +203,7 @@ class FileRepair:
         for each in authorities_in(response):
             if fingerprint(each) == newest:
                 return each.decode()
-        raise Unavailable(f"{address}: it does not know the CA of this node")
+        raise Unavailable(f"{address}: the server does not recognize this node's CA")
 
     def _corrupt_auto_encrypt_files(self) -> list[Path]:
         directory = self._directory
@@ -216,7 +216,7 @@ class FileRepair:
         corrupt = [file for file, read in readers.items() if file.exists() and not is_intact(file, read)]
         if self._settings.admission.issues and (lost := [file for file in corrupt if file != directory.client_authorities]):
             raise RostraError(
-                f"{lost[0]} is damaged: move the directory {directory.path} away, and start again. This server then creates a new "
+                f"{lost[0]} is corrupt: move the directory {directory.path} away, and start again. This server then creates a new "
                 "client CA, which applications must fetch again"
             )
         return corrupt
@@ -248,7 +248,7 @@ def _parse_certificates(data: bytes) -> list[str]:
     """Splits PEM data into certificates. Raises ``ValueError`` if any is invalid, or if the last is truncated, which libraries ignore."""
     *blocks, rest = data.decode().split(PEM_FOOTER)
     if rest.strip() or not blocks:
-        raise ValueError("cut short")
+        raise ValueError("truncated")
     found = [f"{block.lstrip()}{PEM_FOOTER}\n" for block in blocks]
     for each in found:
         x509.load_pem_x509_certificate(each.encode())

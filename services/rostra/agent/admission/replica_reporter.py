@@ -56,7 +56,7 @@ class ReplicaReporter(Reporter):
             async with asyncio.timeout(SIGN_OFF_TIMEOUT_S):
                 await self._send_report(is_heartbeat=True)
         except (RostraError, OSError) as error:
-            log.warning("this replica could not sign off; its record expires after an hour", extra={"reason": str(error) or "timeout"})
+            log.warning("failed to deregister this replica; its record expires after an hour", extra={"reason": str(error) or "timeout"})
 
     async def _send_heartbeat(self, now: float) -> None:
         self._next_heartbeat_at = now + HEARTBEAT_S

@@ -58,7 +58,8 @@ MAX_SAVED_SERVERS: Final = 7
 REFUSED_TROUBLE: Final = "no_member"
 NEW_CLUSTER_TROUBLE: Final = "new_cluster"
 UNKNOWN_CA_WARNING: Final = (
-    "the invitation or cluster.json is of another cluster, or outdated: this node stays in the cluster recorded in its data directory"
+    "the invitation or cluster.json is outdated or belongs to another cluster: "
+    "this node stays in the cluster recorded in its data directory"
 )
 
 
@@ -118,7 +119,7 @@ class Reporter:
         self._unknown_authority = settings.admission.unknown_authority
         """The CA fingerprint in the invitation or ``cluster.json``, until a report shows whether it belongs to this cluster."""
         self._bootstrap_grace_until = _now() + FIRST_START_S
-        self._report_failures = FailureLog("this node cannot fetch its certificate and the secrets of the cluster")
+        self._report_failures = FailureLog("failed to fetch node certificate and cluster secrets")
         self._file_failures = FailureLog(NOT_RENEWED)
 
     @property
@@ -266,7 +267,7 @@ class Reporter:
             if secrets is not None and secrets.epoch > self._epoch:
                 await self._store(AdmissionResponse(cluster_secrets=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
         except (RostraError, OSError) as error:
-            log.warning("the secrets cannot be taken from the log", extra={"reason": error})
+            log.warning("failed to read cluster secrets from the log in etcd", extra={"reason": error})
 
     def _is_persistently_refused(self) -> bool:
         """Whether refusals have outlasted the grace period. Brief refusals are normal: a new server is refused until its record is
@@ -316,7 +317,9 @@ class Reporter:
         fingerprint, self._unknown_authority = self._unknown_authority, b""
         with suppress(RostraError):  # the reports say that node.json is missing
             if fingerprint and not (await on_disk(self._credentials)).knows(fingerprint):
-                advice = "rostra secrets export writes up-to-date files. To move this node to another cluster, use an empty data directory"
+                advice = (
+                    "run rostra secrets export to write up-to-date files. To move this node to another cluster, use an empty data directory"
+                )
                 log.warning(UNKNOWN_CA_WARNING, extra={"folder": self._keys.directory.data, "advice": advice})
 
     def _is_certificate_due(self) -> bool:
@@ -348,7 +351,7 @@ class Reporter:
             tried.add(address)
             response = await self._environment.send(address, context, self._names.server, for_server)
             if is_heartbeat and not response.is_recorded:
-                raise Unavailable(f"{address}: the server is older than version 0.7, or does not reach the leader")
+                raise Unavailable(f"{address}: the server did not record the heartbeat: it cannot reach the leader, or needs an upgrade")
             return response
 
         if self._is_searching and not self._sees_other_servers():
@@ -377,14 +380,16 @@ class Reporter:
         """
         before, is_due = self._own.material, self._is_certificate_due()
         if self._identity.server and 0 < response.epoch < self._epoch:
-            raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")
+            raise Unavailable(
+                "the cluster secrets in the Raft log are older than this server's; waiting for its catalog to store them again"
+            )
         if not self._identity.server:
             replaces_certificate = is_due or (response.epoch > 0 and not is_equivalent_chain(before.chain, response.certificate.encode()))
             await on_disk(self._keys.store_renewal, response.certificate if replaces_certificate else "", response.authority)
         elif response.cluster_secrets is not None:
             await on_disk(self._keys.store_cluster_secrets, response.cluster_secrets, self._names, self._address)
         elif response.epoch:
-            raise Unavailable("the log does not say yet that this node is a server")
+            raise Unavailable("this node is not recorded as a server in the Raft log yet")
         await self._load()
         if not response.epoch:
             return
@@ -400,7 +405,7 @@ class Reporter:
             await on_disk(self._keys.directory.write_credentials, new)
         self._member_of = response.cluster
         if response.epoch != self._epoch:
-            log.info("took the secrets of the cluster", extra={"epoch": response.epoch})
+            log.info("cluster secrets updated", extra={"epoch": response.epoch})
         self._epoch = response.epoch
 
 

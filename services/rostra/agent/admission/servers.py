@@ -29,7 +29,7 @@ class NoAnswer(Unavailable):
     """No server has responded. ``reasons`` has the error of each address that was tried."""
 
     def __init__(self, reasons: Sequence[Unavailable]) -> None:
-        super().__init__("; ".join(sorted(map(str, reasons))) or "no address of a server was found")
+        super().__init__("; ".join(sorted(map(str, reasons))) or "no server address found")
         self.reasons = reasons
 
 

@@ -46,7 +46,7 @@ def writer_lock(settings: Settings) -> Iterator[None]:
     try:
         lock = lock_file(data / "admission.lock")
     except Taken as owner:
-        raise RostraError(f"data directory {data}: {owner} uses it. With -node-key-file, give each process its own -data-dir") from None
+        raise RostraError(f"data directory {data} is in use by {owner}. With -node-key-file, give each process its own -data-dir") from None
     try:
         yield
     finally:
@@ -64,7 +64,7 @@ async def wait_for_files(settings: Settings, final_file: Path) -> None:
     serves_clients = not SERVER_ROLES.isdisjoint(settings.roles.run) and not settings.roles.observer
     if _exists(final_file) or not (needs_files or serves_clients):
         return
-    log.info("waiting for the process with gossip, which admits the node", extra={"folder": final_file.parent})
+    log.info("waiting for the gossip process to obtain the node's credentials", extra={"folder": final_file.parent})
     await _require_shared_directory(settings, final_file)
     while needs_files and not _exists(final_file):  # noqa: ASYNC110
         await asyncio.sleep(POLL_INTERVAL_S)
@@ -76,14 +76,14 @@ async def _require_shared_directory(settings: Settings, final_file: Path) -> Non
     Gossip's address is no evidence, because containers can share a volume. But gossip locks its directory before it opens its port, so an
     open port without a lock file proves that the directories differ.
     """
-    data, failures = Path(settings.server.data_dir), FailureLog("no process with gossip uses the data directory of this one")
+    data, failures = Path(settings.server.data_dir), FailureLog("no gossip process uses this data directory")
     gossip_addresses = tcp_addresses(settings.roles.gossip)
     while True:
         is_port_open = bool(gossip_addresses) and bool((await check_peer(gossip_addresses[0], None)).reason)
         if _exists(data / "gossip.lock") or _exists(final_file):
             return
         if is_port_open:
-            raise RostraError(f"gossip at {gossip_addresses[0]} has another data directory than {data}: {_advice(settings)}")
+            raise RostraError(f"the gossip process at {gossip_addresses[0]} does not use the data directory {data}: {_advice(settings)}")
         failures.record(RostraError(f"if gossip runs on another host, {_advice(settings)}"))
         await asyncio.sleep(POLL_INTERVAL_S)
 

@@ -130,7 +130,7 @@ def _refuse_used_directory(settings: Settings) -> None:
         or (settings.admission.init and (data / "gossip" / "lan.peers").exists())
     ):
         flag = "-init" if settings.admission.init else "-invite" if settings.admission.invite else "-init-from"
-        raise RostraError(f"{flag}: the data directory {data} belongs to a cluster already, which stays as it is: use an empty directory")
+        raise RostraError(f"{flag}: the data directory {data} already belongs to a cluster, and was left as it is: use an empty directory")
 
 
 async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open_log: OpenLog | None, environment: Environment) -> None:
@@ -143,7 +143,10 @@ async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataDirectory, open
     if not settings.admission.is_on:
         _init_auto_encrypt(settings, keys)
     elif not is_identity(settings.identity.node_name):
-        raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
+        raise RostraError(
+            "the name of an admitted node may contain only letters, digits and . - _, and must start and end with a letter or digit: "
+            "choose another with -node"
+        )
     elif settings.admission.init:
         await _bootstrap_alone(loaded, keys, open_log, environment)
     elif open_log is not None:
@@ -172,7 +175,7 @@ async def _refuse_second_cluster(settings: Settings, environment: Environment) -
     if address := await find_any_server(settings, environment):
         flag = "-init-from" if settings.admission.init_from else "-init"
         raise RostraError(
-            f"{flag}: a cluster exists already at {address}, and this server would bootstrap a second one. To join it, run rostra invite "
+            f"{flag}: a cluster already exists at {address}, and this server would bootstrap a second one. To join it, run rostra invite "
             f"-server there, and start this server with -invite-file instead of {flag}"
         )
 
@@ -193,7 +196,9 @@ async def _join_or_bootstrap(settings: Settings, keys: NodeKeys, file: ClusterFi
         await _join(settings, keys, invite, environment)
         return
     _start_from_file(settings, keys, file, _initial_secrets(file))
-    log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
+    log.info(
+        "no existing cluster found: starting with the secrets in cluster.json", extra={"expected_servers": settings.server.voters_expected}
+    )
 
 
 async def _start_on_etcd(settings: Settings, keys: NodeKeys, data: DataDirectory, open_log: OpenLog, environment: Environment) -> None:
@@ -214,7 +219,7 @@ async def _start_on_etcd(settings: Settings, keys: NodeKeys, data: DataDirectory
         await _join(settings, keys, invite, environment)
     else:
         _start_from_file(settings, keys, file, assignment.secrets, assignment.cluster_id)
-        log.info("took the secrets from the log in etcd", extra={"epoch": assignment.secrets.epoch})
+        log.info("loaded cluster secrets from the log in etcd", extra={"epoch": assignment.secrets.epoch})
 
 
 def _initial_secrets(file: ClusterFile) -> ClusterSecrets:
@@ -305,7 +310,7 @@ async def _bootstrap_cluster(
     )
     keys.directory.write_credentials(credentials)
     file = keys.directory.admin_env if shares_directory_with_catalog(settings) else "admin.env in the data directory of the catalog"
-    log.info("began a cluster: load the management token, then run rostra invite", extra={"file": file})
+    log.info("cluster created: load the management token, then run rostra invite", extra={"file": file})
 
 
 def _store_secrets(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -> None:

@@ -100,7 +100,7 @@ def _settings(process: ProcessContext) -> DnsSettings:
 
 def _build_workers(process: ProcessContext) -> DnsWorkers:
     if process.directory is None:
-        raise ConfigError(["dns_config.workers: more than one worker needs -data-dir, which holds the gossip and catalog sockets"])
+        raise ConfigError(["dns_config.workers: more than one worker requires -data-dir, which contains the gossip and catalog sockets"])
     upstreams = []
     for name in ("gossip", "catalog"):
         addresses = [f"unix:{process.path}/{name}.sock"] if process.wiring.is_here(name) else process.wiring.addresses(name)

@@ -143,18 +143,18 @@ class FormerLog:
         former = self._directory / "consensus"
         for file in (self._directory / "raft" / FILE, former / FILE):
             if file.exists():
-                raise ConfigError([f"{file}: is for the built-in Raft. How to recover an etcd cluster: {GUIDE}"])
+                raise ConfigError([f"{file}: applies only to the built-in Raft. To recover an etcd cluster, see {GUIDE}"])
         if not (former / LOG_FILE).exists():
             return
         if not self._may_create_log and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
-            problem = f"{former} has a Raft log, and etcd has no log at {self._prefix}: check the endpoints and the prefix"
+            problem = f"{former} contains a Raft log, but etcd has no log at {self._prefix}: check the endpoints and the prefix"
             raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
         renamed = self._directory / FORMER_LOG_DIRECTORY
         if renamed.exists():
-            raise RostraError(f"{renamed} is there already: move it out of the data directory")
+            raise RostraError(f"{renamed} already exists: move it out of the data directory")
         former.rename(renamed)
         sync_directory(self._directory)
-        log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": renamed})
+        log.warning("the log is now stored in etcd; the previous Raft log is no longer used", extra={"kept": renamed})
 
 
 def _prefix(etcd: Etcd, datacenter: str) -> str:

@@ -18,7 +18,7 @@ from rostra.common.rpc.handlers import Handlers, refusing_the_rest
 from rostra.v1 import event_pb2, event_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from rostra.v1.common_pb2 import ConnectedReplica
 
-NO_GOSSIP = "this gateway is a replica, and takes no part in gossip: send this request to an agent"
+NO_GOSSIP = "this gateway is a replica and does not participate in gossip: send this request to an agent"
 
 
 def build(process: ProcessContext, views: Views, control: Control) -> Replica:

@@ -140,7 +140,7 @@ class _HubRunner(Part):
 
     async def run(self) -> None:
         await self._hub.run()
-        raise RostraError("the views ended unexpectedly")
+        raise RostraError("the catalog cache stopped unexpectedly")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return self._hub.stats()

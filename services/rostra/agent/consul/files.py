@@ -40,7 +40,7 @@ _THRESHOLDS: Final = {
 _FIELDS_AFTER_1_8: Final = frozenset(
     {"H2PING", "UDP", "OSService", "TCPUseTLS", "TLSServerName", "DisableRedirects", "FailuresBeforeWarning"}
 )
-_CORRUPT: Final = "it is damaged, or has an unknown format"
+_CORRUPT: Final = "the file is corrupt, or has an unknown format"
 
 
 class _ServiceFile(Struct, rename="pascal"):
@@ -155,7 +155,7 @@ def _converted(kind: type[Record], written: dict[str, Any]) -> Record:
     try:
         return from_consul(kind, msgpack.unpackb(msgpack.packb(written), raw=True))
     except InvalidField as error:
-        raise ValueError(f"its field {error} cannot be read") from None
+        raise ValueError(f"cannot read field {error}") from None
     except (ValueError, OverflowError):
         raise ValueError(_CORRUPT) from None
 

@@ -49,9 +49,9 @@ def give_back(directory: Path) -> RollbackResult:
     """Performs the rollback. Raises ``RostraError`` if an agent is using the directory, or if Consul's registrations are newer."""
     own = directory / SUBDIRECTORY
     if not is_inside_consul_directory(own) or not (own / RECEIPT).exists():
-        raise BadRequest(f"{directory} is no data directory of Consul that rostra has taken over, or it was given back already")
+        raise BadRequest(f"{directory} is not a Consul data directory that rostra has taken over, or it was already rolled back")
     if (directory / "serf").stat().st_uid != os.geteuid():
-        raise BadRequest(f"Consul could not read the new files: run this command as the user that owns {directory / 'serf'}")
+        raise BadRequest(f"Consul would not be able to read the new files: run this command as the user that owns {directory / 'serf'}")
     require_stopped(directory)
     locked = DataDirectory(own, ALL_ROLES)
     try:

@@ -67,7 +67,11 @@ class Registrations:
         for path, record in self._read(files.SERVICES, files.read_service):
             service = record.entry
             assert isinstance(service, Service)
-            if problem := "it would look healthy without one of its checks" if service.id in unchecked else _validation_error(service):
+            if (
+                problem := "one of its checks cannot be imported, so it could wrongly appear healthy"
+                if service.id in unchecked
+                else _validation_error(service)
+            ):
                 self.skipped[path] = f"service {service.id!r}: {problem}"
                 skipped_services.add(service.id)
             else:
@@ -82,7 +86,7 @@ class Registrations:
         check = record.entry
         assert isinstance(check, Check)
         if check.service_id in skipped_services:
-            self.skipped[path] = f"check {check.check_id!r}: its service is not taken"
+            self.skipped[path] = f"check {check.check_id!r}: its service was not imported"
             return
         self.checks[check.check_id] = record
         if ttl_s := check.definition.ttl_s:

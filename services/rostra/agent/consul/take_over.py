@@ -66,7 +66,7 @@ def take_over(settings: Settings) -> None:
                 _build(own)
     except PermissionError as error:
         advice = "run rostra as the user that Consul ran as"
-        raise RostraError(f"Consul's data directory {own.parent} is not taken over: {error.filename}: {error.strerror}: {advice}") from None
+        raise RostraError(f"cannot take over Consul's data directory {own.parent}: {error.filename}: {error.strerror}: {advice}") from None
 
 
 def require_stopped(directory: Path) -> None:
@@ -81,7 +81,9 @@ def require_stopped(directory: Path) -> None:
         with open(directory / "serf" / "local.snapshot", "rb") as file:
             fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
     except BlockingIOError:
-        raise RostraError(f"a Consul agent runs on {directory}: stop it first ({GUIDE}), or give rostra another data directory") from None
+        raise RostraError(
+            f"a Consul agent is running on {directory}: stop it first ({GUIDE}), or give rostra another data directory"
+        ) from None
     except OSError:
         return
 
@@ -120,8 +122,8 @@ def _require_first_index(settings: Settings, own: Path) -> None:
         advice = "On one server, set the raft_first_index that `rostra move check` prints. On the others, set bootstrap_expect = 0"
     if not is_safe:
         raise RostraError(
-            f"{own.parent} has the log of a Consul server, which rostra does not read: this server would start a cluster without keys, "
-            f"locks and tokens. Migrate them with a snapshot ({GUIDE}). {advice}"
+            f"{own.parent} contains the Raft log of a Consul server, which rostra does not read: "
+            f"this server would start a cluster without keys, locks and tokens. Migrate them with a snapshot ({GUIDE}). {advice}"
         )
 
 
@@ -130,10 +132,10 @@ def require_unchanged(own: Path) -> None:
     if not _digests(own.parent).items() <= (digests := read_receipt(own).digests).items():
         problem = f"Consul has run on {own.parent} since rostra took it over, so either Consul's or rostra's data is out of date"
         if not digests and (own / RECEIPT).exists() and not (own / RECEIPT).read_bytes().endswith(b"}"):
-            problem = f"{own / RECEIPT} is damaged, so it is unknown whether Consul has run on {own.parent} since rostra took it over"
+            problem = f"{own / RECEIPT} is corrupt, so it is unknown whether Consul has run on {own.parent} since rostra took it over"
         raise RostraError(
-            f"{problem}. To move from Consul again, move {own} away: it has all of rostra's data. To continue with rostra's data, remove "
-            f"{own.parent / 'serf'} ({GUIDE})"
+            f"{problem}. To migrate from Consul again, move {own} away: it contains all of rostra's data. "
+            f"To continue with rostra's data, remove {own.parent / 'serf'} ({GUIDE})"
         )
 
 
@@ -152,13 +154,13 @@ def _build(own: Path) -> None:
     _import_gossip(directory, new / "gossip")
     found = Registrations(directory)
     for path, reason in found.skipped.items():
-        log.warning("not taken over from Consul", extra={"file": path, "reason": reason})
+        log.warning("skipped a Consul registration", extra={"file": path, "reason": reason})
     _store(found, new / "local")
     replace_file(new / RECEIPT, msgspec.json.encode(Receipt(digests, [str(path.relative_to(directory)) for path in found.skipped])))
     with changing_directory(directory):
         new.rename(own)
     counts = {"services": len(found.services), "checks": len(found.checks), "not_taken": len(found.skipped)}
-    log.info("took over Consul's data folder, and left its files as they are", extra={"own_folder": own, **counts})
+    log.info("imported Consul's data directory; its files are unchanged", extra={"own_folder": own, **counts})
 
 
 def _import_identity(directory: Path, new: Path) -> None:
@@ -166,7 +168,7 @@ def _import_identity(directory: Path, new: Path) -> None:
         try:
             node_id = uuid.UUID(file.read_text().strip())
         except ValueError:
-            raise RostraError(f"{file} has no UUID; restore it, or remove the file to become a new node") from None
+            raise RostraError(f"{file} does not contain a valid UUID; restore it, or remove the file to become a new node") from None
         replace_file(new / "node-id", f"{node_id}\n".encode())
     if (directory / TOKENS).exists():
         replace_file(new / TOKENS, (directory / TOKENS).read_bytes())

@@ -129,7 +129,7 @@ class AnnouncedPort(Part):
                 return f"{error}: start gossip and consensus with the same -server-port"
             return f"{error}: {'give consensus -advertise with its own address' if self._lacks_advertise else 'check -advertise and -bind'}"
         if catalog_error := await _read_error(wiring.channel("catalog")):
-            return f"{address} reaches no catalog ({catalog_error}): check -catalog of consensus, and -grpc-addr of the catalog"
+            return f"{address} cannot reach a catalog ({catalog_error}): check -catalog of consensus, and -grpc-addr of the catalog"
         return f"{address}: {error}" if self._channels[address].get_state() is grpc.ChannelConnectivity.READY else ""
 
     async def _do_others_connect(self) -> bool:
@@ -186,8 +186,8 @@ class AnnouncedPort(Part):
         is_refused = fault.startswith(f"{self._announced} cannot be reached: Connection refused")
         if self._lacks_advertise and needs_others and is_refused:
             raise RostraError(
-                f"-advertise is missing: the server port is announced at the address of gossip, {self._announced}, where nothing "
-                "listens. On consensus, set -advertise to its own address"
+                f"-advertise is missing: the server port is announced at the address of gossip, {self._announced}, but nothing is "
+                "listening there. On consensus, set -advertise to its own address"
             )
 
 
@@ -199,7 +199,7 @@ async def _read_error(channel: aio.Channel) -> str:
     try:
         await response_of(CatalogStreamServiceStub(channel).GetBarrier(GetBarrierRequest(), timeout=RESPONSE_TIMEOUT_S))
     except RostraError as error:
-        return str(error).removeprefix(FOR_CLIENTS) or "no answer"
+        return str(error).removeprefix(FOR_CLIENTS) or "no response"
     return ""
 
 

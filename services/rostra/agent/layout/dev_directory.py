@@ -82,7 +82,7 @@ def _locked_descriptor(path: Path) -> Iterator[int]:
 
 def _require_private(path: Path, found: os.stat_result) -> None:
     if found.st_uid != os.geteuid() or found.st_mode & 0o077:
-        raise RostraError(f"{path} is not a private directory of this user: remove it, or set TMPDIR to another directory")
+        raise RostraError(f"{path} must be owned by this user and inaccessible to others: remove it, or set TMPDIR to another directory")
 
 
 def _empty_if_unused(path: Path, descriptor: int) -> bool:

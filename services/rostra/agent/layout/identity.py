@@ -141,9 +141,9 @@ class NodeIdentity(Part):
             if search.is_confirmed:  # with the new facts stored, the next start need not wait again to rule out a stale DNS name
                 self._facts = replace(known, identity=reported.identity, cluster=reported.cluster or known.cluster)
             if rules.was_rebuilt(search.setup, evidence):
-                log.warning("the server was rebuilt: this process starts again", extra={"was": known.cluster, "is": reported.cluster})
+                log.warning("the server was rebuilt: restarting this process", extra={"was": known.cluster, "is": reported.cluster})
             else:
-                log.warning("gossip is back, and describes the node differently: this process starts again")
+                log.warning("gossip reconnected and reports a different node identity: restarting this process")
 
     def _check_log(self) -> None:
         """Compares the Raft log's cluster with the pinned one. Raises ``RostraError`` if they differ, and reports a lost log."""

@@ -132,7 +132,7 @@ class IdentitySearch:
                 about = {"at": ", ".join(self._settings.roles.gossip), "reason": unquote(str(error))}
             may_start = rules.may_start_without_gossip(clock() - started_at, self.wrong_node_timer.elapsed_s, was_refused=self._was_refused)
             if may_start and (found := await self._facts_without_gossip(configured)) is not None:
-                log.warning("gossip does not answer: this process starts without it", extra={**about, "node": found.identity.name})
+                log.warning("gossip is not responding: starting without it", extra={**about, "node": found.identity.name})
                 return found
             if catch_up is not None and clock() - started_at >= rules.GOSSIP_WAIT_S:
                 await catch_up.after_failure()
@@ -145,7 +145,7 @@ class IdentitySearch:
             await asyncio.sleep(RETRY_DELAY_S)
         if decision is not Decision.ACCEPT:
             raise RostraError(
-                f"{self._refusal_message(reported)} (-gossip {self._settings.roles.gossip[0]} leads to {describe_facts(reported)})"
+                f"{self._refusal_message(reported)} (-gossip {self._settings.roles.gossip[0]} points to {describe_facts(reported)})"
             )
         self.wrong_node_timer.reset()
         self.is_confirmed = True
@@ -169,7 +169,7 @@ class IdentitySearch:
         if decision is Decision.ASK_AGAIN:
             self.wrong_node_timer.start()
             self._wiring.reconnect("gossip")
-            raise StaleName(f"the name leads to {describe_facts(reported)}")
+            raise StaleName(f"the name resolves to {describe_facts(reported)}")
         reported = rules.with_log_node_id(self.setup, self._last, reported)
         return replace(reported, enforces=await self._does_only_gossip_enforce(reported.identity)), decision
 
@@ -235,7 +235,7 @@ class IdentitySearch:
             await require_role(self._wiring.unaddressed("gossip"), process)
         except Conflict as error:
             if not self._was_refused:
-                log.warning("waiting for the predecessor to stop", extra={"reason": error})
+                log.warning("waiting for the previous process to stop", extra={"reason": error})
                 if (listed := await self._list_processes()) is not None:
                     self._has_older_log = rules.has_older_log(self._last, [each.id for each in listed.processes])
             self._refused_timer.start()
@@ -249,7 +249,7 @@ class IdentitySearch:
         )
         if has_just_become_free and not may_take:
             about = {"seconds": rules.RESTART_GRACE_S, "advice": "to take over now, restart this process"}
-            log.warning("the other process has stopped: this one has older data, and waits for its return", extra=about)
+            log.warning("the other process has stopped, but this one has older data: waiting for the other to return", extra=about)
         return may_take
 
     def _refusal_message(self, reported: NodeFacts) -> str:
@@ -257,9 +257,12 @@ class IdentitySearch:
             assert self._last is not None
             has_other_log = self._last.has_log and rules.compare_nodes(self.setup, self._last, reported) is Relation.OTHER_CLUSTER
             remedy = TO_ACCEPT_LOG if has_other_log else f"To move the directory to that node, delete {self._file}"
-            return f"the data directory belongs to {describe_facts(self._last)}. {OWN_DIRECTORY}, and that -gossip is right. {remedy}"
+            return f"the data directory belongs to {describe_facts(self._last)}. {OWN_DIRECTORY}, and that -gossip is correct. {remedy}"
         if key == "node_id" and self.setup.has_node_key:
-            return "gossip has another key: give each process of the server the same -node-key-file, and this one an empty directory"
+            return (
+                "gossip uses a different node key: "
+                "give each process of the server the same -node-key-file, and give this one an empty directory"
+            )
         mine, theirs = self.setup.configured[key], rules.values_by_key(reported.identity)[key]
         return f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node"
 

@@ -95,7 +95,9 @@ class MissingFlags(Part):
             processes = self._node.listed()
             other = _running(processes).get(role)
             if other is not None and self._cannot_work(role, processes) and not await on_disk(_has_run_in, process.path, role):
-                raise RostraError(f"-{role} is missing: {role} runs on {other.host} with another data directory. {_advice(role, other)}")
+                raise RostraError(
+                    f"-{role} is missing: {role} runs on {other.host} with a different data directory. {_advice(role, other)}"
+                )
 
     def _cannot_work(self, role: str, processes: Sequence[NodeProcess]) -> bool:
         """Whether this process must exit because it cannot reach ``role``.
@@ -138,7 +140,7 @@ def advice_to_reach(role: str, loaded: Loaded, other: NodeProcess | None = None)
         return _advice(role, other)
     address = ",".join(getattr(roles, role))
     listens = "uses that socket's directory" if address.startswith("unix:") else "has a -grpc-addr that this host can reach (:: for IPv6)"
-    return f"nothing responds at {address}: check the address, and that {role} is running and {listens}{reported}"
+    return f"no response from {address}: check the address, and that {role} is running and {listens}{reported}"
 
 
 def _running(processes: Sequence[NodeProcess]) -> Mapping[str, NodeProcess]:
@@ -154,7 +156,10 @@ def _has_run_in(directory: Path, role: str) -> bool:
 
 def _advice(role: str, other: NodeProcess | None) -> str:
     if other is None:
-        return f"Start {role}. If it has another data directory, start it with -grpc-addr, and pass that address to this process as -{role}"
+        return (
+            f"Start {role}. "
+            f"If it uses a different data directory, start it with -grpc-addr, and pass that address to this process as -{role}"
+        )
     if not (address := tcp_address(other)):
         return f"Start {role} with -grpc-addr, and pass that address to this process as -{role}"
     return f"Start this process with -{role} {address}"

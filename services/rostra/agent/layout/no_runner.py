@@ -42,4 +42,6 @@ class NoRunner(Part):
 
 
 def _warn(reason: str, advice: str) -> None:
-    log.warning("external checks are enabled, but not run", extra={"reason": f"only local runs them, and {reason}", "advice": advice})
+    log.warning(
+        "external checks are enabled, but not run", extra={"reason": f"only the local role runs them, and {reason}", "advice": advice}
+    )

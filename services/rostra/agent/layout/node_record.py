@@ -61,7 +61,7 @@ class NodeRecord(Part):
                     with acting_for(tokens.for_agent if tokens is not None else ""):
                         await call_catalog(self._process, self._sync)
             except RostraError as error:
-                self._lag = Lag(self._lag.since if self._lag else started, f"The node cannot register itself: {error}.")
+                self._lag = Lag(self._lag.since if self._lag else started, f"Failed to register the node: {error}.")
             else:
                 self._lag = None
             with suppress(TimeoutError):

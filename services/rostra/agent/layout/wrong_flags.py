@@ -112,7 +112,7 @@ class WrongFlag(Part):
         """Stops this process or reports a trouble, after the address has led to the process that ``reached`` describes."""
         now = asyncio.get_running_loop().time()
         own = describe_node(self._identity, self._wiring.cluster())
-        problem = f"-{self._role} {self._address} leads to {reached}, but this process belongs to {own}"
+        problem = f"-{self._role} {self._address} points to {reached}, but this process belongs to {own}"
         may_be_stale = self._has_other_id or (self._is_name and (self._wrong_since is None or now - self._wrong_since < STALE_NAME_S))
         # Streams that were opened before the cluster ID changed were not checked against it, so the process must stop.
         has_unchecked_streams = self._is_confirmed and self._checked_cluster != self._wiring.cluster()
@@ -122,7 +122,7 @@ class WrongFlag(Part):
             )
         if self._wrong_since is None:
             self._wrong_since = now
-            log.warning("a name leads to the wrong process: resolving it again", extra={"reason": problem})
+            log.warning("host name resolves to the wrong process: resolving it again", extra={"reason": problem})
         troubles.report("wrong_service", f"{problem}.", source=self)
         self._wiring.reconnect(self._role)
 

@@ -41,7 +41,7 @@ HEARTBEAT_INTERVAL_MS: Final = 10_000
 """The heartbeat interval of the stream to the catalog. No heartbeats are needed, but with a longer interval gRPC would send pings."""
 ACL_MARKER_FILE: Final = "catalog-has-acl"
 """A file that records that the catalog has ACLs, so that the ports are also protected between startup and the catalog's first response."""
-CATALOG_WITHOUT_ACLS: Final = "Permission denied: the catalog has no access control, and this process has"
+CATALOG_WITHOUT_ACLS: Final = "Permission denied: ACLs are enabled in this process, but disabled in the catalog"
 
 
 async def call_catalog(process: ProcessContext, call: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
@@ -168,4 +168,4 @@ class ListenerAuthorizer:
                 await on_disk(partial(replace_file, self._marker, b"") if self._is_on else partial(self._marker.unlink, missing_ok=True))
                 self._has_marker = self._is_on
         if has_changed and is_on:
-            log.warning("the catalog has access control, and this process lacks the acl block")
+            log.warning("ACLs are enabled in the catalog, but this process has no acl block")

@@ -39,7 +39,7 @@ def _accepting_mark(path: str, handler: Any, may_mark: Callable[[Any], bool]) ->
 
     async def accept_mark(context: Any) -> None:
         if not may_mark(context):
-            await refuse(path, PermissionDenied("Permission denied: only a server may forward the call of a link"), context)
+            await refuse(path, PermissionDenied("Permission denied: only a server may forward requests from a linked cluster"), context)
         member, _, key = next(value for name, value in context.invocation_metadata() if name == LINK_KEY).partition(" ")
         LINK.set(LinkMark(member, key))
 

@@ -201,8 +201,8 @@ def _server_port(
 
     if settings.acl.enabled and not names.can_authenticate:
         log.warning(
-            "access control does not stop a program that joins gossip as a server, or that can read or redirect the traffic between "
-            "servers: it gets all tokens, and can write to the log",
+            "ACLs do not stop a process that joins gossip as a server, or that can read or redirect the traffic between servers: "
+            "it can obtain all tokens and write to the Raft log",
             extra={"advice": ADVICE},
         )
     return guarded(handlers, ListenerKind.SERVER_PORT, Authorizers(standing, authorizer, for_tokens))
@@ -229,7 +229,7 @@ def _role_listener_on_tcp(process: ProcessContext, names: PeerNames, authorizer:
         and (not is_local(host) or is_unspecified(host))
     ):
         log.warning(
-            "access control does not protect consensus and gossip at the port of -grpc-addr: any caller can use them without a token",
+            "ACLs do not protect consensus and gossip on the -grpc-addr port: any client can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
     return guarded(process.wiring.handlers, ListenerKind.ROLE_PORT, Authorizers(standing, authorizer))

@@ -36,10 +36,10 @@ from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 POLL_INTERVAL_S: Final = 1.0
 REQUEST_TIMEOUT_S: Final = 5.0
 REMOVED: Final = (
-    "Permission denied: this node was removed from the cluster, or the servers have begun a new one: "
-    "no member has the key of its certificate"
+    "Permission denied: this node was removed from the cluster, or the servers have bootstrapped a new one: "
+    "its certificate key does not match any member"
 )
-UNKNOWN: Final = "it is not known at present whether this node is a member of the cluster"
+UNKNOWN: Final = "cannot currently verify that this node is a member of the cluster"
 
 CallCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
 
@@ -89,7 +89,7 @@ class MemberCheck:
         self._watch: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        self._watch = asyncio.create_task(self._recheck_periodically(), name="members at the doors")
+        self._watch = asyncio.create_task(self._recheck_periodically(), name="listener member check")
 
     async def stop(self) -> None:
         if self._watch is not None:

@@ -31,5 +31,5 @@ class NodeLookups(DnsLookups):
         if results := [DnsResult(each.code, each.answered, each.reason) for each in found]:
             return max(results, key=lambda each: (each.answered, not each.is_failure))
         if all(outcomes.missed.get(each) == ORDER_TIMED_OUT for each in others):
-            return DnsResult(TIMEOUT, reason="the dns process does not respond")
+            return DnsResult(TIMEOUT, reason="the dns process is not responding")
         return await self._own.resolve(name)

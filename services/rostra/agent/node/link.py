@@ -106,7 +106,7 @@ class Link(Part):
                 return
             is_refused = isinstance(failure, PermissionDenied | Unsupported)
             if is_refused and type(failure) is not type(self._failure):
-                log.warning("commands to the node do not reach this process", extra={"reason": unreachable_reason(failure)})
+                log.warning("this process cannot receive node-wide commands", extra={"reason": unreachable_reason(failure)})
             if self._failure is None:
                 self._own.on_gossip_lost()
             self._failure = failure
@@ -161,17 +161,17 @@ class Link(Part):
 def unreachable_reason(failure: RostraError) -> str:
     """Explains a failed call of ProcessService."""
     if isinstance(failure, Unsupported):
-        return "gossip is of an older version"
+        return "gossip does not support this request: upgrade the gossip process"
     if isinstance(failure, PermissionDenied):
-        return "gossip refuses the certificate of this process: it needs its node's certificate"
-    return "gossip does not answer"
+        return "gossip rejected the certificate of this process: the node's certificate is required"
+    return "gossip is not responding"
 
 
 def _with_unknown_state(listed: NodeProcess, failure: RostraError) -> NodeProcess:
     process = NodeProcess()
     process.CopyFrom(listed)
     if "gossip" in process.roles and not isinstance(failure, PermissionDenied | Unsupported):
-        process.state, process.reason = ProcessState.DOWN.value, "it does not answer"
+        process.state, process.reason = ProcessState.DOWN.value, "it is not responding"
     else:
         process.state, process.reason = ProcessState.UNKNOWN.value, unreachable_reason(failure)
     return process

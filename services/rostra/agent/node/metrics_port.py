@@ -138,7 +138,7 @@ class MetricsPort(_HttpPort):
         except AddressTaken as error:
             if not self._may_share:
                 raise
-            log.warning("%s; if a process of this node has it, that one answers for all", error)
+            log.warning("%s; if another process of this node uses the port, it serves the metrics of all processes", error)
             self._node.own.shared_metrics_address = self._address
             self._take_over_task = asyncio.create_task(self._take_over(), name=self.name)
 
@@ -186,7 +186,7 @@ class MetricsPort(_HttpPort):
                 if waiting := self.not_ready():
                     return "503 Service Unavailable", "text/plain", f"not ready: {', '.join(waiting)}\n".encode()
                 if query == b"voter" and (lacks_vote(self._engine) or any(each.lacks_vote for each in self._others())):
-                    return "503 Service Unavailable", "text/plain", b"not ready: this server has no vote\n"
+                    return "503 Service Unavailable", "text/plain", b"not ready: this server is not a voter\n"
                 if path == b"/health/ready":
                     return "200 OK", "text/plain", b"ready\n"
                 if reason := self._disconnection():

@@ -88,7 +88,7 @@ class Node:
         """Reloads the other processes, and merges their keys with those from this process's reload. Returns (applied, needs restart)."""
         outcomes = await self.order(ProcessOrder(reload=True))
         if outcomes.missed:
-            raise RostraError(f"these processes of the node have not reloaded: {outcomes.missed_text}")
+            raise RostraError(f"failed to reload these processes of the node: {outcomes.missed_text}")
         for outcome in outcomes.done.values():
             applied, needs_restart = [*applied, *outcome.reload.applied], [*needs_restart, *outcome.reload.needs_restart]
         return list(dict.fromkeys(applied)), [key for key in dict.fromkeys(needs_restart) if key not in applied]
@@ -100,7 +100,7 @@ class Node:
             await self.own.tokens.set(slot, secret)
             outcomes = await self.order(ProcessOrder(token=SetTokenRequest(type=slot, secret=secret)))
         if outcomes.missed:
-            raise RostraError(f"these processes of the node have not taken the token: {outcomes.missed_text}")
+            raise RostraError(f"failed to set the token in these processes of the node: {outcomes.missed_text}")
 
     async def add_stats(self, groups: dict[str, dict[str, str]]) -> None:
         """Adds the other processes' statistics to ``groups``. If a group conflicts with an existing one, the process name is appended."""
@@ -122,7 +122,7 @@ class Node:
         """Yields the new log lines of all processes. If a process cannot be reached, this one logs a line that names it."""
         order = ProcessOrder(logs=StreamLogsRequest(level=level, json=as_json))
         lines: asyncio.Queue[Sequence[StreamLogsResponse]] = asyncio.Queue(1)
-        warn_missed = partial(log.log, max(logging.WARNING, LEVELS[level]), "the monitor misses the log of a process")
+        warn_missed = partial(log.log, max(logging.WARNING, LEVELS[level]), "monitor cannot stream the log of a process")
 
         async def read_own() -> None:
             async with contextlib.aclosing(self.own.outcomes(order)) as outcomes:

@@ -114,7 +114,7 @@ class OwnProcess:
 
     def describe(self) -> NodeProcess:
         waiting = [part.name for part in self._services if not part.ready] if self.started.is_set() else []
-        reason = f"not ready: {', '.join(waiting)}" if waiting else "" if self.started.is_set() else "it starts"
+        reason = f"not ready: {', '.join(waiting)}" if waiting else "" if self.started.is_set() else "it is starting"
         reason = "; ".join(filter(None, (reason, self.waits_for[:MAX_REASON_CHARACTERS])))
         process = NodeProcess(
             id=self.id,
@@ -176,7 +176,7 @@ class OwnProcess:
                 await self.tokens.follow(order.token.type, order.token.secret)
             case "token":
                 if {"dns", "gateway"}.intersection(self.roles):
-                    raise Unsupported("it lacks the acl block")
+                    raise Unsupported("its configuration has no acl block")
             case "stats":
                 await self.started.wait()
                 return OrderOutcome(stats={group: StatGroup(values=values) for group, values in self.stats().items()})
@@ -197,7 +197,7 @@ class OwnProcess:
             case "stop":
                 asyncio.get_running_loop().call_later(STOP_DELAY_S, self._stop)
             case _:
-                raise Unsupported("its version does not know this order")
+                raise Unsupported("its version does not support this command")
         return OrderOutcome()
 
 

@@ -311,7 +311,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         if process.id in self._streams:
             self._streams[process.id].send(ReportResponse(order_id=order_id, order=order.request.order))
         else:
-            order.add_outcome(process.id, OrderOutcome(error=process.reason or "it is of an older version"))
+            order.add_outcome(process.id, OrderOutcome(error=process.reason or "it does not accept node-wide commands: upgrade it"))
 
     async def _execute_locally(self, order: _Order) -> None:
         async with contextlib.aclosing(self._own.outcomes(order.request.order)) as outcomes:
@@ -319,7 +319,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
                 order.add_outcome(self._own.id, outcome)
 
     async def _read_reports(self, requests: Any, stream: _Stream) -> None:
-        process_id, final_state = "", (ProcessState.DOWN, "its connection has broken")
+        process_id, final_state = "", (ProcessState.DOWN, "its connection was lost")
         try:
             async for request in requests:
                 if process_id and self._streams.get(process_id) is not stream:
@@ -358,13 +358,13 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         for holder in self._roster.processes:
             roles = ", ".join(sorted(SOLE_ROLES.intersection(process.roles, holder.roles)))
             if roles and holder.id != process.id and holder.id in (self._own.id, *self._streams):
-                text = f"{roles} already runs on {holder.host} (PID {holder.pid}), so the one on {process.host} is not admitted"
+                text = f"{roles} is already running on {holder.host} (PID {holder.pid}), so the process on {process.host} is rejected"
                 troubles.report("doubled", f"{text}.")
                 self._refused_at = time.monotonic()
                 return f"{text}. {KINDS['doubled'].advice}"
         # A process that may have a running predecessor requests its role with this ID.
         if process.id == SUCCESSOR and time.monotonic() < self._started_at + RECONNECT_GRACE_S:
-            return "gossip has just started, and a predecessor may still reconnect"
+            return "gossip has just started, and the previous process may still reconnect"
         return ""
 
     def _publish(self) -> None:
@@ -390,7 +390,7 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
 
     def _add_stream(self, process_id: str, stream: _Stream) -> None:
         if process_id in self._streams:
-            self._drop_stream(process_id, "its connection has broken")
+            self._drop_stream(process_id, "its connection was lost")
         self._streams[process_id] = stream
         of_api = self._own.tokens.set_by_api if self._own.tokens is not None else {}
         processes = self.processes()
@@ -558,5 +558,5 @@ def _read(file: Path) -> _Stored:
         return {}
     except (OSError, ValueError, msgspec.DecodeError) as error:
         advice = "check that all processes of this node are running: a process that is down now will not be reported as missing"
-        log.warning("the list of this node's processes is lost", extra={"file": file, "reason": error, "advice": advice})
+        log.warning("failed to read the node's process list", extra={"file": file, "reason": error, "advice": advice})
         return {}

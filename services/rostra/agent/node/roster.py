@@ -159,7 +159,7 @@ class Roster:
                 self._ticks_until_unchecked = max(self._ticks_until_unchecked, UNCHECKED_AFTER_TICKS)
             self._replace(process.roles)
             if len(self._entries) >= MAX_PROCESSES:
-                raise Busy(f"a node has at most {MAX_PROCESSES} processes")
+                raise Busy(f"the limit of {MAX_PROCESSES} processes per node is reached")
         process.name = known.process.name if known is not None else self._free_name(process.roles[0])
         # Copies the disk figures first, so that they do not count as a change.
         if known is not None and known.process.HasField("disk") and process.HasField("disk"):
@@ -192,7 +192,7 @@ class Roster:
         for process_id, entry in tuple(self._entries.items()):
             entry.silent_ticks += 1
             if entry.silent_ticks > MAX_SILENT_TICKS:
-                self.mark_gone(process_id, ProcessState.DOWN, "it does not answer")
+                self.mark_gone(process_id, ProcessState.DOWN, "it is not responding")
             if entry.silent_ticks > REDUNDANT_ENTRY_TICKS and self._is_redundant(entry):
                 del self._entries[process_id]
                 self.version += 1

@@ -64,6 +64,6 @@ def adopt_node_id(gossip: ProcessContext, node_id: str) -> None:
     if node_id == gossip.identity.id:
         return
     if gossip.settings.identity.node_id:
-        raise RostraError(f"node_id is configured as {gossip.identity.id}, but the Raft log belongs to {node_id}: set node_id to that")
-    log.warning("the Raft log has another node ID: gossip restarts with it", extra={"was": gossip.identity.id, "is": node_id})
+        raise RostraError(f"node_id is configured as {gossip.identity.id}, but the Raft log belongs to {node_id}: set node_id to that ID")
+    log.warning("the Raft log has a different node ID: restarting gossip with that ID", extra={"was": gossip.identity.id, "is": node_id})
     gossip.stop(f"-node-id={node_id}")

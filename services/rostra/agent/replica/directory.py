@@ -22,7 +22,7 @@ def temporary_directory(path: Path) -> Iterator[None]:
         path.mkdir(mode=0o700)
     except OSError as error:
         advice = "specify a writable directory with -data-dir or TMPDIR"
-        raise RostraError(f"a replica cannot keep its certificate in {path.parent}: {error.strerror}: {advice}") from None
+        raise RostraError(f"cannot store the replica's certificate in {path.parent}: {error.strerror}: {advice}") from None
     with _locked(path):
         _remove_abandoned(path.parent)
         try:

@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 ATTEMPT_TIMEOUT_S: Final = 1.5
 """How long to wait for one server's gossip service if there is another server to try."""
-NEEDS_TOKEN: Final = "a replica reads the members with an agent's certificate, or with an acl.tokens.agent that has node:read on all nodes"  # noqa: S105
+NEEDS_TOKEN: Final = "to list members, a replica needs an agent certificate, or an acl.tokens.agent with node:read on all nodes"  # noqa: S105
 
 
 class ServersGossip:
@@ -75,7 +75,10 @@ class ServersGossip:
             except PermissionDenied as error:
                 raise PermissionDenied(f"{error}; {NEEDS_TOKEN}") from None
             except (Unavailable, TimeoutError) as error:
-                failures.append(f"{server.address}: {str(error) or 'no answer in time'}")
+                failures.append(f"{server.address}: {str(error) or 'timed out'}")
         if without_service:
-            raise Unsupported(f"no members at {', '.join(without_service)}: a replica needs the server port of rostra 0.6 or later")
-        raise Unavailable(f"the gossip of no server answers: {'; '.join(failures[:3])}")
+            raise Unsupported(
+                f"listing members is not supported at {', '.join(without_service)}: a replica needs the server port of a rostra server; "
+                "check the address, or upgrade the server"
+            )
+        raise Unavailable(f"failed to query gossip on any server: {'; '.join(failures[:3])}")

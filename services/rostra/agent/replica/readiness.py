@@ -64,14 +64,14 @@ class Readiness(Part):
         """Marks the replica as not ready, and returns once a load balancer has had time to notice."""
         self._is_draining = True
         if self._has_server:
-            log.info("draining: not ready, but still answering", extra={"seconds": self._drain_s})
+            log.info("draining: not ready, but still serving requests", extra={"seconds": self._drain_s})
             if on_drain is not None:
                 on_drain()
             await asyncio.sleep(self._drain_s)
 
     def _check_datacenter(self, connection: Connection) -> None:
         if (theirs := connection.server.datacenter) != self._datacenter:
-            where = f"the server at {connection.upstream.address} is in datacenter {theirs}, and this replica in {self._datacenter}"
+            where = f"the server at {connection.upstream.address} is in datacenter {theirs}, but this replica is in {self._datacenter}"
             raise RostraError(f"{where}: add -datacenter={theirs}, or change -servers")
 
     async def _explain_wait(self) -> None:
@@ -94,5 +94,5 @@ class Readiness(Part):
             return AWAITS_RESTORE
         if self._hub.connection is None or not self._hub.contact.caught_up:
             return str(self._hub.no_leader_error())
-        token = "; dns needs a token that the servers know" if self._hub.callers.is_on and "dns" in waiting else ""
-        return self._servers.unusable_reason or f"it waits for {', '.join(waiting)}{token}"
+        token = "; dns requires a valid ACL token" if self._hub.callers.is_on and "dns" in waiting else ""
+        return self._servers.unusable_reason or f"waiting for {', '.join(waiting)}{token}"

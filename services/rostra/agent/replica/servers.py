@@ -43,7 +43,7 @@ class ServersOfReplica(ServersByGossip):
         is_served: Callable[[], bool],
     ) -> None:
         super().__init__(gossip, identity, connector, entries)
-        self.unusable_reason = "no server has listed the members yet"
+        self.unusable_reason = "no server has returned the member list yet"
         """Why the servers may be unusable for a replica. It becomes empty at the first sign that their version is recent enough."""
         self._port = port
         self._is_served = is_served
@@ -100,7 +100,7 @@ class ServersOfReplica(ServersByGossip):
             self.unusable_reason = ""  # the catalog is usable without gossip
             if isinstance(error, PermissionDenied) and str(error) != self._refusal:
                 self._refusal = str(error)
-                log.warning("this replica knows only the servers of -servers", extra={"reason": error})
+                log.warning("failed to list members: using only the servers in -servers", extra={"reason": error})
 
     async def _keep_resolving(self, entry: str) -> None:
         while True:
@@ -130,5 +130,5 @@ class ServersOfReplica(ServersByGossip):
         """
         reported = cluster_tag(cluster_id)
         if self._cluster not in ("", reported) and (self._is_served() or address not in self._unlisted):
-            raise NotServed(f"the server at {address} is of cluster {reported}, this replica is of cluster {self._cluster}")
+            raise NotServed(f"the server at {address} belongs to cluster {reported}, but this replica belongs to cluster {self._cluster}")
         self._cluster = reported

@@ -107,7 +107,7 @@ def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
     except (ValueError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise BadRequest("the key is not a public key on the curve P-256, in PEM", field="key")
+        raise BadRequest("the key must be a PEM-encoded P-256 public key", field="key")
     return key
 
 
@@ -140,7 +140,7 @@ def certify(
     """Like ``make_certificate``, but for an existing key. ``uri`` is an additional alternative name. Returns the certificate in PEM."""
     issuer, issuer_key = _load_authority(authority)
     if issuer.not_valid_after_utc <= now:
-        raise BadRequest(f"the authority expired on {issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", field="ca")
+        raise BadRequest(f"the CA certificate expired on {issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", field="ca")
     try:
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, names[0])])
         alternatives = [*(x509.DNSName(each) for each in names), *(x509.IPAddress(ipaddress.ip_address(each)) for each in addresses)]
@@ -180,7 +180,7 @@ def is_equivalent_chain(chain: bytes, other: bytes) -> bool:
 
 def _days(days: int) -> timedelta:
     if not 1 <= days <= DAYS_MAX:
-        raise BadRequest(f"-days={days}: a certificate is valid for 1 to {DAYS_MAX} days", field="days")
+        raise BadRequest(f"-days={days}: must be between 1 and {DAYS_MAX}", field="days")
     return timedelta(days=days)
 
 
@@ -217,15 +217,15 @@ def _load_authority(authority: KeyPair) -> tuple[x509.Certificate, ec.EllipticCu
     try:
         certificate = x509.load_pem_x509_certificate(authority.certificate)
     except ValueError:
-        raise BadRequest("the CA file holds no certificate in PEM", field="ca") from None
+        raise BadRequest("the CA file contains no PEM-encoded certificate", field="ca") from None
     try:
         key = load_private_key(authority.key)
     except ValueError:
-        raise BadRequest("the CA key file holds no private key in PEM that can be read without a password", field="key") from None
+        raise BadRequest("the CA key file contains no unencrypted PEM-encoded private key", field="key") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise BadRequest("the key of the CA is not an ECDSA key", field="key")
+        raise BadRequest("the CA key is not an ECDSA key", field="key")
     if key.public_key() != certificate.public_key():
-        raise BadRequest("the CA key is not the key of the CA certificate", field="key")
+        raise BadRequest("the CA key does not match the CA certificate", field="key")
     return certificate, key
 
 

@@ -47,9 +47,11 @@ class Certificates:
             fields = {"key": f"{self.section}.key_file", "file": file, "mode": f"{mode:04o}", "advice": advice}
             found.append(("everybody on this machine can use the private key", fields))
         if self.section == INTERNAL_RPC_SECTION and self.settings.verify_incoming and not self.material.is_for_clients:
-            advice = "issue it with the usages serverAuth and clientAuth, or set tls.internal_rpc.verify_incoming = false on all agents"
+            advice = "issue it with the key usages serverAuth and clientAuth, or set tls.internal_rpc.verify_incoming = false on all agents"
             fields = {"key": f"{self.section}.cert_file", "file": self.settings.cert_file, "advice": advice}
-            found.append(("the certificate lacks the usage clientAuth, so servers that ask for certificates refuse this agent", fields))
+            found.append(
+                ("certificate lacks the clientAuth key usage: servers that require client certificates will reject this agent", fields)
+            )
         return found
 
 

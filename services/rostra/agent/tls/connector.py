@@ -105,7 +105,7 @@ class SecureConnector:
         is_checked = own is not None and own.settings.verify_server_hostname
         name, reason = _evaluate(finding, allowed if is_checked else (peer.name, *finding.names))
         if reason and reason != peer.logged_reason:
-            log.warning("no secure connection", extra={"to": target, "reason": reason})
+            log.warning("failed to establish a TLS connection", extra={"to": target, "reason": reason})
         peer.logged_reason = reason
         for channel in peer.channels:
             channel.refusal = reason
@@ -140,4 +140,4 @@ def _evaluate(finding: PeerFinding, allowed: Sequence[str]) -> tuple[str, str]:
     covered = [name for name in allowed if name in finding.names or f"any.{name.partition('.')[2]}" in finding.names]
     if covered:
         return covered[0], ""
-    return "", f"its certificate is for {', '.join(finding.names)}, not for {' or '.join(allowed)} (verify_server_hostname)"
+    return "", f"the peer's certificate is valid for {', '.join(finding.names)}, not for {' or '.join(allowed)} (verify_server_hostname)"

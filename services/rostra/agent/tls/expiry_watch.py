@@ -43,7 +43,9 @@ TLS: Final = ConsulMetrics(
 )
 TLS.watch(_EXPIRY_METRIC, lambda: None)
 _SECONDS_TO_EXPIRY = Gauge(
-    "rostra_tls_certificate_expiry_seconds", "Time until the first certificate of a setting expires; negative after that", ["key"]
+    "rostra_tls_certificate_expiry_seconds",
+    "Seconds until the earliest certificate of a setting expires; negative once it has expired",
+    ["key"],
 )
 _EXPIRES_SOON = Gauge(
     "rostra_tls_certificate_ends_soon",
@@ -132,7 +134,7 @@ class ExpiryWatch(Part):
         try:
             await self._gossip.set_tags(tags, [self._tag], "lan", TAG_TIMEOUT_S)
         except RostraError as error:
-            log.debug("the end of a certificate cannot be announced", extra={"reason": error})
+            log.debug("failed to announce certificate expiry", extra={"reason": error})
         else:
             self._announced = value, now
 

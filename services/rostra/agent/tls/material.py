@@ -97,7 +97,7 @@ class _Reader:
         if chain and not settings.renews_itself:  # with automatic renewal, the agent must start in order to get a new one
             self._check_dates(chain)
         if chain and key is not None and key.public_key() != chain[0].public_key():
-            self._problem("key_file", settings.key_file, f"is not the key of {section}.cert_file {settings.cert_file}")
+            self._problem("key_file", settings.key_file, f"does not match {section}.cert_file {settings.cert_file}")
         is_checked = section == INTERNAL_RPC_SECTION and not settings.renews_itself
         if chain and authorities and is_checked and (problem := _issuer_problem(chain, [each for _, _, each in authorities])):
             self._problem("cert_file", settings.cert_file, problem)
@@ -119,7 +119,7 @@ class _Reader:
                 self._problem("ca_path", self._settings.ca_path, (error.strerror or str(error)).lower())
                 return
             if not names:
-                self._problem("ca_path", self._settings.ca_path, "the directory contains no file")
+                self._problem("ca_path", self._settings.ca_path, "the directory contains no files")
             yield from (("ca_path", str(name)) for name in names)
 
     def _read(self, key: str, path: str) -> bytes | None:
@@ -137,7 +137,7 @@ class _Reader:
         try:
             return None if data is None else parse(data)
         except ValueError:
-            self._problem(key, path, "holds no certificate in PEM")
+            self._problem(key, path, "contains no PEM-encoded certificate")
         return None
 
     def _parse_key(self, data: bytes) -> PrivateKeyTypes | None:
@@ -146,9 +146,9 @@ class _Reader:
         try:
             return load_private_key(data)
         except EncryptedKey:
-            self._problem("key_file", self._settings.key_file, "is encrypted; keys with a password are not supported")
+            self._problem("key_file", self._settings.key_file, "is encrypted; password-protected keys are not supported")
         except ValueError:
-            self._problem("key_file", self._settings.key_file, "holds no private key in PEM")
+            self._problem("key_file", self._settings.key_file, "contains no PEM-encoded private key")
         return None
 
     def _check_dates(self, chain: Sequence[Certificate]) -> None:
@@ -156,7 +156,7 @@ class _Reader:
             if each.not_valid_after_utc <= self._now:
                 self._problem("cert_file", self._settings.cert_file, f"expired on {each.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
             elif each.not_valid_before_utc > self._now:
-                self._problem("cert_file", self._settings.cert_file, f"is valid only from {each.not_valid_before_utc:%Y-%m-%d %H:%M} UTC")
+                self._problem("cert_file", self._settings.cert_file, f"is not valid before {each.not_valid_before_utc:%Y-%m-%d %H:%M} UTC")
 
     def _problem(self, key: str, path: str, message: str) -> None:
         self.problems.append(f"{self._section}.{key} {path}: {message}")
@@ -205,7 +205,7 @@ def _issuer_problem(chain: Sequence[Certificate], authorities: Sequence[Certific
             return ""
     except UnsupportedAlgorithm as error:
         return f"cannot be verified against its CA: {error}"
-    return "is not from an authority that this agent trusts: other agents would reject it"
+    return "is not signed by a CA that this agent trusts: other agents would reject it"
 
 
 def utc_now() -> datetime:

@@ -48,24 +48,24 @@ async def _handshake(host: str, port: int, material: Material | None) -> PeerFin
     reader, writer = await open_streams(host, port, ssl=peer_check_context(material))
     try:
         if material is None:
-            return PeerFinding(reason="it speaks TLS, and this agent has no certificate (tls.internal_rpc)")
+            return PeerFinding(reason="the peer uses TLS, but this agent has no certificate (tls.internal_rpc)")
         certificate = writer.get_extra_info("peercert") or {}
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(REFUSAL_WAIT_S):
                 if not await reader.read(1):
-                    return PeerFinding(reason=f"it ends the connection after the handshake: {_why_refused(material)}")
+                    return PeerFinding(reason=f"the peer closed the connection after the handshake: {_why_refused(material)}")
         return PeerFinding(names=_names(certificate))
     finally:
         writer.transport.abort()
 
 
 def _why_refused(material: Material) -> str:
-    advice = "or set tls.internal_rpc.verify_incoming = false there"
+    advice = "or set tls.internal_rpc.verify_incoming = false on the peer"
     if not material.chain:
         return f"it probably requires a client certificate; give this agent tls.internal_rpc.cert_file and key_file, {advice}"
     if not material.is_for_clients:
-        return f"our certificate lacks the usage clientAuth; issue it with that usage, {advice}"
-    return "it probably does not trust our certificate"
+        return f"this agent's certificate lacks the clientAuth key usage; issue it with that usage, {advice}"
+    return "it probably does not trust this agent's certificate"
 
 
 def _names(certificate: dict[str, Any]) -> list[str]:
@@ -80,13 +80,13 @@ def _reason(error: ssl.SSLError, material: Material | None) -> str:
     code = error.reason or ""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in UNTRUSTED:
-            return "its certificate is not from an authority that this agent trusts (tls.internal_rpc.ca_file)"
-        return f"its certificate is refused: {error.verify_message}"
+            return "the peer's certificate is not signed by a CA that this agent trusts (tls.internal_rpc.ca_file)"
+        return f"failed to verify the peer's certificate: {error.verify_message}"
     if "ALERT" in code:
         if material is None:
-            return "it speaks TLS, and this agent has no certificate (tls.internal_rpc)"
+            return "the peer uses TLS, but this agent has no certificate (tls.internal_rpc)"
         hint = "" if material.chain and material.is_for_clients else f": {_why_refused(material)}"
-        return f"it refuses our certificate ({code.lower().replace('_', ' ')}){hint}"
+        return f"the peer rejected this agent's certificate ({code.lower().replace('_', ' ')}){hint}"
     if code == "WRONG_VERSION_NUMBER":
-        return "it does not speak TLS" if material is not None else ""
-    return f"the TLS handshake with it failed: {code.lower().replace('_', ' ') or error}"
+        return "the peer does not use TLS" if material is not None else ""
+    return f"TLS handshake failed: {code.lower().replace('_', ' ') or error}"

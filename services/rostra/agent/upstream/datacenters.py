@@ -143,7 +143,7 @@ class DatacenterViews(Part):
         """Returns ``HOST:PORT`` of each server of another datacenter. Raises ``NoPath``."""
         known = self._known.get(datacenter.lower())
         if known is not None and known.is_link:
-            raise PermissionDenied(f"Permission denied: {known.name} is a link, which does not show its servers")
+            raise PermissionDenied(f"Permission denied: {known.name} is a link, and the servers of a linked cluster cannot be listed")
         if known is None or not known.servers:
             raise NoPath
         return known.servers

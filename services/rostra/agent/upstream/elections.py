@@ -122,7 +122,7 @@ def _diagnose_voter(member: raft_pb2.RaftMember, outcomes: Mapping[str, Outcome]
     if outcome is None:
         problem = "it is not alive in gossip"
     elif isinstance(outcome, RostraError):
-        problem = str(outcome) if address in str(outcome) else f"it does not respond at {address} ({outcome})"
+        problem = str(outcome) if address in str(outcome) else f"it is not responding at {address} ({outcome})"
     else:
         problem = f"the server at {address} does not have its Raft log"
     return Voter(member.id.node_id, name, address, problem, is_missing=True)

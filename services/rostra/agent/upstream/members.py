@@ -173,7 +173,7 @@ class ServersByGossip(Part):
             if is_chosen_by_gossip or any(
                 (tag or self._hello_clusters.get(each)) == own for each, tag in self._tags.items() if each != address
             ):
-                raise NotServed(f"the server at {address} is of cluster {reported}, this node is of cluster {own}")
+                raise NotServed(f"the server at {address} belongs to cluster {reported}, but this node belongs to cluster {own}")
         self._used_cluster = reported
 
     def _is_agent(self, member: Member) -> bool:

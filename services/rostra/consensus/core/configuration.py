@@ -49,7 +49,7 @@ class Configuration(msgspec.Struct, frozen=True, dict=True):
             raise NotFound(f"no member {peer.node_id}/{peer.store_id} in the configuration")
         for voter in self.voters:
             if voter.node_id == peer.node_id and voter != peer:
-                raise Conflict(f"node {peer.node_id} votes with another store, {voter.store_id}: remove that first")
+                raise Conflict(f"node {peer.node_id} is already a voter with another store, {voter.store_id}: remove that one first")
         return self._replace(msgspec.structs.replace(member, suffrage=Suffrage.VOTER))
 
     def without(self, peer: PeerId) -> Configuration:
@@ -69,8 +69,8 @@ class Configuration(msgspec.Struct, frozen=True, dict=True):
         """Raises ``Unsupported`` if the log may hold commands that are too new for this version."""
         if self.level > understood:
             raise Unsupported(
-                f"cluster {self.cluster_id} has used commands of level {self.level}, and this version of rostra understands level "
-                f"{understood}: run the version that the other servers run"
+                f"cluster {self.cluster_id} uses command level {self.level}, but this version of rostra supports only level {understood}: "
+                "run the same version as the other servers"
             )
 
     def encode(self) -> bytes:
@@ -96,9 +96,9 @@ def check_configuration(data: bytes) -> None:
     try:
         configuration = decode_configuration(data)
     except msgspec.MsgspecError as error:
-        raise BadRequest(f"a configuration cannot be read: {error}", field="configuration") from None
+        raise BadRequest(f"cannot decode the Raft configuration: {error}", field="configuration") from None
     if not configuration.cluster_id or not configuration.voters:
-        raise BadRequest("a configuration needs a cluster ID and at least one voter", field="configuration")
+        raise BadRequest("a Raft configuration requires a cluster ID and at least one voter", field="configuration")
 
 
 class ConfigurationHistory:

@@ -9,7 +9,7 @@ from msgspec import Struct
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import PeerId
 
-QUORUM_LOST: Final = "no quorum answered within the lease timeout"
+QUORUM_LOST: Final = "failed to contact a quorum within the lease timeout"
 """The reason for which a leader steps down if its followers no longer respond."""
 
 

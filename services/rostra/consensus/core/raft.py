@@ -290,7 +290,7 @@ class Core:
             self._campaign(now, pre_vote=self.configuration.voters != {self.id})
         elif now >= self._forget_leader_at and not self._may_campaign():
             self._forget_leader()
-            self._emit(events.BecameFollower(self.term, None, "the leader is silent"))
+            self._emit(events.BecameFollower(self.term, None, "no contact with the leader"))
 
     def _tick_leader(self, now: float) -> None:
         if self._transfer is not None and now >= self._transfer.until:
@@ -314,9 +314,9 @@ class Core:
         committed only if the committed entry at its index has the current term."""
         self._require_active_leadership()
         if self.log.unstable_bytes > self.options.max_unstable_bytes:
-            raise Busy("too many entries are waiting for the disk")
+            raise Busy("too many log entries are waiting to be written to disk")
         if self._uncommitted_bytes > self.options.max_uncommitted_bytes:
-            raise Busy("too many entries are waiting for a quorum")
+            raise Busy("too many log entries are waiting for a quorum")
         assert commands
         index = self.log.last_index + 1
         time_ns, term, kind = self._next_time_ns(now), self.term, int(EntryKind.COMMAND)
@@ -344,15 +344,17 @@ class Core:
         if level <= self.configuration.level:
             return
         if level > self.options.command_level:
-            raise Unsupported(f"a command of level {level}: the leader understands level {self.options.command_level}")
+            raise Unsupported(f"command level {level} is not supported: the leader supports only level {self.options.command_level}")
         for peer in self._progress:
             member = self.configuration.by_id.get(peer)
             name = peer.node_id if member is None else member.node_name or peer.node_id
             understood = self._levels.get(peer)
             if understood is None:
-                raise Unsupported(f"the first command of level {level} needs every server, and server {name} does not answer")
+                raise Unsupported(
+                    f"all servers must confirm command level {level} before its first use, but server {name} is not responding"
+                )
             if understood < level:
-                raise Unsupported(f"a command of level {level}: server {name} understands level {understood}")
+                raise Unsupported(f"command level {level} is not supported: server {name} supports only level {understood}")
         try:
             self._require_no_pending_change()
         except Conflict as error:
@@ -427,7 +429,7 @@ class Core:
         self._require_leadership()
         self._require_no_pending_change()
         if only_at_index and only_at_index != self.history.latest_index:
-            raise Conflict(f"the configuration is of index {self.history.latest_index}, not {only_at_index}")
+            raise Conflict(f"the Raft configuration is at index {self.history.latest_index}, not {only_at_index}")
         configuration = self._changed_configuration(action, member, now)
         if configuration == self.configuration:
             return self.history.latest_index
@@ -466,7 +468,7 @@ class Core:
             case ChangeAction.PROMOTE:
                 changed = self.configuration.with_voter(member.id)
                 if not self._is_responding(member.id, now):
-                    raise Conflict(f"member {member.id.node_id} has not caught up, or does not answer")
+                    raise Conflict(f"member {member.id.node_id} has not caught up, or is not responding")
                 return changed
             case _:
                 assert_never(action)
@@ -517,7 +519,7 @@ class Core:
         this configuration, which replaces the entry.
         """
         if self.log.last_index or self.cluster_id or self.term:
-            raise Conflict("this store is not empty: it cannot start a new cluster")
+            raise Conflict("cannot bootstrap a new cluster: the Raft store is not empty")
         check_configuration(configuration.encode())
         self.cluster_id = configuration.cluster_id
         self.term, self._common_level = 1, common_level
@@ -538,7 +540,7 @@ class Core:
         assert index <= self.deliverable_index
         term = self.log.term(index)
         if term is None or (self.snapshot is not None and index < self.snapshot.index):
-            raise Conflict(f"there is a newer snapshot than one of entry {index}")
+            raise Conflict(f"a snapshot newer than index {index} already exists")
         configuration_index, configuration = self.history.at(index)
         return SnapshotMeta(
             snapshot_id=snapshot_id,
@@ -712,7 +714,7 @@ class Core:
                 # This informs a former leader of the new term. It may have missed the election because it was disconnected.
                 self._outbox.append(messages.AppendResponse(*self._header(message.sender), round=0, success=False, match_index=0))
             elif isinstance(message, messages.VoteRequest):
-                self._send_vote(message, False, "the term has passed")
+                self._send_vote(message, False, "stale term")
             return
         self._step_in_term(message, now)
 
@@ -812,9 +814,9 @@ class Core:
     def _handle_pre_vote(self, request: messages.VoteRequest, now: float) -> None:
         """Responds whether this server would vote for the sender."""
         if self._is_bound_by_promise(now):
-            self._send_vote(request, False, "a leader was heard within the minimum election timeout")
+            self._send_vote(request, False, "a leader was in contact within the minimum election timeout")
         elif request.term <= self.term:
-            self._send_vote(request, False, "the term has passed")
+            self._send_vote(request, False, "stale term")
         elif not self._is_up_to_date(request):
             self._send_vote(request, False, "the candidate's log is behind")
             self._election_at = min(self._election_at, now)  # the leader is lost, and that candidate cannot win
@@ -825,7 +827,7 @@ class Core:
         if self.vote not in (None, request.sender):
             self._send_vote(request, False, "voted for another candidate")
         elif self.leader is not None:
-            self._send_vote(request, False, "the term has a leader")
+            self._send_vote(request, False, "this term already has a leader")
         elif not self._is_up_to_date(request):
             self._send_vote(request, False, "the candidate's log is behind")
         else:
@@ -868,7 +870,7 @@ class Core:
                 self._emit(events.ElectionWon(term, tally))
                 self._become_leader(now)
         elif len(self._votes) - tally > len(voters) - needed:
-            self._become_follower(self.term, None, now, "a quorum refused its vote")
+            self._become_follower(self.term, None, now, "a quorum rejected the vote request")
 
     def _handle_timeout_now(self, message: messages.TimeoutNow, now: float) -> None:
         if self.role is Role.LEADER or self.id not in self.configuration.voters:
@@ -1021,7 +1023,7 @@ class Core:
         if entries[0].index <= last_index:
             conflict = self.log.find_conflict(entries)
             if conflict <= self.commit_index:
-                raise messages.Contradiction(f"the leader of term {self.term} contradicts entry {conflict}, which is committed")
+                raise messages.Contradiction(f"the leader of term {self.term} sent an entry that conflicts with committed entry {conflict}")
             if conflict <= last_index:
                 self.log.truncate(conflict)
                 self.history.truncate(conflict)

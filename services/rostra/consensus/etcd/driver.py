@@ -110,7 +110,7 @@ class EtcdConsensus:
                 tasks.create_task(self.contacts.run(), name="etcd: contacts")
                 tasks.create_task(self._resign_when_partitioned(), name="etcd: resign")
                 tasks.create_task(self._run_periodic_checks(), name="etcd: duties")
-                tasks.create_task(self._record_date_changes(), name="etcd: date")
+                tasks.create_task(self._record_date_changes(), name="etcd: clock changes")
         finally:
             self._clocks.close()
             self.state_machines.close()
@@ -171,7 +171,7 @@ class EtcdConsensus:
         while True:
             await asyncio.sleep(CHECK_INTERVAL_S)
             if self.contacts.is_partitioned and self._lease_holder.leads:
-                log.warning("the leader is cut off from the other servers: resigning", extra={"reason": self.contacts.reason})
+                log.warning("leader is partitioned from the other servers: stepping down", extra={"reason": self.contacts.reason})
                 with contextlib.suppress(RostraError):
                     await self._lease_holder.resign()
 
@@ -182,19 +182,19 @@ class EtcdConsensus:
         if self._access.refusal:
             found["etcd_refuses"] = f"{self._access.refusal}."
         elif silent_s > HOLD_S:
-            found["etcd_silent"] = f"No answer for {silent_s:.0f} s."
+            found["etcd_silent"] = f"No response for {silent_s:.0f} s."
         elif self._access.is_stuck:
-            found["etcd_silent"] = "It answers no call about keys."
+            found["etcd_silent"] = "It does not respond to key-value requests."
         if state.is_restored:
             found["etcd_restored"] = f"It no longer has entry {state.log.last_index}. The key is {state.keys.cluster.decode()}."
         elif other := guard.foreign_server or guard.unmet_server:
-            unmet = f"Server {other.name} at {other.address} uses the prefix {state.keys.prefix} in etcd, and gossip has not met it."
+            unmet = f"Server {other.name} at {other.address} uses the prefix {state.keys.prefix} in etcd, but has not been seen in gossip."
             waits = "" if state.is_admitted else " This server does not serve reads from that log or write to it."
             if guard.stays_out:
-                waits += " It stays out after rostra leave. To return, keep its data, and run rostra join or restart it with -rejoin."
+                waits += " It does not rejoin after rostra leave. To rejoin, keep its data, and run rostra join or restart it with -rejoin."
             found["other_cluster" if guard.foreign_server else "cut_off"] = unmet + waits
         elif self.contacts.is_partitioned and self.contacts.reason and not found:  # if etcd has a problem, the server list may be outdated
-            found["cut_off"] = f"Here, {self.contacts.reason}."
+            found["cut_off"] = f"As seen from this server, {self.contacts.reason}."
         return found
 
     async def _record_date_changes(self) -> None:
@@ -252,7 +252,7 @@ class EtcdConsensus:
                     await self.contacts.confirm(lambda: self._leads_in(only_in_term))
                 return await self._writer.add(commands, size, only_in_term)
         except TimeoutError:
-            return [UnknownOutcome(f"not decided within {timeout_s:g} s") for _ in commands]
+            return [UnknownOutcome(f"commit not confirmed within {timeout_s:g} s") for _ in commands]
 
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
@@ -286,7 +286,10 @@ class EtcdConsensus:
         if self.view.is_restored:
             raise NoLeader("No cluster leader: etcd was restored from an older backup (see the log of the server)")
         if not self.view.is_admitted and (self._cluster_guard.foreign_server or self._cluster_guard.unmet_server):
-            raise NoLeader("No cluster leader: this server has not met the servers of its log in etcd (run rostra status on it)")
+            raise NoLeader(
+                "No cluster leader: "
+                "the other servers that use this log in etcd have not been seen in gossip (run rostra status on this server)"
+            )
 
     def _reachable_leader(self, forwarded_by: str) -> PeerId | None:
         """Returns the leader to forward to, if it is another server and the stream to it is open. Returns None otherwise, and for commands
@@ -350,7 +353,7 @@ class EtcdConsensus:
                         return leadership
         except TimeoutError:
             pass
-        raise Timeout("leadership was not taken over in time")
+        raise Timeout("leadership transfer timed out")
 
     @property
     def last_contact_s(self) -> float:

@@ -117,7 +117,7 @@ class Failure(Exception):
     def error(self) -> Unavailable:
         """Returns the error to raise to the caller after a final failure."""
         kind = OutOfSpace if self.kind is FailureKind.MAYBE_APPLIED else _refusal(str(self)) or Declined
-        return kind(f"etcd refuses: {self}")
+        return kind(f"etcd rejected the request: {self}")
 
 
 def _refusal(reason: str) -> type[Declined] | None:

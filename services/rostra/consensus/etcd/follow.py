@@ -193,7 +193,7 @@ class Follower:
     def _report(self, problem: str) -> None:
         if problem != self._problem:
             self._problem = problem
-            log.warning("not following the log in etcd", extra={"reason": problem})
+            log.warning("failed to follow the log in etcd", extra={"reason": problem})
 
     def _report_restored(self, error: Restored) -> None:
         local_log, cluster = self.state.log, self.state.keys.cluster.decode()

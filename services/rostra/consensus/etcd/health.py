@@ -47,11 +47,10 @@ class _KnownGauge(Gauge):
 
 RESPONSE_AGE: Final = Gauge("rostra_etcd_answer_age_seconds", "Seconds since any etcd member responded to this server")
 RESPONDING_MEMBERS: Final = Gauge("rostra_etcd_answering_members_count", "etcd members that respond to this server")
-SIZE: Final = _KnownGauge("rostra_etcd_database_bytes", "Size of the largest database among the members of etcd; absent if unknown")
+SIZE: Final = _KnownGauge("rostra_etcd_database_bytes", "Size of the largest database among the etcd members; absent if unknown")
 QUOTA: Final = _KnownGauge(
     "rostra_etcd_database_quota_bytes",
-    "Size at which etcd rejects writes. etcd reports it from version 3.6 on; before, this is its default, 2 GiB. Absent if the size is "
-    "unknown",
+    "Size at which etcd rejects writes. Reported by etcd 3.6 and later; otherwise etcd's default, 2 GiB. Absent if the size is unknown",
 )
 
 
@@ -111,9 +110,9 @@ class Health:
         """Returns the persistent problems (troubles) of the etcd cluster, as a map from kind to details."""
         found = {}
         if self._is_full:
-            found["etcd_full"] = "" if self._fullest is None else f"It has {self._fullest.db_size / MIB:.1f} MiB."
+            found["etcd_full"] = "" if self._fullest is None else f"Its size is {self._fullest.db_size / MIB:.1f} MiB."
         if self._down and self._responding_count:
-            found["etcd_member_down"] = f"No answer from {', '.join(sorted(self._down))}."
+            found["etcd_member_down"] = f"No response from {', '.join(sorted(self._down))}."
         return found
 
     async def _poll_members(self) -> None:
@@ -129,7 +128,7 @@ class Health:
             elif not isinstance(response, Unavailable):
                 raise response
         if refusing and not self._refusing:
-            advice = "newer versions of etcd report it only to the role root: watch etcd's own metric etcd_mvcc_db_total_size_in_bytes"
+            advice = "newer versions of etcd report it only to the root role: monitor etcd's own metric etcd_mvcc_db_total_size_in_bytes"
             extra = {"reason": str(next(iter(refusing.values()))), "advice": advice}
             log.warning("etcd does not tell its size and version, so rostra cannot warn before it is full", extra=extra)
         self._statuses, self._refusing = found, refusing
@@ -141,7 +140,7 @@ class Health:
             if not is_too_old(status.version) or (endpoint, status.version) in self._reported:
                 continue
             self._reported.add((endpoint, status.version))
-            problem = f"etcd at {endpoint} has version {status.version}; rostra needs {'.'.join(map(str, MIN_VERSION))} or later"
+            problem = f"etcd at {endpoint} is version {status.version}; rostra requires {'.'.join(map(str, MIN_VERSION))} or later"
             if is_first:
                 raise Unsupported(problem)
             log.error(problem)
@@ -154,7 +153,7 @@ class Health:
             self._warned_at_share = share
             size = {"size": _size(fullest), "in_use": f"{fullest.db_size_in_use / MIB:.1f} MiB"}
             if self._is_full:
-                log.error("the database of etcd is full: it takes no writes until somebody makes space and ends the alarm", extra=size)
+                log.error("the etcd database is full: writes are rejected until you free space and disarm the alarm", extra=size)
             else:
                 log.warning("the database of etcd is nearly full: compact and defragment it, or raise its quota", extra=size)
 

@@ -154,4 +154,4 @@ def decode_record(kv: wire_pb2.KeyValue, kind: type[Record]) -> Record:
 
 
 def _unreadable(key: bytes, error: Exception) -> Conflict:
-    return Conflict(f"the key {key.decode(errors='replace')} in etcd was not written by this version of rostra: {error}")
+    return Conflict(f"cannot decode the etcd key {key.decode(errors='replace')}, which was not written by this version of rostra: {error}")

@@ -105,7 +105,7 @@ class LeaseHolder:
                 except Conflict:
                     raise
                 except RostraError as error:
-                    self._report("no lease from etcd", error)
+                    self._report("failed to obtain a lease from etcd", error)
                     if isinstance(error, OutOfSpace):
                         self._admit()  # the log can still be read
                     elif isinstance(error, Forbidden):
@@ -168,8 +168,8 @@ class LeaseHolder:
                 continue
             if clock() > until:
                 raise Conflict(
-                    f"server {other.name} at {other.address} has the ID of this node, {self.own.node_id}: one of the two runs on a copy "
-                    "of the other's data directory. A new server must start with an empty directory"
+                    f"server {other.name} at {other.address} has the same ID as this node, {self.own.node_id}: "
+                    "one of the two runs on a copy of the other's data directory. A new server must start with an empty directory"
                 )
             await asyncio.sleep(KEEP_ALIVE_S)
 
@@ -184,10 +184,10 @@ class LeaseHolder:
                 await asyncio.sleep(KEEP_ALIVE_S)
                 continue  # the lease may still exist: etcd extends leases after its own elections
             if not left_s:
-                log.warning("the lease in etcd has ended")
+                log.warning("etcd lease expired")
                 return
             if reason := self._why_cannot_write():
-                log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
+                log.warning("this server cannot write to etcd: releasing its lease and any leadership", extra={"reason": reason})
                 return
             self._held_until = started + left_s
             self._back_off.reset()
@@ -201,7 +201,9 @@ class LeaseHolder:
     def _why_cannot_write(self) -> str:
         if self._state.is_restored:
             return "etcd no longer has this server's log"
-        return self._access.refusal or ("etcd renews the lease, but answers no call about keys" if self._access.is_stuck else "")
+        return self._access.refusal or (
+            "etcd renews the lease, but does not respond to key-value requests" if self._access.is_stuck else ""
+        )
 
     async def _check_for_removal(self) -> None:
         """Detects that an operator has removed this server by deleting its key. A removed server keeps running, but does not lead.

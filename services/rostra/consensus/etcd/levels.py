@@ -19,10 +19,10 @@ async def raise_level(state: State, access: Access, level: int, supported_level:
         if state.cluster is None:
             raise NotReady("this server has not read the log in etcd yet")
         if level > supported_level:
-            raise Unsupported(f"a command of level {level}: this server understands level {supported_level}")
+            raise Unsupported(f"command level {level} is not supported: this server supports only level {supported_level}")
         for server in state.servers.values():
             if server.level < level:
-                raise Unsupported(f"a command of level {level}: server {server.name} understands level {server.level}")
+                raise Unsupported(f"command level {level} is not supported: server {server.name} supports only level {server.level}")
         cluster = Cluster(state.cluster.id, level)
         key = state.keys.cluster
         request = transaction([is_unchanged(key, state.cluster_revision)], [put(key, encode_record(cluster))], [get(key)])
@@ -34,5 +34,5 @@ async def raise_level(state: State, access: Access, level: int, supported_level:
         for kv in response.responses[0].response_range.kvs:  # another server was faster
             found = decode_record(kv, Cluster)
             if found.id != cluster.id:
-                raise NotReady("the log in etcd has got another cluster ID")
+                raise NotReady("the cluster ID of the log in etcd has changed")
             state.cluster_changed(found, kv.mod_revision)

@@ -206,5 +206,5 @@ def read_request(keys: Keys, log: Log) -> wire_pb2.TxnRequest:
 
 def has_last(keys: Keys, log: Log) -> list[wire_pb2.Compare]:
     """Returns the conditions that etcd still has this server's last known batch, and not a different one under the same key."""
-    assert log.last is not None, "the log begins with the cluster"
+    assert log.last is not None, "the log starts with the cluster"
     return value_starts_with(keys.log(log.last.first), log.last.head)

@@ -41,7 +41,7 @@ class Login:
         """Replaces the token that etcd refused. All calls that used that token share one login, which continues even if they are
         cancelled."""
         if not self._user:
-            raise Failure("it wants a user name, and the configuration has none", FailureKind.REFUSED)
+            raise Failure("a user name is required, but none is configured", FailureKind.REFUSED)
         if self.token != refused:
             return
         if failure := await asyncio.shield(self._start_login(member)):

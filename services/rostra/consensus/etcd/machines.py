@@ -83,7 +83,7 @@ class StateMachines(Attachments):
         for snapshot in (self._state.newest, self._state.previous):
             if snapshot is not None and snapshot.id == meta.snapshot_id:
                 return self._snapshots.read(snapshot)
-        raise Unavailable(f"newer snapshots have replaced that of entry {meta.index}")
+        raise Unavailable(f"the snapshot at index {meta.index} was replaced by a newer one")
 
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
         """Stores a snapshot of the state after ``index`` in etcd. If etcd is full, drains the remaining chunks and raises ``StorageFull``;

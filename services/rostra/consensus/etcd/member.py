@@ -67,7 +67,7 @@ class Member:
         except aio.UsageError as error:  # the channel is closed
             raise Failure(str(error)) from None
         if not isinstance(response, method.response):
-            raise Failure(f"{self.endpoint} does not answer as etcd does")
+            raise Failure(f"{self.endpoint} did not return a valid etcd response")
         return response
 
     async def keep_alive(self, lease: int, timeout_s: float, token: str) -> wire_pb2.LeaseKeepAliveResponse:
@@ -79,11 +79,11 @@ class Member:
         except aio.AioRpcError as error:
             raise Failure.from_rpc_error(error) from None
         except (asyncio.InvalidStateError, aio.UsageError):  # what gRPC raises for a write to a broken stream
-            raise Failure(f"{self.endpoint} ended the call") from None
+            raise Failure(f"{self.endpoint} closed the stream") from None
         finally:
             call.cancel()
         if not isinstance(response, wire_pb2.LeaseKeepAliveResponse):
-            raise Failure(f"{self.endpoint} ended the call")
+            raise Failure(f"{self.endpoint} closed the stream")
         return response
 
     def watch(self, request: wire_pb2.WatchCreateRequest, token: str) -> Watch:
@@ -96,7 +96,7 @@ class Member:
         """Records that the member has responded."""
         if self._is_silent:
             self._is_silent = False
-            log.info("etcd member answers again", extra={"address": self.endpoint})
+            log.info("etcd member is responding again", extra={"address": self.endpoint})
 
     def record_failure(self, reason: str) -> None:
         """Records that the member has failed to respond, and cancels its watches, which may hang as well."""

@@ -137,7 +137,7 @@ class Members:
         except Failure as failure:
             if failure.is_wrong_login:
                 self.refusal = str(failure.error())
-            raise failure.error() if failure.is_final else Unavailable(f"{endpoint} does not answer: {failure}") from None
+            raise failure.error() if failure.is_final else Unavailable(f"{endpoint} is not responding: {failure}") from None
 
     async def _request(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         failover_s = FAILOVER_S + request.ByteSize() / BYTES_PER_S
@@ -168,14 +168,14 @@ class Members:
         clock = asyncio.get_running_loop().time
         deadline = clock() + within_s
         running: set[asyncio.Task[Response]] = set()
-        pause, failures, may_be_applied, reason = BackOff(self._rng), 0, False, "no answer"
+        pause, failures, may_be_applied, reason = BackOff(self._rng), 0, False, "no response"
         try:
             while (left_s := deadline - clock()) > 0:
                 member = self._members[self._current]
                 running.add(asyncio.create_task(self._attempt(send, member, left_s), name="etcd: request"))
                 done, running = await asyncio.wait(running, timeout=min(failover_s, left_s), return_when=asyncio.FIRST_COMPLETED)
                 if not done:
-                    self._fail_over(member, "no answer")
+                    self._fail_over(member, "no response")
                     self._login.renew_if_suspect(self._members[self._current])
                 if succeeded := [task for task in done if task.exception() is None]:  # asyncio logs exceptions that were never retrieved
                     return succeeded[0].result()
@@ -185,14 +185,14 @@ class Members:
                     failures, reason = failures + 1, str(failure)
                     # A final failure is one that a retry would repeat. It says nothing about another attempt, which may have been applied.
                     if failure.is_final and (may_be_applied or (changes and running)):
-                        raise UnknownOutcome(f"etcd refused a repetition: {reason}")
+                        raise UnknownOutcome(f"etcd rejected a retry: {reason}")
                     if failure.is_final:
                         raise failure.error()
                 if done and failures >= len(self._members):
                     await asyncio.sleep(pause.next_delay_s())
             if may_be_applied or (changes and running):
-                raise UnknownOutcome(f"etcd did not answer in time: {reason}")
-            raise NoLeader(f"No cluster leader: etcd did not answer in time: {reason}")
+                raise UnknownOutcome(f"etcd did not respond in time: {reason}")
+            raise NoLeader(f"No cluster leader: etcd did not respond in time: {reason}")
         finally:
             for task in running:
                 task.cancel()

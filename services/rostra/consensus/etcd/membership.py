@@ -20,7 +20,7 @@ from rostra.v1 import consensus_pb2
 STATUS_TIMEOUT_S: Final = 0.5
 MIN_REPORTED_SILENCE_MS: Final = 2000
 """An idle server contacts etcd only occasionally, so a shorter time since its last contact is reported as 0."""
-NOT_SUPPORTED: Final = "is not possible with the log in etcd: a server joins automatically when it starts (docs/guides/operate/etcd.md)"
+NOT_SUPPORTED: Final = "is not supported when the log is in etcd: a server joins automatically when it starts (docs/guides/operate/etcd.md)"
 
 
 class EtcdMembership:
@@ -77,7 +77,7 @@ class EtcdMembership:
     async def transfer_leadership(self, request: consensus_pb2.TransferLeadershipRequest) -> consensus_pb2.TransferLeadershipResponse:
         """Makes any other server the leader."""
         if request.node_id:
-            raise Unsupported("with the log in etcd, the successor cannot be chosen: omit it")
+            raise Unsupported("the new leader cannot be chosen when the log is in etcd: omit the target server")
         leader = self._consensus.leadership
         if leader.leader is None:
             raise NoLeader
@@ -87,4 +87,4 @@ class EtcdMembership:
 
     def bootstrap(self, request: consensus_pb2.BootstrapRequest) -> consensus_pb2.BootstrapResponse:
         """Raises ``Unsupported``."""
-        raise Unsupported("with the log in etcd there is nothing to bootstrap: the first server that starts creates the cluster")
+        raise Unsupported("bootstrap is not needed when the log is in etcd: the first server that starts creates the cluster")

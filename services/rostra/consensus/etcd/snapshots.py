@@ -81,7 +81,7 @@ class Snapshots:
         (last,) = local_log.slice(index, index + 1)
         previous, previous_revision = state.newest, state.newest_revision
         if previous is not None and previous.index >= index:
-            raise Conflict(f"there is a snapshot of entry {previous.index} already")
+            raise Conflict(f"a snapshot at index {previous.index} already exists")
         try:
             await self._write(parts, chunks)
             trailing_bytes = max(MIN_LOG_BYTES, allowance(parts.size) // 2)
@@ -174,11 +174,11 @@ class Snapshots:
         """Yields the decompressed data in chunks. Raises ``Unavailable`` if a part is missing, because newer snapshots have replaced this
         one."""
         decompressor, crc32 = zlib.decompressobj(), 0
-        corrupt = f"the snapshot of entry {snapshot.index} in etcd is damaged"
+        corrupt = f"the snapshot at index {snapshot.index} in etcd is corrupt"
         for number in range(snapshot.parts):
             response = await self._access.range(wire_pb2.RangeRequest(key=self._state.keys.part(snapshot.id, number)))
             if not response.kvs:
-                raise Unavailable(f"newer snapshots have replaced that of entry {snapshot.index} while it was read")
+                raise Unavailable(f"the snapshot at index {snapshot.index} was replaced by a newer one while it was being read")
             part = response.kvs[0].value
             crc32 = zlib.crc32(part, crc32)
             while part:

@@ -53,7 +53,7 @@ class StartupClient:
         """Yields the newest snapshot, if there is one, and then all later entries."""
         await self._follower.wait_until_caught_up()
         if not await self._follower.read_to_end(within_s):
-            raise Unavailable("the log in etcd has changed while it was read")
+            raise Unavailable("the log in etcd changed while it was being read")
         state = self._state
         newest, last_index = state.newest, state.log.last_index
         covered = 0 if newest is None else newest.index

@@ -200,7 +200,7 @@ class State:
         start."""
         newest = None if record is None else decode_record(record, Snapshot)
         if first - 1 > (0 if newest is None else newest.index):
-            raise Conflict(f"the log in etcd begins at entry {first}, and the snapshot of what is before is missing")
+            raise Conflict(f"the log in etcd starts at index {first}, but the snapshot of the earlier entries is missing")
         if self.log.last is None:
             self.log.reset_to(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
         else:
@@ -233,8 +233,8 @@ class State:
         is too new."""
         if batch.level > self._supported_level:
             raise Unsupported(
-                f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level "
-                f"{self._supported_level}: run the version that the other servers run"
+                f"the log in etcd uses command level {batch.level}, but this version of rostra supports only level "
+                f"{self._supported_level}: run the same version as the other servers"
             )
         if first > self.log.last_index and not self.log.add_batch(first, batch, value):
             self._raise_behind()

@@ -31,7 +31,7 @@ class Watch:
             await self._wait_for(self._call.write(wire_pb2.WatchRequest(create_request=self._request)))
         except (aio.AioRpcError, asyncio.InvalidStateError, aio.UsageError):  # gRPC raises any of them for a broken stream
             self._call.cancel()
-            raise Unavailable("etcd ended the watch") from None
+            raise Unavailable("etcd closed the watch") from None
         except BaseException:
             self._call.cancel()
             raise
@@ -56,7 +56,7 @@ class Watch:
             async with asyncio.timeout(0 if self._is_given_up else None) as self._step:
                 return await step
         except TimeoutError:
-            raise Unavailable("the member of etcd does not answer") from None
+            raise Unavailable("the etcd member is not responding") from None
         finally:
             self._step = None
 
@@ -71,14 +71,14 @@ class Watch:
         except aio.AioRpcError as error:
             raise _error(Failure.from_rpc_error(error)) from None
         if reply is aio.EOF or reply is None:
-            raise Unavailable("etcd ended the watch")
+            raise Unavailable("etcd closed the watch")
         response: wire_pb2.WatchResponse = reply
         if response.compact_revision:
-            raise Compacted("etcd has forgotten changes that were not read yet", response.compact_revision)
+            raise Compacted("etcd has compacted revisions that were not read yet", response.compact_revision)
         if response.canceled:
             raise _error(Failure.from_etcd_text(response.cancel_reason))
         return response
 
 
 def _error(failure: Failure) -> RostraError:
-    return failure.error() if failure.is_final else Unavailable(f"the watch on etcd broke: {failure}")
+    return failure.error() if failure.is_final else Unavailable(f"the etcd watch failed: {failure}")

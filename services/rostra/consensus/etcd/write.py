@@ -40,7 +40,7 @@ RETRY_S: Final = 0.1
 """Pause before the next attempt if etcd refuses a batch that an earlier attempt may still append."""
 
 ATTEMPTS: Final = Counter("rostra_etcd_append_attempts_total", "Transactions that attempted to append a batch to the log in etcd")
-LOST: Final = Counter("rostra_etcd_append_lost_total", "Such transactions that failed because another server had appended a batch first")
+LOST: Final = Counter("rostra_etcd_append_lost_total", "Append transactions that failed because another server had appended a batch first")
 
 
 class _PendingWrite(Struct):
@@ -73,12 +73,12 @@ class Writer:
         """Returns the size of the commands. Raises ``BadRequest`` if one is too large, and ``Busy`` if too many are waiting."""
         lengths = [len(command) for command in commands]
         if not lengths or max(lengths) > self._limits.max_command_bytes:
-            raise BadRequest(f"a command may have at most {self._limits.max_command_bytes} bytes", field="data")
+            raise BadRequest(f"command must not exceed {self._limits.max_command_bytes} bytes", field="data")
         size = sum(lengths)
         if self._count + len(lengths) > self._limits.max_pending_proposals:
-            raise Busy("too many proposals are waiting")
+            raise Busy("too many pending writes")
         if self._size + size > self._limits.max_pending_bytes:
-            raise Busy("too many bytes of proposals are waiting")
+            raise Busy("pending writes exceed the size limit")
         return size
 
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int = 0) -> asyncio.Future[list[Outcome]]:
@@ -173,12 +173,12 @@ class Writer:
             if half := len(commands) // 2:
                 before = await self._append_commands(commands[:half], only_in_term, is_wanted)
                 return before + await self._append_commands(commands[half:], only_in_term, is_wanted)
-            advice = f"raise --max-request-bytes of every member of etcd to {MAX_MESSAGE_BYTES}"
-            return [BadRequest(f"{error}: the write has {len(commands[0])} bytes; {advice}", field="value")]  # clients do not retry this
+            advice = f"raise --max-request-bytes on every etcd member to {MAX_MESSAGE_BYTES}"
+            return [BadRequest(f"{error}: the write is {len(commands[0])} bytes; {advice}", field="value")]  # clients do not retry this
         except RostraError as error:
             return [error for _ in commands]
         if position is None:
-            return [UnknownOutcome("nobody waits for the outcome") for _ in commands]
+            return [UnknownOutcome("the request was abandoned before it completed") for _ in commands]
         RAFT.observe("raft.commitTime", time.perf_counter() - started)
         RAFT.count("raft.apply", len(commands))
         first, term = position
@@ -205,7 +205,7 @@ class Writer:
             if not is_wanted():
                 return None
             if undecided_index and local_log.has_skipped:
-                raise UnknownOutcome("the answer of etcd was lost, and the log has been trimmed since")
+                raise UnknownOutcome("the response from etcd was lost, and the log has since been compacted")
             if undecided_index <= local_log.last_index:
                 undecided_index = 0  # another batch has that index, so the attempt has failed permanently
                 local_log.track(nonce)

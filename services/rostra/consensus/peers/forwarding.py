@@ -95,7 +95,7 @@ class Forwarder:
             async with asyncio.timeout_at(until):
                 return [await each for each in futures]
         except TimeoutError:
-            unknown = UnknownOutcome(f"the leader did not answer within {timeout_s:g} s")
+            unknown = UnknownOutcome(f"the leader did not respond within {timeout_s:g} s")
             return [each.result() if each.done() and not each.cancelled() else unknown for each in futures]
         except Unavailable as error:
             if isinstance(error, NotLeader):
@@ -151,7 +151,7 @@ class Forwarder:
             self._opened.clear()
             if not self._callers_waiting:
                 self._wanted.clear()
-            self.give_up("the connection to the leader broke")
+            self.give_up("lost the connection to the leader")
             failures += 1
             await asyncio.sleep(self._peers.pause_s(failures))
 

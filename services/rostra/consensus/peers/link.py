@@ -102,7 +102,7 @@ class Link:
             try:
                 channel = self._peers.channel(self._peer)
                 if channel is None:
-                    raise Unavailable("the address of the peer is not known")
+                    raise Unavailable("the peer's address is unknown")
                 stub = RaftServiceStub(channel)
                 async with ExchangeStream(self._peer, stub.Exchange, raft_pb2.ExchangeRequest(hello=self._peers.hello())) as stream:
                     failures = 0
@@ -129,7 +129,7 @@ class Link:
         try:
             while True:
                 refusal = await stream.refusal()
-                log.warning("peer refuses messages of this server", extra={"peer": self._peer.node_id, "reason": refusal})
+                log.warning("peer rejected messages from this server", extra={"peer": self._peer.node_id, "reason": refusal})
         finally:
             self._arrived.set()
 
@@ -148,4 +148,4 @@ class Link:
         if connected:
             log.info("peer connected", extra=where)
         else:
-            log.warning("peer lost", extra={**where, "reason": reason})
+            log.warning("lost connection to peer", extra={**where, "reason": reason})

@@ -53,4 +53,4 @@ async def _time_limit() -> AsyncIterator[None]:
         async with asyncio.timeout(SNAPSHOT_TIMEOUT_S):
             yield
     except TimeoutError:
-        raise Timeout(f"the peer did not react within {SNAPSHOT_TIMEOUT_S:g} s") from None
+        raise Timeout(f"the peer did not respond within {SNAPSHOT_TIMEOUT_S:g} s") from None

@@ -73,7 +73,7 @@ def message_from_proto(message: raft_pb2.RaftMessage) -> Message:
     head = (message.cluster_id, peer_from_proto(message.sender), peer_from_proto(message.receiver), check_count(message.term))
     make = _FROM_PROTO.get(message.WhichOneof("body") or "")
     if make is None:
-        raise BadRequest("a Raft message of a kind that this version does not know", field="body")
+        raise BadRequest("unknown Raft message type", field="body")
     return make(head, message)
 
 

@@ -100,7 +100,9 @@ class Promises:
     def require_new_server(self) -> None:
         """Raises ``Conflict`` if gossip remembers that this server has belonged to a cluster, which means that it has lost its log."""
         if cluster := self._remembered_cluster():
-            raise Conflict(f"a server has lost the Raft log of cluster {cluster}, and starts no other: run rostra status on it")
+            raise Conflict(
+                f"a server has lost the Raft log of cluster {cluster}, and will not bootstrap a new one: run rostra status on it"
+            )
 
     def promise(self, configuration: Configuration | None, expect: int, first_index: int = 1) -> tuple[Configuration | None, str]:
         """Promises ``configuration``. Returns any conflicting earlier promise, and the reason for a refusal.
@@ -114,7 +116,7 @@ class Promises:
     def _promise(self, configuration: Configuration | None, expect: int, first_index: int) -> tuple[Configuration | None, str]:
         core = self._consensus.core
         if core.cluster_id:
-            return None, f"this server belongs to cluster {core.cluster_id} already"
+            return None, f"this server already belongs to cluster {core.cluster_id}"
         self.require_new_server()
         if self._was_admitted:
             return None, WAS_ADMITTED
@@ -124,15 +126,15 @@ class Promises:
         if configuration is None:
             return self._promised, ""
         if core.id not in configuration.voters:
-            return None, f"the configuration does not name store {core.id.store_id} of node {core.id.node_id}"
+            return None, f"the configuration does not include store {core.id.store_id} of node {core.id.node_id}"
         if self._promised is not None:
             is_same = (self._promised, self.first_index) == (configuration, first_index)
-            return (None, "") if is_same else (self._promised, "another configuration has been promised")
+            return (None, "") if is_same else (self._promised, "this server has already accepted another bootstrap configuration")
         try:
             self._consensus.prepare_bootstrap(configuration, first_index)
             self._save(configuration, first_index)
         except OSError as error:
-            return None, f"this server cannot store its promise: {error.strerror}"
+            return None, f"failed to store the bootstrap configuration: {error.strerror}"
         self.first_index, self._promised = first_index, configuration
         return None, ""
 
@@ -142,7 +144,7 @@ class Promises:
         if cluster_id == configuration.cluster_id:
             return
         if cluster_id or self._promised != configuration:
-            raise Conflict("this is not the configuration that this server promised")
+            raise Conflict("this server has not accepted this bootstrap configuration")
         self._consensus.bootstrap_as(configuration, common_level, first_index=self.first_index)
 
     def _load(self) -> tuple[Configuration | None, int]:
@@ -219,7 +221,7 @@ class Bootstrapper:
                     _refuse_second_cluster(relevant)
                 elif member := next((server for server, status in statuses.items() if status.cluster_id), None):
                     about = {"server": member.name, "cluster": statuses[member].cluster_id}
-                    log.warning("a cluster exists already: this server starts none, and waits until that one adds it", extra=about)
+                    log.warning("found an existing cluster: skipping bootstrap, and waiting to be added to it", extra=about)
                     await self.run()
                     return
                 else:
@@ -244,7 +246,7 @@ class Bootstrapper:
             try:
                 await on_disk(self._consensus.prepare_bootstrap, configuration, self._first_index)
             except OSError as error:
-                raise StorageFull(f"this server cannot begin a log: {error.strerror}") from None
+                raise StorageFull(f"failed to create the Raft log: {error.strerror}") from None
         if not self._consensus.core.cluster_id:  # a cluster may have added it meanwhile
             self._consensus.bootstrap_as(configuration, first_index=self._first_index)
             log.info("cluster bootstrapped", extra={"cluster": configuration.cluster_id, "first_index": self._first_index})
@@ -256,7 +258,7 @@ class Bootstrapper:
             if server.node_id < self._consensus.core.id.node_id:
                 refusal = (await self._request_promise(server.address, server.node_id, None)).reason
                 if not refusal or (await self._peers.get_status_at(server.address)).cluster_id:  # it may have started one just now
-                    raise Conflict(f"server {server.name} starts the cluster, because it has a lower node ID")
+                    raise Conflict(f"server {server.name} bootstraps the cluster, because it has a lower node ID")
 
     async def _check_dev_agents(self) -> None:
         """Raises ``Conflict`` if a joining dev agent follows a leader that is not a joining dev agent itself. Otherwise such agents do not
@@ -281,10 +283,10 @@ class Bootstrapper:
             try:
                 status = await self._peers.get_status_at(server.address)
                 if status.id.node_id != server.node_id and not status.cluster_id:
-                    raise Unavailable(f"the address belongs to node {status.id.node_id} now, not to {server.node_id}")
+                    raise Unavailable(f"the address now belongs to node {status.id.node_id}, not to {server.node_id}")
                 statuses[server] = status
             except RostraError as error:
-                failures.append(f"server {server.name} does not respond at {server.address}: {error}")
+                failures.append(f"server {server.name} is not responding at {server.address}: {error}")
 
         await asyncio.gather(*map(fetch_status, servers))
         if failures and not any(status.cluster_id for status in statuses.values()):
@@ -313,7 +315,7 @@ class Bootstrapper:
         if not all(each.expect for each in founders):
             if len(eligible) < self._expect:
                 names = _names([each for each in old if not each.expect])
-                raise Conflict(f"servers before version 0.7 need -bootstrap-expect={self._expect} themselves: {names}")
+                raise Conflict(f"servers older than version 0.7 must also be started with -bootstrap-expect={self._expect}: {names}")
             founders = eligible
             _check_proposer(own, [each for each in founders if each not in old])
         members = tuple(Member(stores[each], Suffrage.VOTER, each.name, each.address) for each in founders)
@@ -347,14 +349,14 @@ class Bootstrapper:
         wanted_index = self._first_index if common_level >= JUMP_LEVEL else self._first_index_without_jumps
         first_index = first_index or (wanted_index if supports_first_index else 1)
         if first_index > 1 and not supports_first_index:
-            raise Conflict(f"the log is to begin at index {first_index}, and a server is too old for that: upgrade it")
+            raise Conflict(f"the Raft log must start at index {first_index}, but a server is too old to support that: upgrade it")
         own = self._consensus.core.id
         for peer in sorted(configuration.by_id):
             if peer == own:
                 _, reason = await on_disk(self._promises.promise, configuration, self._expect, first_index)
             else:
                 response = await self._request_promise(servers[peer].address, peer.node_id, configuration, first_index)
-                reason = "" if response.promised else response.reason or "it gave no promise"
+                reason = "" if response.promised else response.reason or "the server did not accept the bootstrap configuration"
             if reason:
                 raise Conflict(f"{servers[peer].address}: {reason}")
         if own in configuration.voters:
@@ -362,7 +364,10 @@ class Bootstrapper:
         about = {"cluster": configuration.cluster_id, "servers": len(configuration.members), "first_index": first_index}
         log.info("cluster bootstrapped", extra=about)
         if wanted_index > 1 and not supports_first_index:
-            log.warning("the log begins at index 1, because a server is of an older version: fencing tokens of an earlier cluster fall")
+            log.warning(
+                "the Raft log starts at index 1 because a server runs an older version: "
+                "fencing tokens will be lower than those of an earlier cluster"
+            )
         for peer in configuration.by_id:
             if peer != own:
                 await self._commit(servers[peer].address, peer.node_id, configuration, common_level)
@@ -378,7 +383,7 @@ class Bootstrapper:
                 continue
             response = await self._request_promise(server.address, server.node_id, None)
             if response.HasField("store") and peer_from_proto(response.store) != peer:
-                raise Conflict(f"server {server.name} at {server.address} was re-created just now")
+                raise Conflict(f"server {server.name} at {server.address} has just been re-created")
             if response.reason == WAS_ADMITTED and peer not in wanted.voters:
                 continue
             if response.reason:
@@ -392,7 +397,8 @@ class Bootstrapper:
                 return configuration, first_index
             other_id = promises[rival][0].cluster_id
             conflicts.append(
-                f"{servers[rival].address} has promised to start cluster {other_id}, another server {configuration.cluster_id}"
+                f"{servers[rival].address} has agreed to bootstrap cluster {other_id}, but another server has agreed to cluster "
+                f"{configuration.cluster_id}"
             )
         if conflicts:
             raise Conflict(conflicts[0])
@@ -423,7 +429,7 @@ class Bootstrapper:
             try:
                 await RaftServiceStub(channel).CommitBootstrap(request, timeout=CALL_TIMEOUT_S)
             except aio.AioRpcError as error:
-                log.info("could not tell a server about the bootstrap", extra={"server": address, "reason": error.details()})
+                log.info("failed to notify a server of the bootstrap", extra={"server": address, "reason": error.details()})
 
 
 def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]:
@@ -439,7 +445,7 @@ def _choose_founders(own: Server, servers: Sequence[Server]) -> Sequence[Server]
     if member := next((each for each in servers if each.cluster), None):
         raise _in_cluster_error(member, member.cluster)
     if own.expect == 1:
-        raise Conflict("the cluster that this server found has not added it yet")
+        raise Conflict("this server found an existing cluster, but has not been added to it yet")
     if not numbers:
         raise Conflict(f"no known server has a cluster or can start one ({_names(servers)}): check -retry-join and -bootstrap-expect")
     if len(numbers) > 1:
@@ -471,7 +477,7 @@ def _in_cluster_error(server: Server, cluster: str) -> Conflict:
 
 
 def _other_proposer_error(server: Server) -> Conflict:
-    return Conflict(f"server {server.name} must start the cluster; see its log")
+    return Conflict(f"server {server.name} must bootstrap the cluster; see its log")
 
 
 def _names(servers: Sequence[Server]) -> str:

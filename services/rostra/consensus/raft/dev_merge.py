@@ -68,7 +68,7 @@ class DevMerge(Part):
             servers = await self._survey()
             previous, chosen = chosen, cluster_to_join(self._peers.cluster_id(), servers)
             polls = polls + 1 if chosen == previous else 1
-        log.warning("found another cluster: this dev agent discards its data and restarts to join it", extra={"cluster": chosen})
+        log.warning("found another cluster: discarding this dev agent's data and restarting to join it", extra={"cluster": chosen})
         self._restart([each.gossip_address for each in servers if each.cluster_id == chosen])
         await asyncio.Event().wait()
 

@@ -268,7 +268,9 @@ class Consensus:
     def _report_contradiction(self, message: Message, text: str) -> None:
         if text != self._last_contradiction:  # a server may repeat it with every heartbeat
             self._last_contradiction = text
-            log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
+            log.error(
+                "dropped a Raft message that conflicts with this server's state", extra={"peer": message.sender.node_id, "reason": text}
+            )
 
     def _report_divergence(self) -> None:
         if self.core.has_diverged:
@@ -350,7 +352,7 @@ class Consensus:
             async with asyncio.timeout(timeout_s):
                 return await future
         except TimeoutError:
-            return [UnknownOutcome(f"not decided within {timeout_s:g} s") for _ in commands]
+            return [UnknownOutcome(f"commit not confirmed within {timeout_s:g} s") for _ in commands]
 
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
@@ -388,7 +390,10 @@ class Consensus:
             raise NotLeader(leader.node_id)
         size = max(map(len, commands))
         if size > SMALL_COMMAND_BYTES and level > self.core.known_level:  # a leader of version 0.2 would close the stream for all callers
-            raise Unsupported(f"a write of {size} bytes needs level {level}, and not every server is known to have version 0.3 or later")
+            raise Unsupported(
+                f"a write of {size} bytes requires command level {level}, which not all servers have confirmed yet; "
+                "upgrade them, or check that all are running"
+            )
         return await self._transport.forward(leader, commands, only_in_term, level, timeout_s)
 
     # -- reads -------------------------------------------------------------------------------------------------------
@@ -562,7 +567,7 @@ class Consensus:
             async with asyncio.timeout(timeout_s):
                 (outcome,) = await future
         except TimeoutError:
-            raise UnknownOutcome(f"the membership change was not decided within {timeout_s:g} s") from None
+            raise UnknownOutcome(f"the membership change was not confirmed within {timeout_s:g} s") from None
         if isinstance(outcome, Committed):
             return index
         raise outcome
@@ -583,7 +588,7 @@ class Consensus:
                         break
         except TimeoutError:
             pass
-        raise Timeout("leadership was not taken over in time")
+        raise Timeout("leadership transfer timed out")
 
     def stats(self) -> dict[str, str]:
         """The ``raft`` block of ``rostra info``."""

@@ -82,7 +82,8 @@ class RaftMembership:
         level = self._consensus.core.configuration.level
         if (status.command_level or 1) < level:
             raise Conflict(
-                f"the server at {member.address} understands commands up to level {status.command_level or 1}, the cluster uses {level}"
+                f"the server at {member.address} supports only command level {status.command_level or 1}, but the cluster uses "
+                f"level {level}"
             )
         return str(status.id.store_id)
 

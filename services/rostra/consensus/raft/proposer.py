@@ -59,12 +59,12 @@ class Proposer:
         """Returns the size of the commands. Raises ``BadRequest`` if one is too large, and ``Busy`` if too many are waiting."""
         lengths = list(map(len, commands))
         if not lengths or max(lengths) > self._limits.max_command_bytes:
-            raise BadRequest(f"a command may have at most {self._limits.max_command_bytes} bytes", field="data")
+            raise BadRequest(f"command must not exceed {self._limits.max_command_bytes} bytes", field="data")
         size = sum(lengths)
         if self._waiting_count + self._pending.count + len(lengths) > self._limits.max_pending_proposals:
-            raise Busy("too many proposals are waiting")
+            raise Busy("too many pending writes")
         if self._pending.size + self._waiting_size + size > self._limits.max_pending_bytes:
-            raise Busy("too many bytes of proposals are waiting")
+            raise Busy("pending writes exceed the size limit")
         return size
 
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int, forwarded_by: str) -> asyncio.Future[list[Outcome]]:

@@ -31,7 +31,7 @@ class ReadBatches:
         future = self._open.get(mode)
         if future is None:
             if len(self._in_flight) >= self._max_pending:
-                raise Busy("too many reads are waiting")
+                raise Busy("too many pending reads")
             future = self._open[mode] = asyncio.get_running_loop().create_future()
         return future
 

@@ -239,8 +239,8 @@ class ConsensusRole:
             since = min(since, now)
             if now - since > DUPLICATE_ID_LIMIT_S:
                 raise Conflict(
-                    f"server {duplicate.name} at {server_address(duplicate)} has the ID of this node, {self._identity.id}: one of the two "
-                    "runs on a copy of the other's data directory. A new server must start with an empty directory"
+                    f"server {duplicate.name} at {server_address(duplicate)} has the same ID as this node, {self._identity.id}: "
+                    "one of the two runs on a copy of the other's data directory. A new server must start with an empty directory"
                 )
 
     async def _report_leaders(self) -> None:

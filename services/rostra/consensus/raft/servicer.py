@@ -96,7 +96,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
             async for request in request_iterator:
                 chunk = request.chunk
                 if chunk.offset != writer.offset or (chunk.data and zlib.crc32(chunk.data) != chunk.crc32):
-                    raise BadRequest(f"the snapshot chunk at offset {chunk.offset} is out of place or damaged", field="chunk")
+                    raise BadRequest(f"the snapshot chunk at offset {chunk.offset} is out of order or corrupt", field="chunk")
                 if chunk.data:
                     await self._consensus.state_machines.write_snapshot(writer, chunk.data)
                 if chunk.last:
@@ -162,8 +162,10 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
     def _check_datacenter(self, hello: common_pb2.Hello) -> None:
         check_hello(hello)
         if hello.node.datacenter != self._identity.datacenter:
-            raise Conflict(f"{describe(hello)} is in datacenter {hello.node.datacenter}, this server is in {self._identity.datacenter}")
+            raise Conflict(f"{describe(hello)} is in datacenter {hello.node.datacenter}, but this server is in {self._identity.datacenter}")
 
 
 def _wrong_receiver_error(to: PeerId, own: PeerId, peer: str) -> Conflict:
-    return Conflict(f"a message of {peer} for store {to.store_id} of node {to.node_id} reached store {own.store_id} of node {own.node_id}")
+    return Conflict(
+        f"a message from {peer} for store {to.store_id} of node {to.node_id} reached store {own.store_id} of node {own.node_id}"
+    )

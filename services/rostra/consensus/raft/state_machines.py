@@ -198,7 +198,7 @@ class StateMachines(Attachments):
         try:
             await self._snapshots.discard_but(latest, keeps_previous)
         except StorageFull as error:
-            log.warning("older snapshots were not removed: trying again later", extra={"error": str(error)})
+            log.warning("failed to remove old snapshots: retrying later", extra={"error": str(error)})
             self._discarded_before, self._paused_until = (None, False), self._clock() + RETRY_S
             self._driver.wake()
 
@@ -267,7 +267,7 @@ class StateMachines(Attachments):
         try:
             delivered = await self._transport.send_snapshot(peer, meta, term, self._snapshots.store)
         except RostraError as error:
-            log.warning("sending a snapshot failed", extra={"peer": peer.node_id, "error": str(error)})
+            log.warning("failed to send snapshot", extra={"peer": peer.node_id, "error": str(error)})
             if isinstance(error, StorageDamaged) and meta == self.core.snapshot:
                 self._replace_snapshot(meta)
         if delivered:

@@ -34,7 +34,7 @@ def why_no_leader(configuration: Configuration, own: PeerId, alive: Collection[s
     """Explains why a server of an existing cluster has no leader. ``alive`` has the node IDs that gossip lists as alive."""
     voters = [member for member in configuration.members if member.id in configuration.voters]
     if not voters:
-        return "waiting for the leader to send the log"
+        return "waiting for the leader to replicate the Raft log"
     if own not in configuration.voters and (former := next((each.id for each in voters if each.id.store_id == own.store_id), None)):
         return f"this Raft log belongs to node ID {former.node_id}: restart this node once with -node-id {former.node_id}"
     missing = sorted(each.node_name or each.id.node_id for each in voters if each.id != own and each.id.node_id not in alive)

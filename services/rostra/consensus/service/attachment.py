@@ -201,7 +201,10 @@ class Attachment:
         if self._detached:
             raise NotReady("this state machine is no longer attached")
         if index > self.applied_index:
-            raise BadRequest(f"a snapshot of entry {index} from a state machine that has applied {self.applied_index}", field="last_index")
+            raise BadRequest(
+                f"cannot accept a snapshot at index {index}: the state machine has applied only index {self.applied_index}",
+                field="last_index",
+            )
         return await self._host.save_snapshot(index, chunks)
 
     def want_snapshot(self, minimum_index: int) -> None:

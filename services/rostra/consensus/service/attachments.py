@@ -64,12 +64,16 @@ class Attachments(ABC):
             raise NotReady("this server is stopping")
         if cluster_id and cluster_id != view.cluster_id:
             if not view.cluster_id:
-                raise NotReady("this server belongs to no cluster yet")
-            raise Conflict(f"the state machine belongs to cluster {cluster_id}, this server to {view.cluster_id}")
+                raise NotReady("this server does not belong to a cluster yet")
+            raise Conflict(f"the state machine belongs to cluster {cluster_id}, but this server belongs to {view.cluster_id}")
         if applied_index > view.log.last_index:
-            raise NotReady(f"this server's log ends at {view.log.last_index}, before the state machine's place {applied_index}")
+            raise NotReady(
+                f"this server's log ends at index {view.log.last_index}, before the state machine's applied index {applied_index}"
+            )
         if primary and self._primary is not None:
-            raise Conflict("another primary catalog is attached to this consensus: stop it, or start this catalog with -observer")
+            raise Conflict(
+                "another primary catalog is already attached to this consensus process: stop it, or start this catalog with -observer"
+            )
         known = view.log.term(applied_index) == applied_term
         attachment = Attachment(self, applied_index=applied_index, restore=not known, primary=primary, window_bytes=window_bytes)
         self._attachments.add(attachment)

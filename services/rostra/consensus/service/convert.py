@@ -117,7 +117,7 @@ def configuration_from_proto(message: raft_pb2.Configuration) -> Configuration:
 def snapshot_meta_from_proto(header: raft_pb2.SnapshotHeader) -> SnapshotMeta:
     """Raises ``BadRequest`` if no server can have saved such a snapshot. The snapshot ID becomes part of a file name."""
     if _SNAPSHOT_ID.fullmatch(header.snapshot_id) is None:
-        raise BadRequest("snapshot_id must have 1 to 64 letters, digits and hyphens", field="header.snapshot_id")
+        raise BadRequest("snapshot_id must consist of 1 to 64 letters, digits and hyphens", field="header.snapshot_id")
     if not 0 < header.configuration_index <= header.last_index <= MAX_COUNT or not 0 < header.last_term <= MAX_COUNT:
         raise BadRequest(f"a snapshot cannot end at entry {header.last_index} of term {header.last_term}", field="header.last_index")
     configuration = configuration_from_proto(header.configuration).encode()

@@ -48,7 +48,10 @@ RAFT: Final = ConsulMetrics(
         "raft.rpc.processHeartbeat": (MetricKind.SAMPLE, "Milliseconds to process a heartbeat"),
         "raft.rpc.requestVote": (MetricKind.SAMPLE, "Milliseconds to process a vote request"),
         "raft.snapshot.persist": (MetricKind.SAMPLE, "Milliseconds to write a snapshot of this server's state machine"),
-        "raft.snapshot.takeSnapshot": (MetricKind.SAMPLE, "Milliseconds from asking the state machine for a snapshot until it is on disk"),
+        "raft.snapshot.takeSnapshot": (
+            MetricKind.SAMPLE,
+            "Milliseconds from requesting a snapshot from the state machine until it is on disk",
+        ),
         "raft.state.candidate": (MetricKind.COUNTER, "Times this server has started an election"),
         "raft.state.follower": (MetricKind.COUNTER, "Times this server has become a follower"),
         "raft.state.leader": (MetricKind.COUNTER, "Times this server has become leader"),

@@ -113,5 +113,5 @@ def _outcome(index: int, term: int, found: int | None) -> Outcome:
     if found == term:
         return Committed(index, term)
     if found is None:
-        return UnknownOutcome("leadership was lost, and a snapshot has taken the place of the log")
+        return UnknownOutcome("leadership was lost, and a snapshot has replaced the log entries")
     return NotLeader()

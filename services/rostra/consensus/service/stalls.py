@@ -43,34 +43,36 @@ class StallKind(Struct, frozen=True):
     hinders_leader: bool = True
 
 
-FULL_DISK: Final = StallKind("the disk of the server is full", stall_s=0.0, is_immediate_fault=True, stops_writes=True)
-LOG_WRITE: Final = StallKind("the disk of the server does not complete a write to the log", stops_writes=True)
-SNAPSHOT_FILE: Final = StallKind("the disk of the server does not complete the work on a snapshot")
-NO_CATALOG: Final = StallKind("no catalog is attached to the log of the server", trouble_s=30.0, is_immediate_fault=True)
+FULL_DISK: Final = StallKind("the server's disk is full", stall_s=0.0, is_immediate_fault=True, stops_writes=True)
+LOG_WRITE: Final = StallKind("a write to the Raft log is stalled on the server's disk", stops_writes=True)
+SNAPSHOT_FILE: Final = StallKind("a snapshot operation is stalled on the server's disk")
+NO_CATALOG: Final = StallKind("no catalog is attached to the server's Raft log", trouble_s=30.0, is_immediate_fault=True)
 """A catalog process may need some time to start. The ``stall_s`` of this kind is replaced by ``Limits.primary_grace_s``."""
-SILENT_CATALOG: Final = StallKind("the catalog process of the server does not answer")
-UNAPPLIED: Final = StallKind("the catalog of the server applies no entries")
-LOADING: Final = StallKind("the catalog of the server is loading a snapshot", trouble_s=math.inf, is_immediate_fault=True)
-NO_GOSSIP: Final = StallKind("the gossip of the server does not answer", trouble_s=math.inf, is_immediate_fault=True)
-GOSSIP_LINK: Final = StallKind("the gossip of the server does not answer its consensus", trouble_s=math.inf, is_immediate_fault=True)
-CATALOG_LINK: Final = StallKind("the consensus of the server cannot reach its catalog", trouble_s=math.inf, is_immediate_fault=True)
+SILENT_CATALOG: Final = StallKind("the server's catalog process is not responding")
+UNAPPLIED: Final = StallKind("the server's catalog is not applying log entries")
+LOADING: Final = StallKind("the server's catalog is loading a snapshot", trouble_s=math.inf, is_immediate_fault=True)
+NO_GOSSIP: Final = StallKind("the server's gossip process is not responding", trouble_s=math.inf, is_immediate_fault=True)
+GOSSIP_LINK: Final = StallKind(
+    "the server's gossip process is not responding to its consensus process", trouble_s=math.inf, is_immediate_fault=True
+)
+CATALOG_LINK: Final = StallKind("the server's consensus process cannot reach its catalog", trouble_s=math.inf, is_immediate_fault=True)
 PARTITIONED_GOSSIP: Final = StallKind(
-    "the gossip of the server is partitioned from the other members", trouble_s=math.inf, is_immediate_fault=True
+    "the server is partitioned from the other gossip members", trouble_s=math.inf, is_immediate_fault=True
 )
 CLOSED_TO_CATALOGS: Final = StallKind(
-    "no other server's catalog can reach the consensus of the server", trouble_s=math.inf, is_immediate_fault=True
+    "no other server's catalog can reach the server's consensus process", trouble_s=math.inf, is_immediate_fault=True
 )
 PARTITIONED_CATALOG: Final = StallKind(
-    "the catalog of the server cannot reach the consensus of another server",
+    "the server's catalog cannot reach the consensus process of another server",
     trouble_s=math.inf,
     is_immediate_fault=True,
     hinders_leader=False,
 )
 """Only a follower needs this connection, so a leader with this fault stays: as a follower it would fail requests."""
-ANNOUNCED_PORT: Final = StallKind("a read through its announced port fails", stall_s=15.0, trouble_s=math.inf)
+ANNOUNCED_PORT: Final = StallKind("reads through the server's announced port are failing", stall_s=15.0, trouble_s=math.inf)
 """A server periodically reads from its own catalog through the address that it announces to other nodes. If that fails for ``stall_s``, the
 separate trouble ``unreachable`` is reported too."""
-BACKLOG: Final = StallKind("the catalog of the server is behind the log", stall_s=math.inf, trouble_s=math.inf)
+BACKLOG: Final = StallKind("the server's catalog is lagging behind the Raft log", stall_s=math.inf, trouble_s=math.inf)
 """The catalog is advancing, so this is not a stall. It only makes the server a worse successor to the leader."""
 
 Awaited: TypeAlias = Mapping[StallKind, object]

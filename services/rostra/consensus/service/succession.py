@@ -97,7 +97,7 @@ class Succession:
         try:
             await self._hand_over(successor)
         except RostraError as error:
-            self._log_once("leadership was not handed over: trying again", str(error))
+            self._log_once("failed to transfer leadership: retrying", str(error))
 
     async def _choose_successor(self, stall: StallKind) -> PeerId | None:
         """Returns the best voter to hand over to, or None if none qualifies or too few servers can store a vote.

@@ -114,7 +114,7 @@ class TicketCheck:
             if self._old_version_seen_at - self._warned_at >= WARNING_INTERVAL_S:
                 self._warned_at = self._old_version_seen_at
                 log.warning(
-                    "anyone who can connect to the server port can write to the log, until this older server is upgraded",
+                    "anyone who can connect to the server port can write to the Raft log until this older server is upgraded",
                     extra={"peer": server.node_id},
                 )
 

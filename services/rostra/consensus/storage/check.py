@@ -61,7 +61,7 @@ class StoreCheck:
         if not path.exists() or not path.stat().st_size:
             if later := _files_created_after_log(self._directory):
                 state = "empty" if path.exists() else "missing"
-                raise corruption_error(self._directory, f"{path} is {state}, but {later[0]} shows that this server had a log")
+                raise corruption_error(self._directory, f"{path} is {state}, but {later[0]} shows that this server had a Raft log")
             return
         self._child = start_check("rostra.consensus.storage.check", self._directory)
         assert self._child.stdout is not None
@@ -111,7 +111,9 @@ def check_here(directory: Path) -> int:
     try:
         found = store.recover()
         if found.snapshot is not None and found.snapshot.index < found.base_index:
-            raise StorageDamaged(f"{path}: the log begins after {found.base_index}, behind its snapshot at {found.snapshot.index}")
+            raise StorageDamaged(
+                f"{path}: the log starts after index {found.base_index}, but its snapshot covers only up to index {found.snapshot.index}"
+            )
         print(OPENED, flush=True)
         if found.snapshot is not None:
             FileSnapshots(directory / SNAPSHOTS).verify(found.snapshot)
@@ -135,7 +137,7 @@ def _check_promise(directory: Path) -> None:
         return
     except (msgspec.MsgspecError, ValueError):
         raise StorageDamaged(
-            f"{path} is damaged. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
+            f"{path} is corrupt. If this server has been a member of its cluster, delete the file: nothing is lost. If the cluster has "
             f"never had a leader, move the directory {directory} away on each server, and restart all servers"
         ) from None
 

@@ -110,7 +110,7 @@ class DiskStore:
             self._journal.append(data)
         except OSError as error:
             self._failed = True
-            raise StorageFailed(f"{self._path}: writing the log failed: {error}") from error
+            raise StorageFailed(f"{self._path}: failed to write the Raft log: {error}") from error
         self._pending += writes
         self._pending_room += room
         for write in writes:

@@ -88,21 +88,21 @@ def read_records(path: Path, size: int, generation: int, sealed_before: int | No
     try:
         content = path.read_bytes()
     except FileNotFoundError:
-        raise StorageDamaged(f"{path} is missing: it has the newest writes of the log") from None
+        raise StorageDamaged(f"{path} is missing: it contains the latest writes to the Raft log") from None
     if len(content) < size:
-        raise StorageDamaged(f"{path} is cut short: {len(content)} bytes of {size}")
+        raise StorageDamaged(f"{path} is truncated: {len(content)} of {size} bytes")
     newest = None if sealed_before is None else _newest(path, content[size - _SEAL.size : size], generation, sealed_before)
     position = 0
     while (data := _record(content, position, generation)) is not None:
         yield data
         position += _HEAD.size + len(data)
     if newest is not None and position < newest:
-        raise StorageDamaged(f"{path}: the record at byte {position} is damaged, and others followed it")
+        raise StorageDamaged(f"{path}: the record at byte {position} is corrupt, and later records were written")
     marker = generation.to_bytes(8, "big")
     later = position
     while (later := content.find(marker, later + 1)) >= 0:
         if _record(content, later, generation) is not None:
-            raise StorageDamaged(f"{path}: the record at byte {position} is damaged, and others follow it")
+            raise StorageDamaged(f"{path}: the record at byte {position} is corrupt, and is followed by valid records")
     if position == newest or content.startswith(marker, position):
         log.warning(
             "the last write of the log is incomplete and is dropped. After a power cut this is normal, and it was not acknowledged. "
@@ -119,9 +119,9 @@ def _newest(path: Path, seal: bytes, generation: int, sealed_before: int) -> int
     """Returns the offset of the newest record, or None if this generation has no acknowledged record."""
     found, position, _ = _SEAL.unpack(seal)
     if seal != _seal(found, position):
-        raise StorageDamaged(f"{path} is damaged at its end, which says how many writes it has")
+        raise StorageDamaged(f"{path}: the trailer, which records the position of the last write, is corrupt")
     if found not in (generation, sealed_before):
-        raise StorageDamaged(f"{path} does not belong to the log beside it: one of the two is older than the other")
+        raise StorageDamaged(f"{path} does not match the Raft log in the same directory: one of the two is older than the other")
     return position if found == generation else None
 
 

@@ -113,7 +113,7 @@ class LmdbStore:
         except (lmdb.Error, OSError) as error:
             self._unlock()
             kind = StorageDamaged if isinstance(error, CORRUPTION) else StorageFailed
-            raise kind(f"{self._path}: the log cannot be opened: {error}") from error
+            raise kind(f"{self._path}: cannot open the Raft log: {error}") from error
         self._file_in_use = threading.Lock()
         """Held by the thread that reads entries, so that ``shrink`` does not close the file under it."""
         self.latest_snapshot: SnapshotMeta | None = None
@@ -142,7 +142,8 @@ class LmdbStore:
                 raise StorageDamaged(f"{self._path}: the format version of the log is not a number")
             elif int(version) not in self._formats:
                 raise Unsupported(
-                    f"{self._directory} holds a log of format {int(version)}; this version of rostra reads format {max(self._formats)}"
+                    f"{self._directory} contains a Raft log in format {int(version)}; "
+                    f"this version of rostra reads format {max(self._formats)}"
                 )
             else:
                 self._check_names(transaction, int(version))
@@ -156,9 +157,9 @@ class LmdbStore:
         count as never written."""
         names = {bytes(name) for name in transaction.cursor().iternext(values=False)}
         if unknown := names - _META_KEYS:
-            raise StorageDamaged(f"{self._path}: the name of a value is damaged: {min(unknown)[:40]!r}")
+            raise StorageDamaged(f"{self._path}: corrupt metadata key: {min(unknown)[:40]!r}")
         if version == JOURNAL_VERSION and b"journal" not in names:
-            raise StorageDamaged(f"{self._path}: its format has a journal, but it names none")
+            raise StorageDamaged(f"{self._path}: the log format requires a journal, but none is recorded")
 
     # -- reading -----------------------------------------------------------------------------------------------------
 
@@ -247,10 +248,10 @@ class LmdbStore:
             yield
         except lmdb.MapFullError as error:
             self._base_index, self._deleted_to = before
-            raise StorageFull("the log has reached its maximum size") from error
+            raise StorageFull("the Raft log has reached its maximum size") from error
         except (lmdb.Error, OSError) as error:
             self._failed = True
-            raise StorageFailed(f"{self._directory}: writing the log failed: {error}") from error
+            raise StorageFailed(f"{self._directory}: failed to write the Raft log: {error}") from error
 
     def require_room(self, needed_bytes: int, *, may_use_reserve: bool = False) -> None:
         """Raises ``StorageFull`` unless the disk has ``needed_bytes`` free, plus the reserve."""
@@ -387,10 +388,10 @@ def _encode_entry(entry: Entry) -> tuple[bytes, bytes]:
 
 def _decode_entry(index: int, key: bytes, value: bytes | None) -> Entry:
     if value is None or len(value) < _ENTRY.size + _CHECKSUM.size or _KEY.unpack(key)[0] != index:
-        raise StorageDamaged(f"entry {index} is missing from the log, or cut short")
+        raise StorageDamaged(f"entry {index} is missing from the log, or truncated")
     head, data = value[: _ENTRY.size], value[_ENTRY.size + _CHECKSUM.size :]
     if _CHECKSUM.unpack_from(value, _ENTRY.size)[0] != zlib.crc32(data, zlib.crc32(key + head)):
-        raise StorageDamaged(f"entry {index} has a wrong checksum")
+        raise StorageDamaged(f"checksum mismatch in entry {index}")
     term, kind, time_ns = _ENTRY.unpack(head)
     return Entry(index, term, kind, time_ns, data)
 
@@ -398,7 +399,7 @@ def _decode_entry(index: int, key: bytes, value: bytes | None) -> Entry:
 def _checked(key: bytes, value: bytes, what: str) -> bytes:
     body, checksum = value[: -_CHECKSUM.size], value[-_CHECKSUM.size :]
     if len(value) < _CHECKSUM.size or _CHECKSUM.unpack(checksum)[0] != zlib.crc32(body, zlib.crc32(key)):
-        raise StorageDamaged(f"the {what} has a wrong checksum")
+        raise StorageDamaged(f"checksum mismatch in the {what}")
     return body
 
 

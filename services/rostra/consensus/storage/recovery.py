@@ -48,7 +48,7 @@ def recover_from_file(path: Path, store: DiskStore, snapshots: SnapshotStore, no
     found = store.recover()
     former = _latest(found)
     if former is None:
-        raise Conflict(f"{path}: this server belongs to no cluster, so there is nothing to recover")
+        raise Conflict(f"{path}: this server does not belong to a cluster, so there is nothing to recover")
     configuration = _configuration(path, former, PeerId(node_id, found.store_id))
     data = configuration.encode()
     snapshot = None if found.snapshot is None else _copy(found.snapshot, data, snapshots)
@@ -56,7 +56,7 @@ def recover_from_file(path: Path, store: DiskStore, snapshots: SnapshotStore, no
     store.replace_configurations(data, snapshot, state)
     path.unlink()
     sync_directory(path.parent)  # otherwise a power cut might restore the file, and the next start would undo later membership changes
-    log.warning("recovered the raft configuration by hand", extra={"file": path, "servers": len(configuration.members)})
+    log.warning("manually recovered the raft configuration", extra={"file": path, "servers": len(configuration.members)})
 
 
 def _latest(found: Recovered) -> Configuration | None:

@@ -62,7 +62,7 @@ class SnapshotFiles:
         """Makes the snapshot durable. If its size or checksum is wrong, discards it and raises ``StorageDamaged``."""
         if (writer.offset, writer.checksum) != (size, checksum):
             await self._in_thread(writer.discard)
-            raise StorageDamaged("the received snapshot differs from the sent one: it must be sent again from the start")
+            raise StorageDamaged("the received snapshot has the wrong size or checksum: it must be sent again from the start")
         await self._write(writer.finish)
 
     async def discard_but(self, latest: SnapshotMeta, keeps_previous: bool) -> None:
@@ -111,7 +111,7 @@ def _close(opened: Future[SnapshotWriter]) -> None:
 
 
 def _full(error: OSError) -> StorageFull:
-    return StorageFull(f"the snapshot could not be written: {error.strerror or error}")
+    return StorageFull(f"failed to write the snapshot: {error.strerror or error}")
 
 
 def _next_chunk(chunks: Iterator[bytes]) -> bytes | None:

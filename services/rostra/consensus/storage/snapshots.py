@@ -122,7 +122,7 @@ class FileSnapshots:
                 if position > offset:
                     yield chunk[max(0, len(chunk) - (position - offset)) :]
             if checksum != expected:
-                raise StorageDamaged(f"{self.path(meta)} has a wrong checksum")
+                raise StorageDamaged(f"checksum mismatch in {self.path(meta)}")
 
     def measure(self, meta: SnapshotMeta) -> tuple[int, int]:
         with self._open(meta) as file:
@@ -150,7 +150,7 @@ class FileSnapshots:
         except FileNotFoundError:
             raise StorageDamaged(f"{self.path(meta)} is missing") from None
         except OSError as error:
-            raise Unavailable(f"the snapshot cannot be opened now: {error.strerror}") from error
+            raise Unavailable(f"cannot open the snapshot: {error.strerror}") from error
 
 
 class _FileWriter:
@@ -212,7 +212,7 @@ class _FileWriter:
 
 def _layout(file: BinaryIO, meta: SnapshotMeta) -> tuple[int, int, int]:
     """Returns the offset, length and checksum of the data. Raises ``StorageDamaged`` if the header is not the one of ``meta``."""
-    corrupt = StorageDamaged(f"{file.name} is damaged or cut short")
+    corrupt = StorageDamaged(f"{file.name} is corrupt or truncated")
     file_size = os.fstat(file.fileno()).st_size
     head = file.read(len(MAGIC) + _HEAD.size)
     if len(head) < len(MAGIC) + _HEAD.size or not head.startswith(MAGIC):

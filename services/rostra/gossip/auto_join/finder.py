@@ -60,17 +60,17 @@ class Finder:
         try:
             code = await self._command.run(output, TIME_LIMIT_S, stdin=request, errors=errors)
         except TimeoutError:
-            raise Unavailable(f"no answer within {TIME_LIMIT_S:g} s") from None
+            raise Unavailable(f"timed out after {TIME_LIMIT_S:g} s") from None
         except OSError as error:
-            raise Unavailable(f"cannot be started: {error.strerror}") from None
+            raise Unavailable(f"failed to start: {error.strerror}") from None
         if code:
             reason = " ".join(without_credentials(look_up.without_secrets(errors.text)).split())[-SHOWN_CHARACTERS:]
             raise Unavailable(f"{describe_exit(code)}: {reason}" if reason else describe_exit(code))
         if output.total > OUTPUT_BYTES:
-            raise Unavailable(f"printed more than {OUTPUT_BYTES} bytes")
+            raise Unavailable(f"output exceeds the limit of {OUTPUT_BYTES} bytes")
         words = list(dict.fromkeys(output.text.split()))
         if not words:
-            raise Unavailable("found no address")
+            raise Unavailable("no addresses found")
         if not all(map(_ADDRESS.fullmatch, words)):  # the output is not quoted in the error, because it may contain anything
-            raise Unavailable("printed something else than addresses with white space between them")
+            raise Unavailable("invalid output: expected addresses separated by whitespace")
         return words

@@ -19,9 +19,9 @@ from rostra.gossip.swim.timing import Timing
 class LeaveStep(enum.Enum):
     """The steps of a graceful leave. The values are log texts."""
 
-    INTENT = "telling the pool that we are about to leave"
-    GOODBYE = "telling the pool that we have left"
-    LINGER = "answering until the news has spread"
+    INTENT = "broadcasting the intent to leave"
+    GOODBYE = "broadcasting the leave"
+    LINGER = "waiting for the leave to propagate"
     DONE = "left"
 
 

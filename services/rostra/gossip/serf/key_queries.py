@@ -28,7 +28,7 @@ _LISTED_KEYS_MAX: Final = 16
 
 def apply_key_request(operation: KeyOperation, request: KeyRequest, keyring: Keyring | None) -> KeyResponse:
     if keyring is None:
-        return KeyResponse(result=False, message="this member has no keyring: the pool is not encrypted here")
+        return KeyResponse(result=False, message="this member has no keyring: gossip encryption is not enabled")
     try:
         match operation:
             case KeyOperation.INSTALL:

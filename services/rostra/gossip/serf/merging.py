@@ -71,7 +71,7 @@ def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]
             kinds.setdefault((row.versions, row.state), row)
             changed_rows.append(row)
         if len(kinds) > _KINDS_MAX:
-            raise WireError(Reason.BAD_VERSIONS, "too many different ones")
+            raise WireError(Reason.BAD_VERSIONS, "too many different protocol versions")
         yield len(group) + _DECODING_COST * len(unknown)
     membership.check_versions(kinds.values())
     return changed_rows

@@ -106,7 +106,7 @@ class Queries:
     def create(self, request: QueryRequest, source: Address, source_node: str, timeout_s: float, now: float) -> Query:
         """Creates a query of this member. The caller must also pass it to ``receive``, like any other query."""
         if not self.has_room:
-            raise BadRequest("too many queries of this member are open")
+            raise BadRequest("too many open queries on this member")
         query = Query(
             ltime=self.clock.time,
             query_id=self._rng.getrandbits(31),
@@ -121,7 +121,7 @@ class Queries:
             payload=request.payload,
         )
         if len(encode_serf(query)) > QUERY_BYTES:
-            raise BadRequest(f"a query may have {QUERY_BYTES} bytes encoded", field="payload")
+            raise BadRequest(f"encoded query exceeds the limit of {QUERY_BYTES} bytes", field="payload")
         self._open[query.ltime, query.query_id] = _OpenQuery(now + timeout_s)
         return query
 
@@ -142,7 +142,7 @@ class Queries:
         key = (response.ltime, response.query_id)
         query = self._open.get(key)
         if query is None:
-            raise WireError(Reason.STALE, "answer to a query")
+            raise WireError(Reason.STALE, "query response")
         is_ack = bool(response.flags & QueryFlag.ACK)
         seen = query.acked if is_ack else query.responded
         if response.responder in seen:

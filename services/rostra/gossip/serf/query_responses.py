@@ -156,7 +156,7 @@ class QueryResponder:
         response = QueryResponse(ltime=query.ltime, query_id=query.query_id, responder=self._name, flags=flags, payload=payload)
         encoded = encode_serf(response)
         if len(encoded) > RESPONSE_BYTES:
-            raise WireError(Reason.OVERSIZED, "answer to a query")
+            raise WireError(Reason.OVERSIZED, "query response")
         self._direct.append(DirectMessage(Address(query.ip, query.port), encoded))
         relayed = encode_serf(Relay(ip=query.ip, port=query.port, node=query.source_node, message=encoded))
         if query.relay_factor == 0 or len(self._members) < query.relay_factor + 1 or len(relayed) > RESPONSE_BYTES:

@@ -278,7 +278,7 @@ class SerfLayer:
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
         if len(name.encode()) + len(payload) > USER_EVENT_BYTES:
-            raise BadRequest(f"name and payload of a user event may have {USER_EVENT_BYTES} bytes together", field="payload")
+            raise BadRequest(f"user event name and payload together exceed the limit of {USER_EVENT_BYTES} bytes", field="payload")
         event = self.events.create(name, payload, coalesce=coalesce)
         self._on_user_event(event, encode_serf(event))
 

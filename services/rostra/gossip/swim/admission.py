@@ -23,7 +23,7 @@ def same_datacenter(datacenter: str) -> Admit:
 
     def admit(name: str, address: Address, meta: bytes) -> str:
         theirs = decode_tags(meta).get("dc", datacenter)
-        return "" if theirs == datacenter else f"it is of datacenter {theirs!r}"
+        return "" if theirs == datacenter else f"it belongs to datacenter {theirs!r}"
 
     return admit
 
@@ -33,7 +33,7 @@ def servers_only(server_roles: frozenset[str]) -> Admit:
 
     def admit(name: str, address: Address, meta: bytes) -> str:
         role = decode_tags(meta).get("role", "")
-        return "" if role in server_roles else f"its role {role!r} is not a server's"
+        return "" if role in server_roles else f"its role {role!r} is not a server role"
 
     return admit
 

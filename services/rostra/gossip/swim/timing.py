@@ -44,7 +44,7 @@ class Timing(Struct, frozen=True):
 
     def __post_init__(self) -> None:
         problems = [
-            f"{name} must be above 0"
+            f"{name} must be greater than 0"
             for name in self.__struct_fields__
             if name not in ("dead_node_reclaim_s", "leave_propagate_delay_s", "gossip_to_the_dead_s", "indirect_checks")
             and getattr(self, name) <= 0

@@ -34,7 +34,7 @@ def decrypt_box(keys: Sequence[bytes], box: bytes, associated: bytes) -> bytes:
         raise WireError(Reason.TRUNCATED, "box")
     version, nonce, ciphertext = box[0], box[1 : 1 + NONCE_BYTES], box[1 + NONCE_BYTES :]
     if version > 1:
-        raise WireError(Reason.NOT_ENCRYPTED, "unknown version of a box")
+        raise WireError(Reason.NOT_ENCRYPTED, "unknown encryption version")
     for key in keys:
         try:
             plaintext = _cipher(key).decrypt(nonce, ciphertext, associated)

@@ -18,7 +18,7 @@ class Keyring:
     def __init__(self, keys: Sequence[bytes], *, is_private: bool = False) -> None:
         self.is_private = is_private
         if not keys:
-            raise BadRequest("a keyring needs at least one key", field="encrypt")
+            raise BadRequest("a keyring requires at least one key", field="encrypt")
         self._keys: list[bytes] = []
         for key in keys:
             self.install(key)
@@ -37,7 +37,7 @@ class Keyring:
     def install(self, key: bytes) -> None:
         """Adds ``key`` for decryption. Has no effect if it is already installed."""
         if len(key) not in KEY_SIZES:
-            raise BadRequest("a gossip key has 16, 24 or 32 bytes", field="key")
+            raise BadRequest("a gossip key must be 16, 24 or 32 bytes long", field="key")
         if key not in self._keys:
             self._keys.append(key)
 
@@ -51,7 +51,7 @@ class Keyring:
     def remove(self, key: bytes) -> None:
         """Removes ``key``. The primary key cannot be removed. Has no effect on a key that is not installed."""
         if key == self.primary:
-            raise BadRequest("the primary key cannot be removed: use another one first", field="key")
+            raise BadRequest("cannot remove the primary key: make another key the primary first", field="key")
         if key in self._keys:
             self._keys.remove(key)
 
@@ -61,9 +61,9 @@ def decode_key(text: str) -> bytes:
     try:
         key = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
-        raise BadRequest("a gossip key is written in base64", field="encrypt") from None
+        raise BadRequest("a gossip key must be base64-encoded", field="encrypt") from None
     if len(key) not in KEY_SIZES:
-        raise BadRequest(f"a gossip key has 16, 24 or 32 bytes, this one has {len(key)}", field="encrypt")
+        raise BadRequest(f"a gossip key must be 16, 24 or 32 bytes long, got {len(key)}", field="encrypt")
     return key
 
 

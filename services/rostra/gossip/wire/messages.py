@@ -163,7 +163,7 @@ def _row_state(value: object) -> RowState:
     try:
         return RowState(int64(value))
     except ValueError:
-        raise WireError(Reason.MALFORMED, "unknown state of a row") from None
+        raise WireError(Reason.MALFORMED, "unknown member state") from None
 
 
 _NODE: Final = Field("Node", name)

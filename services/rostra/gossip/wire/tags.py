@@ -16,7 +16,7 @@ _MAGIC: Final = b"\xff"
 def encode_tags(tags: Mapping[str, str]) -> bytes:
     meta = _MAGIC + msgpack.encode(dict(tags))
     if len(meta) > limits.META_BYTES:
-        raise BadRequest(f"the tags take {len(meta)} bytes encoded, the limit is {limits.META_BYTES}", field="tags")
+        raise BadRequest(f"encoded tags are {len(meta)} bytes, which exceeds the limit of {limits.META_BYTES}", field="tags")
     return meta
 
 

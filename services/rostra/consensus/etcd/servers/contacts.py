@@ -43,7 +43,7 @@ def isolation_reason(own: str, others: Sequence[Server], responses: Responses, p
     if not others:
         return ""
     if pool_state.is_isolated:
-        return "no member answers its gossip"
+        return "no gossip member responds"
     reasons = {server: reason for server in others if (reason := _why_unreached(own, server, responses, pool_state))}
     half = (len(others) + 1) / 2
     is_preferred = pool_state.has_majority and not any(server.node_id in pool_state.alive for server in reasons)
@@ -54,9 +54,9 @@ def isolation_reason(own: str, others: Sequence[Server], responses: Responses, p
 
 def _why_unreached(own: str, server: Server, responses: Responses, pool_state: PoolState) -> str:
     if server.process not in responses:
-        return "does not answer"
+        return "is not responding"
     if own in responses[server.process].silent:
-        return "gets no answer from this server"
+        return "gets no response from this server"
     return "" if server.node_id in pool_state.alive or server.node_id in pool_state.left else "is not alive in gossip"
 
 
@@ -160,7 +160,7 @@ class Contacts:
         if not servers:
             return responses
         async with asyncio.TaskGroup() as tasks:
-            waiting = {tasks.create_task(self._note_response(server, responses), name="etcd: ask a server") for server in servers}
+            waiting = {tasks.create_task(self._note_response(server, responses), name="etcd: poll a server") for server in servers}
             await self._pool.refresh(ROUND_S)
             while waiting and not is_enough(responses):
                 _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
