@@ -39,7 +39,7 @@ def banner(settings: Settings, identity: Identity) -> str:
     ]
     lines = ["==> Starting rostra agent..."]
     if settings.dev:
-        lines.append("==> This is an agent for development: nothing is kept, and it is not for production.")
+        lines.append("==> Development mode is enabled: no data is persisted. Do not use it in production.")
     if settings.public_grpc.note:
         lines.append(f"==> Note: {settings.public_grpc.note}.")
     lines += [f"{name:>18}: {text}" for name, text in rows]

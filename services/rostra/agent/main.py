@@ -54,13 +54,14 @@ from rostra.agent.tls.expiry_watch import ExpiryWatch
 from rostra.agent.tokens import AgentTokens
 from rostra.agent.wiring import Wiring
 from rostra.agent.workers import WORKER_VARIABLE, exit_with_parent
+from rostra.common import taken_ports
 from rostra.common.files.disk_threads import on_disk
 from rostra.common.files.shared_directory import is_inside_consul_directory
 from rostra.common.loop.wake_ups import take_all_wake_ups
 from rostra.common.model.identity import Identity
 from rostra.common.net.name_lookup import use_name_lookup
 from rostra.common.process_limits import set_agent_limits, shared_opener
-from rostra.common.telemetry import logs
+from rostra.common.telemetry import logs, troubles
 from rostra.common.telemetry.log_queue import QUEUE
 from rostra.common.tracing.export import exporting
 from rostra.config import Loaded, load
@@ -165,13 +166,15 @@ class _Agent:
         signals = SignalHandlers(context, built, self._manager, is_agent=self._role is None)
         signals.install()
         self._announce(context)
+        start_line = asyncio.create_task(_log_running(built, self._role or "agent"), name="start line")
         try:
             with exporting(f"rostra-{self._role}" if self._role else "rostra", context.identity.name):
-                code = await self._process.run(on_started=partial(_report_started, built))
+                code = await self._process.run(on_started=built.control.node.own.started.set)
             if code == EXIT_OK and built.sign_off is not None:
                 await built.sign_off()
             return code
         finally:
+            start_line.cancel()
             await self._clean_up(context, signals)
 
     def _load(self) -> Loaded:
@@ -320,12 +323,23 @@ class _Agent:
         log.info("stopped")
 
 
-def _report_started(built: Composition) -> None:
-    """Runs when all listeners are open. In the image, logs the line that Testcontainers waits for. As in Consul, that line does not wait
-    for a leader, because a test starts the next server only after it."""
-    built.control.node.own.started.set()
-    if IMAGE_VARIABLE in os.environ and built.gateway is not None and built.gateway.role.is_listening:
-        logs.log_unconditionally(log.name, "Consul agent running!", implementation="rostra")
+async def _log_running(built: Composition, command: str) -> None:
+    """Logs once that the process is running, when all its listeners are open. A default port that is in use delays the line until it opens.
+
+    In the image, logs instead the line that Testcontainers waits for, as soon as the HTTP API is listening. As in Consul, neither line
+    waits for a leader, because a test starts the next server only after it.
+    """
+    await built.control.node.own.started.wait()
+    if WORKER_VARIABLE in os.environ:  # a DNS worker is a part of its parent
+        return
+    while True:
+        if IMAGE_VARIABLE in os.environ and built.gateway is not None and built.gateway.role.is_listening:
+            logs.log_unconditionally(log.name, "Consul agent running!", implementation="rostra")
+            return
+        if not any(each.kind == taken_ports.TROUBLE_KIND for each in troubles.active()):
+            log.info("rostra %s running!", command)
+            return
+        await asyncio.sleep(taken_ports.PROBE_INTERVAL_S)
 
 
 def _configure_logs(settings: Logs) -> None:
