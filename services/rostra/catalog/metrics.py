@@ -23,10 +23,10 @@ from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 
 APPLIED_INDEX: Final = Gauge("rostra_catalog_applied_index", "Last Raft log entry applied")
-APPLIED: Final = Counter("rostra_catalog_applied_entries", "Log entries applied")
+APPLIED: Final = Counter("rostra_catalog_applied_entries", "Raft log entries applied")
 APPLY_SECONDS: Final = Histogram(
     "rostra_catalog_apply_batch_seconds",
-    "Time to apply the entries of one message and publish what they changed",
+    "Time to apply one batch of Raft log entries and publish the changes",
     buckets=(0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1),
 )
 ATTACHED: Final = Gauge("rostra_catalog_attached", "Whether the catalog is attached to consensus (1) or not (0)")
@@ -55,7 +55,9 @@ TOKENS: Final = Gauge("rostra_catalog_tokens_count", "ACL tokens; auth_method is
 SESSIONS_EXPIRED: Final = Counter("rostra_catalog_expired_sessions", "Sessions that this server invalidated because they were not renewed")
 AGENTLESS_HEARTBEATS: Final = Counter("rostra_catalog_agentless_heartbeats", "Heartbeats from gateway replicas that this leader accepted")
 AGENTLESS_EXPIRED: Final = Counter("rostra_catalog_agentless_expired_checks", "TTL checks on virtual nodes that this leader made critical")
-AGENTLESS_SLOWED: Final = Counter("rostra_catalog_agentless_slowed_seconds", "Time that TTLs on virtual nodes gained from late replicas")
+AGENTLESS_SLOWED: Final = Counter(
+    "rostra_catalog_agentless_slowed_seconds", "Time by which TTLs on virtual nodes were extended because gateway replicas were delayed"
+)
 AGENTLESS_REMOVED: Final = Counter(
     "rostra_catalog_agentless_removed_instances", "Instances on virtual nodes that this leader removed because a TTL check stayed critical"
 )
@@ -69,10 +71,14 @@ WATCHES: Final = Gauge("rostra_catalog_watch_streams_count", "Watch streams")
 PENDING_STREAMS: Final = Gauge("rostra_catalog_newcomers_count", "New Watch streams queued until this server has capacity for them")
 WRITES_PENDING: Final = Gauge("rostra_catalog_pending_writes_count", "Writes whose outcome is not known yet")
 READ_ROUNDS: Final = Counter(
-    "rostra_catalog_read_rounds", "Rounds requested from consensus; a leader in this process needs none", ["consistency"]
+    "rostra_catalog_read_rounds",
+    "Read confirmation rounds requested from consensus; not needed if the leader runs in this process",
+    ["consistency"],
 )
 LOGINS: Final = Counter("rostra_catalog_logins", "Auth method logins that this server processed", ["method", "outcome"])
-OIDC_STARTED: Final = Counter("rostra_catalog_oidc_logins_begun", "Logins for which this server sent a browser to the provider", ["method"])
+OIDC_STARTED: Final = Counter(
+    "rostra_catalog_oidc_logins_begun", "OIDC logins for which this server redirected a browser to the provider", ["method"]
+)
 AUDITED: Final = Counter("rostra_audit_written_lines", "Lines written to the audit log")
 AUDIT_LOST: Final = Counter(
     "rostra_audit_lost_lines", "Lines that the audit log lost, because its file could not be written for an extended time"

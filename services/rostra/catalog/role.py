@@ -437,9 +437,9 @@ class CatalogRole:
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
                 tasks.create_task(self._tick(), name="catalog: clock")
-                tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: checks that nobody runs")
+                tasks.create_task(self.console_servicer.unrun.measure(lambda: self.ready), name="catalog: unassigned checks")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
-                tasks.create_task(self._send_keepalives(), name="catalog: still here")
+                tasks.create_task(self._send_keepalives(), name="catalog: keepalives")
                 tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.announce_datacenters), name="catalog: datacenters")
                 tasks.create_task(self._parts.datacenters.run(), name="catalog: links to other datacenters")
                 tasks.create_task(self._report_links(), name="catalog: links to other clusters")
@@ -462,20 +462,20 @@ class CatalogRole:
                     if self.access_leader is not None:
                         tasks.create_task(self.access_leader.run(), name="catalog: access control")
                     if self.member_sweep is not None:
-                        tasks.create_task(self.member_sweep.run(), name="catalog: roll call")
+                        tasks.create_task(self.member_sweep.run(), name="catalog: member sweep")
                     if self.admissions is not None:
                         tasks.create_task(self.admissions.maintain_own_record(), name="catalog: token of this node")
                     if self.secrets is not None:
                         tasks.create_task(self.secrets.run(), name="catalog: secrets of the cluster")
                     if self.replica is not None:
-                        tasks.create_task(self.replica.run(), name="catalog: copies of access control")
+                        tasks.create_task(self.replica.run(), name="catalog: ACL replication")
         finally:
             unsubscribe()
 
     async def stop(self) -> None:
         """Closes elections and watch streams with ``NotReady``, so that their clients connect to another server."""
         await self.sessions_servicer.stop()
-        self.stream_servicer.close_watches(NotReady("the catalog stops"))
+        self.stream_servicer.close_watches(NotReady("the catalog is shutting down"))
         await asyncio.sleep(0)
         await self._parts.datacenters.close()
         await self._parts.leader.close()

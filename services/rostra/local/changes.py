@@ -72,7 +72,7 @@ class Changes:
             change(self._state, asyncio.get_running_loop().time())
             return self._applied()
         if len(self._waiting) >= MAX_WAITING:
-            raise Busy(f"{MAX_WAITING} changes of this node wait for the disk")
+            raise Busy(f"too many changes on this node are waiting to be written to disk (limit: {MAX_WAITING})")
         done: asyncio.Future[Set[str]] = asyncio.get_running_loop().create_future()
         self._waiting.append((change, done))
         self._has_work.set()

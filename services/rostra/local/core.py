@@ -530,7 +530,8 @@ class LocalState:
         for key in keys if self._origins else ():
             for origin in filter(None, self._origins_for_key(key)):
                 raise BadRequest(
-                    f"{_describe_key(key)} belongs to {origin.name}, and changes only with it; you can still enable maintenance mode",
+                    f"{_describe_key(key)} is managed by {origin.name} and cannot be changed directly; "
+                    "you can still enable maintenance mode",
                     field=_id_field(key),
                 )
 

@@ -164,11 +164,11 @@ class LocalDriver:
             ]
             for check in checks:
                 if is_script(check) and not with_scripts:
-                    log.warning("check is not restored: scripts are disabled on this agent", extra={"check": check.check_id})
+                    log.warning("check not restored: scripts are disabled on this agent", extra={"check": check.check_id})
             wanted = [check for check in checks if with_scripts or not is_script(check)]
             tokens = {key: record.token for key, record in stored.items()}
             for error in state.restore(services, wanted, now, tokens):
-                log.warning("registration is not restored", extra={"reason": error})
+                log.warning("failed to restore a registration", extra={"reason": error})
             for check_id, status, output, left_s in (*self._ttl_states.load(self._wall()), *self._results.load(self._wall())):
                 state.restore_status(check_id, status, output, left_s, now)
 
@@ -324,7 +324,7 @@ class LocalDriver:
         variants = self.state.case_variants(service_id) if service is not None else []
         if variants and service_id not in self._warned_case_variants:
             about = {"service": as_text(service_id), "other": as_text(variants[0])}
-            log.warning("service IDs differ only in upper and lower case: the catalog shows only the one registered last", extra=about)
+            log.warning("service IDs differ only in case: the catalog shows only the one registered last", extra=about)
         for each in (service_id, *variants):
             self._warned_case_variants.add(each) if variants else self._warned_case_variants.discard(each)
 

@@ -29,7 +29,9 @@ WAKE_BATCH_SIZE: Final = 16
 """Watchers that are woken in one turn of the loop. There may be thousands, and each costs some 100 µs."""
 
 _EVENTS = Counter(
-    "rostra_local_events", "User events that reached this node: kept, for other nodes, malformed, or lost in a flood", ["result"]
+    "rostra_local_events",
+    "User events that this node received: kept, for other nodes, malformed, or dropped because of overload",
+    ["result"],
 )
 
 
@@ -83,13 +85,13 @@ class EventLog:
             is_for_us = await self._is_for_us(event)
         except (ValueError, PatternError) as error:
             _EVENTS.labels("malformed").inc()
-            log.debug("user event is ignored", extra={"reason": error})
+            log.debug("ignoring invalid user event", extra={"reason": error})
             return
         if not is_for_us:
             _EVENTS.labels("filtered").inc()
         elif self._buffer.add(event):
             _EVENTS.labels("kept").inc()
-            log.debug("user event", extra={"event": event.name, "id": event.id})
+            log.debug("user event received", extra={"event": event.name, "id": event.id})
             await self._wake(event.name)
 
     async def _is_for_us(self, event: Event) -> bool:

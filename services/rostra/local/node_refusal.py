@@ -48,6 +48,6 @@ class NodeRefusal:
     def clear(self) -> None:
         """Records that the catalog accepts the writes of this node."""
         if self.is_refused:
-            log.info("the catalog takes this node")
+            log.info("the catalog accepts this node again")
             troubles.clear("name_taken")
             self.is_refused, self.is_trouble, self._rival_alive_since = False, False, math.inf

@@ -50,7 +50,7 @@ class MaintenanceOrders:
                 try:
                     orders = await self._servers.fetch(self._driver.state.node.name)
                 except RostraError as error:
-                    log.warning("orders for maintenance cannot be fetched", extra={"reason": error})
+                    log.warning("failed to fetch maintenance requests", extra={"reason": error})
                 else:
                     await asyncio.gather(*map(self._execute, orders))  # the driver makes the changes in this order
             await asyncio.sleep(PAUSE_S)
@@ -63,11 +63,11 @@ class MaintenanceOrders:
             refusal = str(error)
         else:
             about = {"service": order.service_id} if order.service_id else {}
-            log.info("maintenance %s by an order from the leader", "begins" if order.enable else "ends", extra=about)
+            log.info("maintenance mode %s by a remote request", "enabled" if order.enable else "disabled", extra=about)
         try:
             await self._servers.report(self._driver.state.node.name, order.id, refusal)
         except RostraError as error:
-            log.warning("the outcome of an order for maintenance cannot be reported", extra={"reason": error})
+            log.warning("failed to report the result of a maintenance request", extra={"reason": error})
 
 
 def _maintain(order: MaintenanceOrder, state: LocalState, now: float) -> None:

@@ -177,7 +177,7 @@ class Push:
     def refusals(self) -> list[RefusedEntry]:
         """Returns the registrations that the catalog refuses."""
         if self._refusal.is_refused:
-            return [RefusedEntry(reason="another machine has the name or the ID of the node", advice="rostra status says more.")]
+            return [RefusedEntry(reason="another machine is using this node's name or ID", advice="Run rostra status for details.")]
         return list(self._anti_entropy.refusals())
 
     def lag(self) -> Lag | None:
@@ -186,7 +186,7 @@ class Push:
         if not waiting:
             return None
         since, (failed_at, error) = next(iter(waiting.values())), self._last_error
-        return Lag(since, f"Entries that wait: {len(waiting):,}." + (f" The last error: {error}." if failed_at >= since else ""))
+        return Lag(since, f"Pending entries: {len(waiting):,}." + (f" Last error: {error}." if failed_at >= since else ""))
 
     def permissions_changed(self) -> None:
         """Sends all refused entries again, because another token, or other permissions, may permit them."""
@@ -334,7 +334,7 @@ class Push:
                 self._last_error = loop.time(), str(error)
                 self._compare_at = 0.0
                 may_be_transient = isinstance(error, Unavailable) and self._failures <= len(FIRST_RETRIES_S)
-                log.log(logging.DEBUG if may_be_transient else logging.WARNING, "catalog not in line yet", extra={"reason": error})
+                log.log(logging.DEBUG if may_be_transient else logging.WARNING, "failed to sync with the catalog", extra={"reason": error})
                 await self._pause(loop, self._retry_s())
                 continue
             self._refusal.clear()
@@ -399,7 +399,7 @@ class Push:
         """Continues without permission to read this node's entries in the catalog. Everything is sent once, and again if the log is
         replaced; otherwise only changes are sent."""
         if not self._is_catalog_unreadable:
-            log.warning("the agent's token cannot read what the catalog has of this node", extra={"reason": refusal})
+            log.warning("the agent's token cannot read this node's catalog entries", extra={"reason": refusal})
         if self._has_new_history or not (self._is_catalog_unreadable or self.synced):
             self._anti_entropy.compare((), loop.time(), is_unreadable=True)
         self._is_catalog_unreadable, self._has_new_history = True, False
@@ -464,7 +464,7 @@ class Push:
             return [refusal] if refusal is not None else []
         if await self._write(steps, steps[0].credentials.secrets[0]) is None:
             return []
-        log.debug("a group of commands was refused, each is sent on its own", extra={"commands": len(steps)})
+        log.debug("batch of commands refused, sending them individually", extra={"commands": len(steps)})
         return [refusal for step in steps if (refusal := await self._push_one(step, loop)) is not None]
 
     async def _push_one(self, step: SyncStep, loop: asyncio.AbstractEventLoop) -> RostraError | None:
@@ -499,7 +499,7 @@ class Push:
             about = {"service": removal.command.service_id, "refused": refused.action}
             if not await self._push_some([removal], loop):
                 advice = "Register the service again with a token that has write permission on it."
-                log.warning("an instance has left the catalog, which refuses its failure", extra={**about, "advice": advice})
+                log.warning("instance deregistered because the catalog refused its failing status", extra={**about, "advice": advice})
             elif is_new:
                 advice = "Give the agent a token with node:write on its node."
                 log.error("a failed instance may still be in DNS: no token may remove it", extra={**about, "advice": advice})

@@ -190,7 +190,7 @@ def _advice(state: LocalState, entry: Service | Check, setting: str) -> str:
     if not state.is_defined(entry):
         return "Register it again with a token that has write permission on it."
     if state.token(entry):
-        return f"It has a token of its own. Give that token the permission, or change or remove {setting}."
+        return f"It has its own token. Give that token the permission, or change or remove {setting}."
     advice = f"Set {setting}, or acl.tokens.config_file_service_registration, to a token with that permission."
     if isinstance(entry, Check) and not entry.service_id:
         return advice

@@ -146,7 +146,7 @@ class LocalRole:
         try:
             self._driver.load(self._definitions(settings), with_scripts=settings.enable_script_checks, is_moving=settings.is_moving)
         except BadRequest as error:
-            raise RostraError(f"services and checks of the configuration: {error}") from None
+            raise RostraError(f"invalid service or check in the configuration: {error}") from None
 
     async def reload(
         self, services: Sequence[Mapping[str, Any]], checks: Sequence[Mapping[str, Any]], *, discard_check_output: bool
@@ -169,7 +169,7 @@ class LocalRole:
             group.create_task(self._events.run(), name="local: events")
             group.create_task(self._orders.run(), name="local: orders")
             if self._gone_tokens is not None:
-                group.create_task(self._gone_tokens.run(), name="local: tokens that are gone")
+                group.create_task(self._gone_tokens.run(), name="local: deleted tokens")
             for feed in self._feeds:
                 group.create_task(feed.run(), name="local: source")
 

@@ -207,7 +207,7 @@ class CheckRuns:
                 self._on_alias_result(check_id, critical(f"Node {target.alias_node} could not be read: {error}. {advice}"))
                 await asyncio.sleep(RETRY_S)
             except RostraError as error:
-                log.debug("alias cannot be followed", extra={"check": check_id, "reason": error})
+                log.debug("failed to watch the target of an alias check", extra={"check": check_id, "reason": error})
                 await asyncio.sleep(RETRY_S)
 
 

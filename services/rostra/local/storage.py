@@ -46,8 +46,8 @@ NOTHING_CHANGED: Final = "nothing was changed: "
 
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _CORRUPT: Final = (
-    "The file is damaged. Delete it, and restart the agent. This loses the services, checks and maintenance modes that were set through "
-    "this agent's API: register them again. Services of configuration files, containers and pods return automatically"
+    "The file is corrupt. Delete it, and restart the agent. This loses the services, checks and maintenance modes that were set through "
+    "this agent's API: register them again. Services from configuration files, containers and pods are registered again automatically"
 )
 
 
@@ -84,9 +84,9 @@ class LocalStore:
                     raise RostraError(f"{self._path}: this version of rostra cannot read format version {version!r}")
                 records = [_decode_record(key, value) for key, value in transaction.cursor() if key != b"version"]
         except (*CORRUPTION, DecodeError) as error:
-            raise RostraError(f"{self._path}: cannot be read: {error}. {_CORRUPT}") from error
+            raise RostraError(f"cannot read {self._path}: {error}. {_CORRUPT}") from error
         except (OSError, lmdb.Error, ValueError) as error:
-            raise RostraError(f"{self._path}: cannot be read: {error}") from error
+            raise RostraError(f"cannot read {self._path}: {error}") from error
         return {_key(record.entry): record for record in records}
 
     def write(self, changes: Mapping[str, Registered | None]) -> None:
@@ -110,7 +110,7 @@ class LocalStore:
                         transaction.put(_database_key(key), _encode_record(record))
         except (OSError, lmdb.Error) as error:
             self.close()
-            problem = f"{self._path} cannot be written: {error}"
+            problem = f"cannot write {self._path}: {error}"
             if not isinstance(error, lmdb.MapFullError) and not any(os.strerror(each) in str(error) for each in _FULL):
                 self._failure = problem
             raise RostraError(NOTHING_CHANGED + problem) from error
@@ -124,9 +124,9 @@ class LocalStore:
 def _check(path: Path) -> None:
     found = check_table(path)
     if found.corruption:
-        raise RostraError(f"{path}: cannot be read: {found.corruption}. {_CORRUPT}")
+        raise RostraError(f"cannot read {path}: {found.corruption}. {_CORRUPT}")
     if found.interruption:
-        log.warning("the check of the registrations was ended before its end", extra={"file": path, "reason": found.interruption})
+        log.warning("integrity check of the stored registrations was interrupted", extra={"file": path, "reason": found.interruption})
 
 
 def _create(path: Path) -> None:
@@ -164,4 +164,4 @@ def _decode_record(key: bytes, value: bytes) -> Registered:
         return Registered(service_from_proto(catalog_pb2.Service.FromString(value)), stored.secret, stored.is_inherited)
     if key.startswith(b"check\0"):
         return Registered(check_from_proto(catalog_pb2.Check.FromString(value)), stored.secret, stored.is_inherited)
-    raise ValueError(f"there is a record of an unknown kind: {key!r}")
+    raise ValueError(f"unknown record type: {key!r}")

@@ -62,8 +62,8 @@ class TtlStates:
                 state = msgspec.json.decode(path.read_bytes(), type=TtlState)
                 status = HealthStatus(state.status)
             except (OSError, ValueError, msgspec.DecodeError) as error:
-                advice = "none is needed: the check gets a new status with its next heartbeat or run"
-                log.warning("the stored status of a check is lost", extra={"file": path, "reason": error, "advice": advice})
+                advice = "no action is needed: the check gets a new status with its next heartbeat or run"
+                log.warning("failed to restore the stored status of a check", extra={"file": path, "reason": error, "advice": advice})
                 path.unlink(missing_ok=True)
                 continue
             if state.expires <= now or state.boot != self._boot:
@@ -90,7 +90,7 @@ class TtlStates:
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:
-                log.warning("states of checks cannot be stored; they are lost at a restart", extra={"reason": error})
+                log.warning("failed to store check states; a restart will lose them", extra={"reason": error})
             self._has_failed = True
 
     def _overwrite(self, check_id: str, data: bytes) -> bool:

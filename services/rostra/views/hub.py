@@ -196,7 +196,7 @@ class Hub:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
             self._one_shot_reads.stop()
-            self._waiting_readers.fail_all(NotReady("the views have stopped"))
+            self._waiting_readers.fail_all(NotReady("the catalog client has stopped"))
 
     def follow_datacenters(self, callback: Callable[[Sequence[Datacenter] | None], None]) -> None:
         """Calls ``callback`` with the datacenters that the server knows, at each of its heartbeats. The list is the same object until it
@@ -287,7 +287,7 @@ class Hub:
         since = self._watch_driver.fresh_until
         if self._loop.time() <= since:
             return None
-        return Lag(since, f"The last error: {self.no_leader_error()}.")
+        return Lag(since, f"Last error: {self.no_leader_error()}.")
 
     @property
     def is_connected(self) -> bool:

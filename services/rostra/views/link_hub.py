@@ -57,7 +57,9 @@ class LinkHub(Hub):
         try:
             await run_until_first_ends(link_views=super().run(), link_closed=self._wait_until_closed())
         except Exception as error:
-            log.warning("dropping the views of a link after a malformed response", extra={"link": self._name, "error": repr(error)[:200]})
+            log.warning(
+                "dropping the cached data of a link after a malformed response", extra={"link": self._name, "error": repr(error)[:200]}
+            )
             self.close("sent a malformed response")
         self._drop_views()
 

@@ -12,7 +12,9 @@ from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import Busy, Timeout, Unavailable
 
 RECONNECTS = Counter("rostra_views_reconnects", "Streams to a catalog that broke or could not be opened", ["stream"])
-MOVES = Counter("rostra_views_moves", "Moves to another catalog: the last one was silent, behind or late, or by choice", ["reason"])
+MOVES = Counter(
+    "rostra_views_moves", "Switches to another catalog, because the previous one was silent, behind or late, or by choice", ["reason"]
+)
 LIVE_TOPICS = Gauge("rostra_views_live_topics", "Topics kept up to date by a catalog")
 BYTES = Gauge("rostra_views_bytes", "Estimated memory of the views of this datacenter: of keys and sessions, or of the catalog", ["of"])
 TOO_LARGE = Counter("rostra_views_refused_topics", "Topics that were dropped because of limits.max_view_bytes")

@@ -59,5 +59,5 @@ def missing(tables: AccessTables, received: Mapping[AccessKind, Set[str]], *, to
     Raises ``Conflict`` if even the built-in records are missing, because such a response must not remove anything.
     """
     if MANAGEMENT_POLICY not in received[AccessKind.POLICY] or (tokens and ANONYMOUS_TOKEN not in received[AccessKind.TOKEN]):
-        raise Conflict("the primary datacenter has sent no built-in records: its access control has not begun")
+        raise Conflict("the primary datacenter sent no built-in records: its ACL system is not initialized")
     return [(kind, key) for kind in REPLICATED_KINDS for key, _ in tables.by_kind[kind].items() if key not in received[kind]]

@@ -72,13 +72,13 @@ class AccessLeader:
         try:
             await on_disk(self._settings.reset_file.unlink, missing_ok=True)
         except OSError as error:  # its index is outdated now, so it permits nothing
-            log.warning("the reset file cannot be removed", extra={"reason": str(error)})
+            log.warning("failed to remove the ACL reset file", extra={"reason": str(error)})
         old = [
             each.accessor_id
             for each in self._driver.state.store.access.tokens
             if _is_management_token(each) and each.accessor_id != token.accessor_id
         ]
-        log.warning("access control was reset: the old management tokens are still valid", extra={"accessors": old})
+        log.warning("ACL bootstrap was reset: the old management tokens are still valid", extra={"accessors": old})
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -111,7 +111,7 @@ class AccessLeader:
         except RostraError as error:
             if str(error) != self._last_problem:
                 self._last_problem = str(error)
-                log.warning("access control cannot be written", extra={"reason": str(error)})
+                log.warning("failed to write ACL records", extra={"reason": str(error)})
             return RETRY_DELAY_S
         self._last_problem = ""
         if not tokens.next_expiration_ns:
@@ -149,10 +149,10 @@ class AccessLeader:
         except FileNotFoundError:
             return 0
         except OSError as error:
-            log.warning("the reset file cannot be read", extra={"reason": str(error)})
+            log.warning("failed to read the ACL reset file", extra={"reason": str(error)})
             return 0
         if not text.isascii() or not text.isdigit():
-            log.warning("the reset file has no number", extra={"path": str(self._settings.reset_file)})
+            log.warning("the ACL reset file does not contain a number", extra={"path": str(self._settings.reset_file)})
             return 0
         return int(text[:20])
 

@@ -47,7 +47,7 @@ class PrimaryWrites:
         if settings is None:
             return None
         if request.header.secondary:  # two datacenters that name each other as primary would otherwise forward forever
-            raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
+            raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its configured primary is {settings.primary}")
         if not await self._belongs_to_primary(request, settings):
             return None
         forwarded = as_forwarded(request)

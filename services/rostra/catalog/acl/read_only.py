@@ -61,7 +61,7 @@ def check_policy(tables: AccessTables, policy: Policy) -> None:
     """Raises ``BadRequest`` if a write changes the built-in policy's rules or datacenters, or gives another policy its prefix."""
     if policy.id != READ_ONLY_POLICY:
         if policy.name.lower().startswith(PREFIX):
-            raise BadRequest(f'Invalid Policy: names that begin with "{PREFIX}" are reserved', field="Name")
+            raise BadRequest(f'Invalid Policy: names that start with "{PREFIX}" are reserved', field="Name")
     elif old := tables.policies.get(READ_ONLY_POLICY) or unstored(tables):
         for field, is_changed in (("Rules", policy.rules != old.rules), ("Datacenters", policy.datacenters != old.datacenters)):
             if is_changed:

@@ -133,7 +133,7 @@ class AccessReplica:
     def _on_failure(self, error: RostraError) -> None:
         """Records a failure. Logs only the first one and each new refusal, because errors of unreachable servers differ in each attempt."""
         if not self._status.error or (str(error) != self._status.error and not isinstance(error, Unavailable)):
-            log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
+            log.warning("ACL replication failed", extra={"datacenter": self._settings.primary, "reason": str(error)})
         self._status = replace(self._status, last_error_ns=self._clock_ns(), error=str(error))
         self._age.record_failure(_now())
         self._update_trouble()
@@ -181,7 +181,9 @@ class AccessReplica:
                 if self._datacenters.is_confirmed(settings.primary):
                     self._on_confirmed(changes.index)
                 elif self._age.is_stale(_now()):
-                    self._on_failure(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))
+                    self._on_failure(
+                        Unavailable(f"no leader of datacenter {settings.primary} has confirmed that the replicated ACLs are up to date")
+                    )
 
     async def _next(self, responses: AsyncGenerator[Any, None]) -> AccessChanges:
         try:
@@ -189,7 +191,7 @@ class AccessReplica:
                 async with asyncio.timeout(SILENCE_TIMEOUT_S):
                     return await changes_from_proto(await anext(responses))
         except TimeoutError:
-            raise Unavailable(f"the datacenter {self._settings.primary} was silent for {SILENCE_TIMEOUT_S:g} s") from None
+            raise Unavailable(f"the datacenter {self._settings.primary} has not responded for {SILENCE_TIMEOUT_S:g} s") from None
         except StopAsyncIteration:
             raise Unavailable(f"the datacenter {self._settings.primary} has closed the stream") from None
 
@@ -215,4 +217,4 @@ def _details(status: Replication) -> str:
         text = f"The datacenter {status.primary} last confirmed them at {when}."
     else:
         text = f"The datacenter {status.primary} has not confirmed them since this server started."
-    return f"{text} The last error: {status.error}." if status.error else text
+    return f"{text} Last error: {status.error}." if status.error else text

@@ -193,7 +193,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def CreateInvitation(self, request: acl_pb2.CreateInvitationRequest, context: Any) -> acl_pb2.CreateInvitationResponse:
         await self._require(Level.WRITE, request.header)
         if self._admissions is None:
-            raise Conflict("this cluster has no invitations: only a secure cluster has them (rostra init)")
+            raise Conflict("invitations require a secure cluster (rostra init)")
         if request.policies:
             await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         policies = await checked_links(self._tables, links_from_proto(request.policies))
@@ -227,7 +227,10 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         caller = await self._require(Level.WRITE, request.header)
         members = await self._fresh_members(request.header)
         if not is_identity(request.name):
-            raise BadRequest("the name of an admitted node has only letters, digits, and inner . - _", field="name")
+            raise BadRequest(
+                "invalid node name: must contain only letters, digits, '.', '-' and '_', and start and end with a letter or digit",
+                field="name",
+            )
 
         async def call_leader(channel: aio.Channel) -> Any:
             return await response_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
@@ -364,7 +367,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _fresh_members(self, header: common_pb2.RequestHeader) -> Members:
         if self._members is None:
-            raise Conflict("this cluster has no admitted nodes: only a secure cluster has them (rostra init)")
+            raise Conflict("node admission requires a secure cluster (rostra init)")
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return self._members
 
@@ -453,7 +456,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._propose(command, header)
         record = self._tables.find(kind_of(command.record), access_key(command.record))
         if record is None:
-            raise Conflict("the record was removed again")
+            raise Conflict("the record was deleted immediately after it was written")
         return with_link_names(self._tables, record)
 
 

@@ -278,5 +278,5 @@ def describe_login(meta: Mapping[str, str]) -> str:
         return "token created via login"
     text = json.encode(dict(sorted(meta.items()))).decode().translate(_ESCAPED)
     if len(text) > MAX_META:
-        raise BadRequest(f"Meta is longer than {MAX_META} characters", field="Meta")
+        raise BadRequest(f"Meta exceeds the limit of {MAX_META} characters", field="Meta")
     return f"token created via login: {text}"

@@ -111,8 +111,8 @@ def _check_unsigned(node: str, known: Membership, wanted: Membership) -> None:
         return
     if known.fetches_keys or (known.is_server and not wanted.is_server):
         raise Unavailable(
-            f"{node} is admitted already, and this request is not signed with its private key. "
-            "That node needs no new admission; another machine needs another -node name"
+            f"{node} is already admitted, and this request is not signed with its private key. "
+            "That node does not need to be admitted again; a different machine must use a different -node name"
         )
 
 
@@ -141,7 +141,7 @@ class Admissions:
         """Returns the command that stores a new invitation. If ``ttl_ns`` is None, it never expires. ``is_for_files`` marks the invitation
         whose secret goes into the files that ``cluster_file`` exports."""
         if ttl_ns and not SECOND_NS <= ttl_ns <= MAX_TTL_NS:
-            raise BadRequest("TTL: an invitation is valid for one second to 365 days", field="TTL")
+            raise BadRequest("TTL: must be between 1 second and 365 days", field="TTL")
         check_terms(terms)
         self.servers()  # raises if no servers are known, because the text needs their addresses
         now_ns = self._clock_ns()
@@ -200,7 +200,7 @@ class Admissions:
         servers = [each for each in alive if is_server(each.tags, own.datacenter) and issuer_of(each)]
         servers = [each for each in servers if each.name == own.name or is_admitted_server(self._store, each.name)]
         if not servers or not self._members.is_current:
-            raise NotReady("this server's gossip has not named the members yet")
+            raise NotReady("this server has not received the member list from gossip yet")
         return servers[:MAX_ADDRESSES]
 
     async def admit(
@@ -222,9 +222,13 @@ class Admissions:
         true if the caller has proven that it holds the private key. Raises ``Unavailable`` while the name is in use.
         """
         if not is_identity(node):
-            raise BadRequest("the node name may have only letters, digits, and inner . - _: choose another with -node", field="node")
+            raise BadRequest(
+                "the node name must contain only letters, digits, '.', '-' and '_', and start and end with a letter or digit: "
+                "choose another with -node",
+                field="node",
+            )
         if not is_uuid(node_secret) or node_secret.startswith(RESERVED):
-            raise BadRequest("the secret of the node's token is not a random UUID", field="token")
+            raise BadRequest("the node's token secret must be a random UUID", field="token")
         await self._reads.wait(Consistency.DEFAULT)
         self.servers()  # without gossip, it is unknown who is alive
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
@@ -234,7 +238,7 @@ class Admissions:
             token = self._token(node, node_secret, BY_INVITATION + invitation_id, membership, () if is_edge else terms.policies)
             old = self._store.access.tokens.get(token.accessor_id)
             if old is not None and old.is_link:
-                raise PermissionDenied(f"a link has the name {node}: choose another with -node")
+                raise PermissionDenied(f"the name {node} is in use by a link: choose another with -node")
             known = Membership() if old is None else membership_of(self._store, old)
             has_key = known.key in (b"", key)  # a record from an early version has no key
             is_own = old is not None and has_key and digest(old.secret_id) == digest(node_secret)
@@ -273,7 +277,7 @@ class Admissions:
                 if (command := self._own_token_command()) is not None and await self._may_store_record():
                     await self._parts.writes.write(command)
             except RostraError as error:
-                log.debug("the token of this node cannot be stored yet", extra={"reason": error})
+                log.debug("failed to store this node's token, will retry", extra={"reason": error})
             await asyncio.sleep(RETRY_DELAY_S)
 
     @property
@@ -367,7 +371,7 @@ class Admissions:
             return token.accessor_id, token.invitation
         if 0 < expires_s * SECOND_NS <= now_ns:
             raise PermissionDenied(f"the invitation expired on {datetime.fromtimestamp(expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC")
-        raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
+        raise PermissionDenied("the invitation is invalid or was revoked: it does not exist in this cluster")
 
     def _require_free_name(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
         """Raises ``Unavailable`` if the name belongs to another node that is alive or may return.
@@ -380,7 +384,7 @@ class Admissions:
         is_alive = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
         if old is None:
             if is_alive and (health is None or not terms.for_servers):  # a leader of version 0.3 registers a server before its admission
-                raise Unavailable(f"the catalog has a node with the name {name}: choose another with -node, or deregister that node")
+                raise Unavailable(f"the name {name} is in use by a node in the catalog: choose another with -node, or deregister that node")
             return
         known, advice = membership_of(store, old), f"choose another with -node, or run rostra node remove {name}"
         gone = (MemberStatus.FAILED, MemberStatus.LEFT)
@@ -388,10 +392,10 @@ class Admissions:
         if health is None and known.is_server and all(each.status in gone for each in self._members.named(name)):
             is_alive = False
         if is_alive or is_alive_elsewhere or self._is_recent(old.create_time_ns):
-            raise Unavailable(f"a living node has the name {name}: {advice}")
+            raise Unavailable(f"the name {name} is in use by a live node: {advice}")
         if terms.for_servers:
             return
         if known.is_server:
-            raise Unavailable(f"a server has the name {name}: {advice}")
+            raise Unavailable(f"the name {name} is in use by a server: {advice}")
         if not any(address and same_host(address, host) for address in (known.address, node.address if node is not None else "")):
-            raise Unavailable(f"a member at another address has the name {name}, and may return: {advice}")
+            raise Unavailable(f"the name {name} is in use by a member at another address, which may rejoin: {advice}")

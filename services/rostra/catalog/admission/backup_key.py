@@ -47,5 +47,5 @@ def with_backup_key(secrets: ClusterSecrets, key: str, servers: Sequence[SavingS
     except ValueError as error:
         raise BadRequest(f"key: {error}", field="key") from None
     if others := [each.name for each in servers if each.own_key not in ("", short_key(key))]:
-        raise Conflict(f"the setting backup.seal_to comes before the key of the cluster: remove it on {', '.join(others)}, and restart")
+        raise Conflict(f"the setting backup.seal_to overrides the cluster's backup key: remove it on {', '.join(others)}, and restart")
     return replace(secrets, seal_to=key.lower())

@@ -31,9 +31,9 @@ class ReplicaFailures(Struct, frozen=True):
 def check_terms(terms: Invitation) -> None:
     """Raises ``BadRequest`` for an invitation for replicas that is also for servers, or that has policies."""
     if terms.for_edges and terms.for_servers:
-        raise BadRequest("Edge: an invitation is either for replicas or for servers", field="Edge")
+        raise BadRequest("Edge: an invitation cannot be for both replicas and servers", field="Edge")
     if terms.for_edges and terms.policies:
-        raise BadRequest("Policies: a replica registers no service, so it gets no policy", field="Policies")
+        raise BadRequest("Policies: not allowed for replicas, which do not register services", field="Policies")
 
 
 def require_kind(terms: Invitation, *, is_edge: bool) -> None:
@@ -45,15 +45,17 @@ def require_kind(terms: Invitation, *, is_edge: bool) -> None:
             "this invitation admits only replicas (rostra dns or gateway with -servers): create another with rostra invite"
         )
     if terms.for_servers and is_edge:
-        raise PermissionDenied("this invitation is for servers: rostra invite -edge creates one for replicas")
+        raise PermissionDenied("this invitation is for servers: create one for replicas with rostra invite -edge")
 
 
 def require_name_for_replica(store: Store, name: str) -> None:
     """Raises unless a replica may be admitted under this name. The name must be unused, because its token can write that node."""
     if store.access.cluster_secrets is None:
-        raise Unavailable("the leader has not stored the secrets yet; replicas need version 0.6 on all servers")
+        raise Unavailable(
+            "cannot admit replicas until the leader has stored the cluster secrets: check that all servers are running and up to date"
+        )
     if store.access.member(name) is not None or fold(name) in store.nodes:
-        raise PermissionDenied(f"a member or a node has the name {name}, and a replica replaces none")
+        raise PermissionDenied(f"the name {name} is in use by a member or a node, which a replica cannot replace")
 
 
 def require_data(servers: Iterable[Member]) -> None:

@@ -49,7 +49,9 @@ async def refuse_widening(access: AccessTables, changed: AccessRecord, now_ns: i
         active = (token for token in await link_tokens(access) if token.is_link or is_pending(token, now_ns))
         name = next((link_name(token) for token in active if policy in (*token.policies, *token.offered_policies)), "")
         if name and (rule := await first_forbidden(changed, LINK_SCOPE)) is not None:
-            raise BadRequest(f"Rules: the link {name} uses this policy, so it may have only {LINK_SCOPE.rules}, not {rule}", field="Rules")
+            raise BadRequest(
+                f"Rules: the link {name} uses this policy, so it may contain only {LINK_SCOPE.rules}, not {rule}", field="Rules"
+            )
 
 
 async def visibility_warnings(policies: Sequence[Policy], datacenter: str) -> tuple[str, ...]:
@@ -60,7 +62,8 @@ async def visibility_warnings(policies: Sequence[Policy], datacenter: str) -> tu
     readable = {rule.resource for rule in rules if (rule.resource, rule.name, rule.is_prefix) not in denied}
     examples = {Resource.NODE: 'node_prefix ""', Resource.SERVICE: 'service "web"'}
     return tuple(
-        f'the policies can read no {resource}, so the link will show no instances: add a rule such as {example} {{ policy = "read" }}'
+        f"the policies do not allow reading any {resource}, so the link will show no instances: "
+        f'add a rule such as {example} {{ policy = "read" }}'
         for resource, example in examples.items()
         if resource not in readable
     )

@@ -63,7 +63,9 @@ class LinkProvider:
     async def invite(self, name: str, policies: Sequence[str], ttl_ns: int, author: Author) -> LinkOffer:
         """Creates a single-use invitation, and deletes earlier ones with this name. A ``ttl_ns`` of 0 means one hour."""
         if not _NAME.fullmatch(name):
-            raise BadRequest("Name: use 1 to 63 lower-case letters, digits and inner hyphens", field="Name")
+            raise BadRequest(
+                "Name: must be 1 to 63 lowercase letters, digits and hyphens, and must not start or end with a hyphen", field="Name"
+            )
         if not policies:
             raise BadRequest("Policies: a link needs at least one policy, which determines what the other cluster sees", field="Policies")
         offered = await checked_links(self._access, [Link(name=each) for each in policies], LINK_SCOPE)
@@ -113,7 +115,7 @@ class LinkProvider:
         if record is not None and link_name(record) == name:
             await self._delete(record, author)
         elif not invitations:
-            raise NotFound("no inbound link or invitation has this name; rostra link list shows the names")
+            raise NotFound("unknown inbound link or invitation; rostra link list shows the names")
         log.info("revoked a link", extra={"link": name})
 
     async def list(self) -> Sequence[LinkSummary]:
@@ -176,7 +178,9 @@ class LinkProvider:
         if self._parts.access.is_open:
             raise Conflict("the provider cannot enforce a link's policies: set acl.default_policy to deny, and disable report mode")
         if self._access.cluster_secrets is None:
-            raise Unavailable("the leader has not stored the secrets yet; links need version 0.7 on all servers")
+            raise Unavailable(
+                "cannot create links until the leader has stored the cluster secrets: check that all servers are running and up to date"
+            )
         member = LINK_PREFIX + name
         old = self._access.member(member)
         if not (old.is_link if old is not None else member not in self._parts.driver.state.store.nodes):

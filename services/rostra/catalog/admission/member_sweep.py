@@ -80,7 +80,7 @@ class MemberSweep:
                         await self._expire_former_members()
                     await self._sweep()
                 except RostraError as error:
-                    log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
+                    log.debug("failed to reconcile admitted nodes", extra={"reason": error})
         finally:
             troubles.clear("stranger", source=self)
 

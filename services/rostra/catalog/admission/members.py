@@ -95,7 +95,7 @@ class Members:
             return await self._remove_link(record, revokes=revokes, author=author)
         is_unlisted = record is None and not self._tracker.named(name)
         if is_unlisted and not await self._leave_raft(name):
-            raise NotFound("no admitted node and no member of gossip has this name")
+            raise NotFound("no admitted node or gossip member has this name")
         known = Membership() if record is None else membership_of(self._store, record)
         services = sorted({each.name for each in self._store.services_on(fold(name))} - {CONSUL_SERVICE}) if record is not None else []
         is_server = is_unlisted or await self._leave_raft(name) or known.is_server
@@ -214,7 +214,7 @@ def _require_quorum(configuration: Configuration, name: str) -> None:
     if len(others) == len(voters):
         return
     if configuration.engine and not others:
-        raise Conflict(f"{name} is the only server that runs: first start another one")
+        raise Conflict(f"{name} is the only running server: start another one first")
     if not configuration.engine and reachable <= len(others) // 2:
         raise Conflict(
             f"without {name} the cluster would have no quorum: {reachable} of the other {len(others)} voters are responding. "

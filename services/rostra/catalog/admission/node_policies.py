@@ -33,7 +33,7 @@ NODE_SCOPE: Final = Scope("a node", "rules for services", lambda rule: rule.reso
 async def checked_links(access: AccessTables, wanted: Sequence[Link], scope: Scope = NODE_SCOPE) -> tuple[Link, ...]:
     """Resolves policy references to IDs, without duplicates. Raises ``BadRequest`` unless each names a policy within the scope."""
     if len(wanted) > MAX_POLICIES:
-        raise BadRequest(f"Policies: {scope.holder} can get at most {MAX_POLICIES}", field="Policies")
+        raise BadRequest(f"Policies: {scope.holder} can have at most {MAX_POLICIES} policies", field="Policies")
     found: dict[Link, None] = {}
     for link in wanted:
         policy = access.policies.get(link.id.lower()) if link.id else access.policies.find(link.name.lower())
@@ -41,7 +41,9 @@ async def checked_links(access: AccessTables, wanted: Sequence[Link], scope: Sco
             named = f'ID "{link.id[:128]}"' if link.id else f'name "{link.name[:128]}"'
             raise BadRequest(f"Policies: no policy has the {named}; rostra acl policy list shows them", field="Policies")
         if (rule := await first_forbidden(policy, scope)) is not None:
-            raise BadRequest(f'Policies: {scope.holder} may get only {scope.rules}, but "{policy.name}" has {rule}', field="Policies")
+            raise BadRequest(
+                f'Policies: {scope.holder} may be granted only {scope.rules}, but "{policy.name}" contains {rule}', field="Policies"
+            )
         found[Link(policy.id)] = None
     return tuple(found)
 
@@ -54,7 +56,7 @@ async def widening_warnings(access: AccessTables, changed: Policy) -> list[str]:
             continue
         if link in token.offered_policies or (link in token.policies and member_name(token)):
             rule = await first_forbidden(changed, NODE_SCOPE)
-            return [] if rule is None else [f"nodes or invitations have this policy, so anyone who takes such a machine gets {rule}"]
+            return [] if rule is None else [f"nodes or invitations use this policy, so anyone who compromises such a machine gains {rule}"]
     return []
 
 

@@ -67,11 +67,14 @@ class Reports:
         if token is None and not secret and self._is_unrelated_cluster(member_of):
             raise Unavailable(CLUSTER_RECREATED)
         if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
-            reason = CLUSTER_RECREATED if self._is_unrelated_cluster(member_of) else "it was removed, or its credential has ended"
-            raise PermissionDenied(f"{node} is no member of the cluster: {reason}")
+            reason = CLUSTER_RECREATED if self._is_unrelated_cluster(member_of) else "it was removed, or its credential has expired"
+            raise PermissionDenied(f"{node} is not a member of the cluster: {reason}")
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
-            raise PermissionDenied(f"{node} was admitted with another private key, or its agent was set back to version 0.3")
+            raise PermissionDenied(
+                f"{node} was admitted with a different private key, or its agent no longer signs its reports (for example, after a "
+                "downgrade)"
+            )
         if cluster_secrets is not None and not is_quiet:
             new = replace(
                 report,
@@ -96,7 +99,7 @@ class Reports:
         known, now_ns = record.membership, time.time_ns()
         assert known is not None
         if not is_signed or known.key != report.key:
-            raise PermissionDenied(f"{member_name(record)} has another key: the link was replaced with a newer invitation")
+            raise PermissionDenied(f"{member_name(record)} has a different key: the link was replaced with a newer invitation")
         if not is_quiet and abs(now_ns - known.renewed_ns) >= HEARTBEAT_S * 10**9:
             noted = replace(known, address=report.address, renewed_ns=now_ns)
             await self._parts.writes.write(NoteMember(record.accessor_id, record.create_index, noted))

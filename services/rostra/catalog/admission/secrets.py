@@ -50,7 +50,7 @@ STUCK_AFTER_S: Final = 120.0
 """A step that takes longer than this is reported in ``rostra status``. 5,000 clients spread their reports over 50 s."""
 STUCK_TROUBLE: Final = "change_waits"
 
-_EPOCH: Final = Gauge("rostra_secrets_epoch", "The epoch of the gossip keys and the CA in the Raft log; 0: it has none")
+_EPOCH: Final = Gauge("rostra_secrets_epoch", "Epoch of the gossip keys and the CA in the Raft log; 0 if they are not stored yet")
 _WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the nodes that do not have the current secrets yet")
 
 
@@ -97,19 +97,21 @@ class SecretsKeeper:
     def why_no_secrets(self) -> str:
         """Returns why the log has no secrets."""
         if older := self._older_servers():
-            return f"the secrets can be changed when all servers have version 0.4: upgrade {', '.join(older)}"
-        return "the leader has not stored the secrets yet: all servers must be running version 0.4 or later"
+            return f"changing the cluster secrets requires version 0.4 or later on all servers: upgrade {', '.join(older)}"
+        return "the leader has not stored the cluster secrets yet: check that all servers are running and up to date"
 
     async def followers(self) -> list[Follower]:
         """Returns the followers with their current state. Raises ``NotReady`` if gossip is unavailable or the log has no secrets."""
         voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
         if not self._members.is_current or (secrets := self.current) is None:
-            raise NotReady("the leader cannot reach its gossip")
+            raise NotReady("the leader cannot reach its gossip role")
         served = self._pushed_keys[1] if self._pushed_keys[0] == secrets.gossip_keys else ()
         renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
         found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
         for name in self._slow_clients.update(secrets.epoch, found, self._reported_epoch, time.monotonic()):
-            log.warning("a client does not take the new secrets: going on as if it were off", extra={"node": name, "epoch": secrets.epoch})
+            log.warning(
+                "client has not fetched the new secrets, continuing as if it were offline", extra={"node": name, "epoch": secrets.epoch}
+            )
         if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has joined since
             self._finished_epoch = 0
             self._changed.set()
@@ -133,7 +135,7 @@ class SecretsKeeper:
         """Stores ``secrets`` under the next epoch, and returns the log index. Raises ``Conflict`` if another write came first."""
         index = await self._parts.writes.write(SetSecrets(replace(secrets, epoch=secrets.epoch + 1)))
         steps = {"gossip_step": gossip_step(secrets), "authority_step": int(secrets.trusts_former)}
-        log.info("stored the secrets of the cluster", extra={"epoch": secrets.epoch + 1, **steps})
+        log.info("cluster secrets stored", extra={"epoch": secrets.epoch + 1, **steps})
         return index
 
     async def run(self) -> None:
@@ -163,7 +165,7 @@ class SecretsKeeper:
                             await self._changed.wait()
                     continue
             except RostraError as error:
-                log.debug("the secrets cannot be kept yet", extra={"reason": error})
+                log.debug("failed to update the cluster secrets, will retry", extra={"reason": error})
                 pause_s = UNSUPPORTED_RETRY_S if isinstance(error, Unsupported) else pause_s
             await asyncio.sleep(pause_s)
 
@@ -224,7 +226,9 @@ class SecretsKeeper:
                 return False
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a starting catalog replays the old epochs
             if 0 < self._epoch < newest.epoch:
-                log.warning("the log has older secrets than this server: storing those of the server", extra={"epoch": self._epoch})
+                log.warning(
+                    "the Raft log contains older secrets than this server, storing this server's secrets", extra={"epoch": self._epoch}
+                )
                 self._lost = newest
         while self._lost is not None and 0 < self._epoch <= newest.epoch:
             await self.write(replace(newest, epoch=self._epoch))
@@ -254,6 +258,6 @@ class SecretsKeeper:
         if self._step_since[0] != epoch:
             self._step_since = epoch, time.monotonic()
         if waiting and epoch > 1 and time.monotonic() - self._step_since[1] > STUCK_AFTER_S:
-            troubles.report(STUCK_TROUBLE, f"Nodes that have not followed: {len(waiting):,}, such as {waiting[0]}.")
+            troubles.report(STUCK_TROUBLE, f"Nodes without the new secrets: {len(waiting):,}, such as {waiting[0]}.")
         else:
             troubles.clear(STUCK_TROUBLE)

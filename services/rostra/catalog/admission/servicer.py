@@ -53,7 +53,7 @@ from rostra.v1 import common_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceServicer, SecretsServiceStub
 
 GOSSIP_KEY_BYTES: Final = 32
-NOT_SECURE: Final = "this cluster does not keep its secrets: only a secure cluster does (rostra init)"
+NOT_SECURE: Final = "managing cluster secrets requires a secure cluster (rostra init)"
 
 
 class SecretsServicer(Servicer, SecretsServiceServicer):
@@ -89,7 +89,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
     async def BeginSecretChange(self, request: secrets_pb2.BeginSecretChangeRequest, context: Any) -> Any:
         is_authority = request.kind == secrets_pb2.SECRET_KIND_AUTHORITY
         if not is_authority and request.kind != secrets_pb2.SECRET_KIND_GOSSIP_KEY:
-            raise BadRequest("kind: expected the gossip key or the authority", field="kind")
+            raise BadRequest("kind: must be the gossip key or the CA (authority)", field="kind")
         caller = await self._fresh_caller(request.header)
         if self._must_forward():
             return await self._forward_to_leader("BeginSecretChange", request, context)
@@ -156,7 +156,7 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         configuration = await self._consensus.get_configuration(from_leader=True)
         holders = await access_holders(self._state.store.access, caller.accessor_id)
         if not self._members.is_current:
-            raise NotReady("this server's gossip has not named the members yet")
+            raise NotReady("this server has not received the member list from gossip yet")
         store, (_, secrets) = self._state.store, self._require_secrets()
         holders = [*member_holders(store, self._members, configuration.members), *holders]
         own = store.access.tokens.get(caller.accessor_id)
@@ -200,9 +200,9 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         access = self._state.store.access
         token = access.tokens.get(caller.accessor_id)
         if token is None or token.accessor_id == ANONYMOUS_TOKEN or member_name(token) or not is_management(token, access.roles):
-            raise PermissionDenied("Permission denied: this needs a management token")
+            raise PermissionDenied("Permission denied: a management token is required")
         if token.expiration_time_ns or token.auth_method:
-            raise PermissionDenied("Permission denied: this needs a management token that does not expire, and is not from a login")
+            raise PermissionDenied("Permission denied: a management token that does not expire and was not created by a login is required")
         return token
 
     def _saving_servers(self) -> list[SavingServer]:

@@ -41,12 +41,12 @@ def with_single_step(secrets: ClusterSecrets, action: KeyAction, key: bytes, fol
     """Installs, uses or removes one key. Raises ``Conflict`` if that could disconnect a member."""
     keys, others = secrets.gossip_keys, tuple(each for each in secrets.gossip_keys if each != key)
     if len(key) not in KEY_SIZES:
-        raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(key)}", field="key")
+        raise BadRequest(f"key: a gossip key must be 16, 24 or 32 bytes, got {len(key)}", field="key")
     if secrets.next_gossip_key:
-        raise Conflict("the gossip key is being changed: rostra rotate status shows the progress")
+        raise Conflict("a gossip key rotation is in progress: rostra rotate status shows the progress")
     if action is KeyAction.INSTALL:
         if len(others) >= MAX_KEYS:
-            raise Conflict(f"the keyring has {MAX_KEYS} keys: remove one first")
+            raise Conflict(f"the keyring has reached the limit of {MAX_KEYS} keys: remove one first")
         return secrets if key in keys else replace(secrets, gossip_keys=(*keys, key))
     if action is KeyAction.USE and key not in keys:
         raise Conflict("the key is not in the keyring")
@@ -54,7 +54,7 @@ def with_single_step(secrets: ClusterSecrets, action: KeyAction, key: bytes, fol
         raise Conflict("the primary key cannot be removed: use another one first")
     new = (key, *others) if action is KeyAction.USE else others
     if new != keys and (behind := next((each for each in followers if not each.has_keys), None)):
-        raise Conflict(f"{behind.name} does not have the present keys yet: rostra rotate status shows the progress")
+        raise Conflict(f"{behind.name} does not have the current keys yet: rostra rotate status shows the progress")
     return replace(secrets, gossip_keys=new)
 
 

@@ -108,7 +108,7 @@ class VirtualExpiry:
             report = partial(log.debug, "empty virtual node removed", extra={"node": node})
             self._write(store, node, (WHOLE_NODE,), Deregistration(node), term, report)
         elif not stored.id and self._writes.blocker(node, ()) is None:
-            report = partial(log.debug, "virtual node got its ID", extra={"node": node})
+            report = partial(log.debug, "assigned an ID to a virtual node", extra={"node": node})
             self._write(store, node, (WHOLE_NODE,), Registration(with_id(stored)), term, report)
 
     def _write(self, store: Store, node: str, ids: Sequence[str], command: Command, term: int, on_success: Callable[[], None]) -> None:

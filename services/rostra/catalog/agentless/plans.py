@@ -106,7 +106,7 @@ def _plan(view: NodeView, service: Service, checks: Sequence[Check], *, replace_
         key = fold(check.check_id)
         after[key] = _with_status(view, service, check, before.get(key))
         if after.keys() - before.keys() and sum(each.type != MAINTENANCE for each in after.values()) > MAX_CHECKS:
-            raise Busy(f"Checks: an instance has at most {MAX_CHECKS} checks at a gateway replica", retry_after_s=LIMIT_RETRY_S)
+            raise Busy(f"Checks: exceeds the limit of {MAX_CHECKS} checks per instance at a gateway replica", retry_after_s=LIMIT_RETRY_S)
 
     bound_checks = [
         replace(each, node=node, service_id=service.id, service_name=service.name, service_tags=service.tags) for each in after.values()

@@ -83,9 +83,9 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
     async def ReportReplica(self, request: agentless_pb2.ReportReplicaRequest, context: Any) -> Any:
         replica = request.replica
         if not replica.name or replica.ByteSize() > MAX_REPORT_BYTES:
-            raise BadRequest(f"replica needs a name, and can have at most {MAX_REPORT_BYTES} bytes", field="replica")
+            raise BadRequest(f"replica must have a name and must not exceed {MAX_REPORT_BYTES} bytes", field="replica")
         if len(request.heartbeats) > MAX_HEARTBEATS_PER_REPORT:
-            raise BadRequest(f"a report can have at most {MAX_HEARTBEATS_PER_REPORT} heartbeats", field="heartbeats")
+            raise BadRequest(f"the report exceeds the limit of {MAX_HEARTBEATS_PER_REPORT} heartbeats", field="heartbeats")
         return await self._run_on_leader("ReportReplica", request, partial(self._handle_report, request), CHANGE_ATTEMPT_S)
 
     async def _handle_report(self, request: agentless_pb2.ReportReplicaRequest) -> agentless_pb2.ReportReplicaResponse:
@@ -181,7 +181,7 @@ class AgentlessServicer(Servicer, AgentlessServiceServicer):
 def _kind(request: Any) -> str:
     kind: str | None = request.WhichOneof("request")
     if kind is None:
-        raise BadRequest("the request is empty, or of a kind that this version does not know", field="request")
+        raise BadRequest("the request is empty, or its type is not supported by this server", field="request")
     return kind
 
 

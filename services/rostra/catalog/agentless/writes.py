@@ -111,4 +111,4 @@ def _require_room(setting: str, limit: int, used: int) -> None:
     if not limit:
         raise BadRequest(f"registration at gateway replicas is disabled, because {setting} is 0: send this request to an agent")
     if used >= limit:
-        raise Busy(f"{setting} ({limit}) is reached: raise it on the servers", retry_after_s=LIMIT_RETRY_S)
+        raise Busy(f"the limit {setting} ({limit}) has been reached: raise it on the servers", retry_after_s=LIMIT_RETRY_S)

@@ -65,7 +65,7 @@ class AuditFile:
         """Adds a line to the queue, or counts it as lost if the queue is full."""
         if self._queued_bytes - self._written_bytes + len(line) > MAX_QUEUE_BYTES:
             if not self._lost:
-                log.error("the audit log loses lines", extra={"path": self._settings.path})
+                log.error("audit log queue is full, dropping lines", extra={"path": self._settings.path})
             self._lost += 1
             metrics.AUDIT_LOST.inc()
             return
@@ -78,7 +78,7 @@ class AuditFile:
         try:
             await on_disk(self._open)
         except OSError as error:
-            raise Unavailable(f"the audit log {self._settings.path} cannot be written: {(error.strerror or str(error)).lower()}") from None
+            raise Unavailable(f"cannot open the audit log {self._settings.path}: {(error.strerror or str(error)).lower()}") from None
 
     async def run(self) -> None:
         """Writes lines until cancelled, then flushes the queue and closes the file."""
@@ -91,7 +91,7 @@ class AuditFile:
                     await asyncio.sleep(RETRY_INTERVAL_S)
                     self._has_lines.set()
                 elif self._lost:
-                    log.error("the audit log has lost lines", extra={"path": self._settings.path, "lines": self._lost})
+                    log.error("audit log lines were dropped", extra={"path": self._settings.path, "lines": self._lost})
                     self._lost = 0
         finally:
             await asyncio.wait([loop.run_in_executor(thread, self._finish)], timeout=STOP_TIMEOUT_S)
@@ -119,7 +119,7 @@ class AuditFile:
                 self._written_bytes += written
         except OSError as error:
             if not self._failed:
-                log.error("the audit log cannot be written", extra={"path": self._settings.path, "reason": error.strerror})
+                log.error("failed to write the audit log", extra={"path": self._settings.path, "reason": error.strerror})
             self._failed = True
             return False
         self._failed = False

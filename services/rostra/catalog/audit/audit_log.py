@@ -22,7 +22,7 @@ from rostra.errors import Busy, PermissionDenied, RostraError, Unavailable, Unkn
 
 OutcomeCallback = Callable[[CommandOutcome], None]
 
-CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client left before the outcome was known"))
+CLIENT_LEFT: Final = CommandOutcome(0, UnknownOutcome("the client disconnected before the outcome was known"))
 
 
 class AuditLog:

@@ -200,7 +200,7 @@ class AccessControl:
             return None
         caller = self._caller_of(resolved)
         if caller is None:
-            raise NotReady("a policy has not been read yet")
+            raise NotReady("an ACL policy has not been parsed yet")
         return TokenGrants(
             token=replace(resolved.token, secret_id=""),
             policies=resolved.policies,

@@ -112,7 +112,9 @@ class ServerAgreement:
 
     @property
     def _undecided_message(self) -> str:
-        return f"the catalog of node {self._identity.name} lacks the acl block, and no other server has said yet that access control is off"
+        return (
+            f"the catalog of node {self._identity.name} has no acl block, and no other server has confirmed yet that access control is off"
+        )
 
     def _enforcing(self) -> list[PeerServer]:
         return [server for server in self._servers.values() if server.mode is AccessMode.ON]
@@ -140,9 +142,9 @@ class ServerAgreement:
                 if self._refusal != logged and self._queried_all.is_set():
                     logged = self._refusal
                     if logged:
-                        log.error("this catalog refuses all requests", extra={"reason": logged})
+                        log.error("catalog is refusing all requests", extra={"reason": logged})
                     else:
-                        log.info("this catalog serves requests again")
+                        log.info("catalog is serving requests again")
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(until_beat_s(INTERVAL_S if self._has_configuration else RETRY_S)):
                         await self._wake.wait()
@@ -162,7 +164,7 @@ class ServerAgreement:
         """
         successor = next((each.member for each in self._enforcing() if each.member.voter and each.is_up), None)
         if successor is not None and not self._observer and self._hooks.is_leader():
-            log.warning("this catalog lacks the acl block: handing over leadership")
+            log.warning("catalog has no acl block, transferring leadership")
             # etcd chooses the successor itself
             await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)
 

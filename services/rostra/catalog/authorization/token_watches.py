@@ -154,13 +154,13 @@ class StreamTokens:
     def handle(self, request: pb.WatchTokens) -> None:
         """Adds and removes tokens as requested. Raises ``BadRequest`` or ``Busy``, after which the stream must be closed."""
         if max(len(request.add), len(request.remove)) > MAX_BATCH:
-            raise BadRequest(f"tokens.add and tokens.remove have at most {MAX_BATCH} items each", field="tokens")
+            raise BadRequest(f"tokens.add and tokens.remove must not exceed {MAX_BATCH} items each", field="tokens")
         for number in request.remove:
             self._remove(number)
         for each in request.add:
             self._remove(each.number)
             if len(self._tokens) >= MAX_TOKENS:
-                raise Busy(f"a stream watches at most {MAX_TOKENS} tokens")
+                raise Busy(f"the stream has reached the limit of {MAX_TOKENS} watched tokens")
             watched = self._tokens[each.number] = _WatchedToken(self, each.number, each.secret)
             self.queue_update(watched)
 

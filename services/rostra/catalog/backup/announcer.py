@@ -45,5 +45,5 @@ async def announce(
             try:
                 await gossip.set_tags(tags, list(owned), LAN, GOSSIP_TIMEOUT_S)
             except RostraError as error:
-                log.debug("the state of the backups cannot be announced", extra={"reason": error})
+                log.debug("failed to announce the backup status", extra={"reason": error})
         await next_beat(POLL_INTERVAL_S)

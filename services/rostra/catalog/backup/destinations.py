@@ -56,7 +56,7 @@ def check_room(draft: IO[bytes], final_size: int, data_dir: Path | None) -> None
     free, needed = disk.f_bavail * disk.f_frsize, final_size - draft.tell()
     reserve = 0 if _is_on_other_disk(draft, data_dir) else max(least, min(disk.f_blocks * disk.f_frsize // 10, most)) + final_size
     if disk.f_blocks and free < needed + reserve:
-        demand = f"leaves {reserve // MB} MB to the log" if reserve else f"needs at least {-(-final_size // MB)} MB"
+        demand = f"must leave {reserve // MB} MB for the Raft log" if reserve else f"needs at least {-(-final_size // MB)} MB"
         raise NoRoom(f"the disk has {free // MB} MB free, and a backup {demand}", needed + reserve - free)
 
 
@@ -145,7 +145,7 @@ class BucketDestination(Bucket):
         try:
             with closing(self.read(name)[0]) as stored:
                 if _md5(stored) != digest:
-                    raise OSError("the stored object differs from the file that was sent")
+                    raise OSError("the stored object differs from the uploaded file")
         except Exception:
             with suppress(Exception):
                 self.delete(name)

@@ -50,7 +50,7 @@ class FirstRestore:
 
     async def run(self) -> None:
         """Restores the backup, retrying temporary failures. Raises ``RostraError`` if another attempt cannot help."""
-        log.info("the catalog serves nothing until the backup is restored", extra={"file": self._file})
+        log.info("catalog will not serve requests until the backup is restored", extra={"file": self._file})
         logged = ""
         while True:
             try:
@@ -58,13 +58,13 @@ class FirstRestore:
                 await on_disk(self._delete_copy)
                 break
             except (BadRequest, OSError) as error:
-                raise RostraError(f"-init-from: {self._file} cannot be restored: {error}") from None
+                raise RostraError(f"-init-from: cannot restore {self._file}: {error}") from None
             except RostraError as error:
                 if str(error) != logged:
-                    log.warning("the backup is not restored yet: trying again", extra={"reason": (logged := str(error))})
+                    log.warning("failed to restore the backup, retrying", extra={"reason": (logged := str(error))})
                 await asyncio.sleep(RETRY_INTERVAL_S)
         self._parts.driver.awaits_restore = self._parts.access.awaits_restore = False
-        log.info("the catalog has the backup, and serves")
+        log.info("initial restore complete")
 
     async def _restore(self) -> None:
         from rostra.catalog.backup.restore_upload import admission_context, restore  # imported late: only a restore needs it
@@ -95,7 +95,7 @@ class FirstRestore:
     def _log_progress(self, step: str, done: int, total: int) -> None:
         if not done or asyncio.get_running_loop().time() >= self._logged_at + PROGRESS_EVERY_S:
             self._logged_at = asyncio.get_running_loop().time()
-            log.info("progress of the first restore", extra={"step": step, "percent": 100 * done // max(total, 1)})
+            log.info("initial restore in progress", extra={"step": step, "percent": 100 * done // max(total, 1)})
 
     def _delete_copy(self) -> None:
         with changing_directory(self._file.parent):

@@ -18,7 +18,7 @@ from rostra.errors import Unsupported
 
 log = logging.getLogger("rostra.catalog")
 
-INDEXES_CAN_FALL: Final = "Indexes and fencing tokens can fall, because the indexes could not be raised"
+INDEXES_CAN_FALL: Final = "Indexes and fencing tokens may decrease, because the Raft index could not be raised"
 
 
 class IndexJump(enum.Enum):
@@ -45,17 +45,17 @@ async def raise_index_above(
     if jump is IndexJump.NEVER or target <= index or (jump is IndexJump.UNLESS_CLEAR and is_clear):
         return []
     if target > MAX_INDEX:
-        warnings = [f"{INDEXES_CAN_FALL}: they would exceed 2^53"]
+        warnings = [f"{INDEXES_CAN_FALL}: it would exceed 2^53"]
     else:
         try:
             reached = await jump_to(target)
         except Unsupported as error:
             # A cluster whose first index was derived from the clock needs no jump.
             is_safe = is_clear and index >= UNSIGNED_32_BITS
-            warnings = [] if is_safe else [f"{INDEXES_CAN_FALL} ({error}). Upgrade or remove that server, and restore again"]
+            warnings = [] if is_safe else [f"{INDEXES_CAN_FALL} ({error}). Start, upgrade or remove that server, and restore again"]
         else:
             log.info("indexes raised for a restore", extra={"from_index": index, "index": reached})
             warnings = recovery_warnings(backup, wall_s, reached)
     for warning in warnings:
-        log.warning("check the indexes of the recovery", extra={"problem": warning})
+        log.warning("check the indexes after the recovery", extra={"problem": warning})
     return warnings

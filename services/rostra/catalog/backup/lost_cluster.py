@@ -19,10 +19,10 @@ from rostra.common.model.cluster_ids import is_renamed
 
 NOTE_SUFFIX: Final = "began-empty.txt"
 NOTE: Final = b"""\
-The cluster in the name of this file has begun empty, beside the backups of another cluster.
+The cluster whose ID is in the name of this file started with no data, but this location contains backups of another cluster.
 rostra status is critical until you do one of these:
 
-- Restore the other cluster: rostra snapshot restore FILE, with its last backup.
+- Restore the other cluster: rostra snapshot restore FILE, with its latest backup.
 - If the new cluster is intended, delete this file.
 """
 

@@ -73,9 +73,9 @@ class TrustReport:
         self._add_warnings()
         async for each in in_slices(self.tokens[:MAX_LISTED]):
             fields = {"accessor": each.accessor_id, "description": each.description, "change": each.change}
-            log.log(logging.WARNING if each.is_management else logging.INFO, "token after a restore", extra=fields)
+            log.log(logging.WARNING if each.is_management else logging.INFO, "token affected by restore", extra=fields)
         for warning in self.warnings:
-            log.warning("a restore needs attention", extra={"reason": warning})
+            log.warning("restore needs attention", extra={"reason": warning})
 
     def _change_of(self, token: Token, before: AccessTables, after: AccessTables) -> str:
         now = after.tokens.get(access_key(token))
@@ -88,15 +88,15 @@ class TrustReport:
     def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
         """Adds a finding if a policy, role, auth method or binding rule was not restored as it is in the file."""
         if now is None:
-            self.findings.append(_with_revive_advice(finding(saved, "it was deleted after the backup, and stays deleted"), saved))
+            self.findings.append(_with_revive_advice(finding(saved, "it was deleted after the backup and was not restored"), saved))
         elif replace(now, create_index=saved.create_index, modify_index=saved.modify_index) == saved or access_key(saved).startswith(
             RESERVED
         ):
             return
         elif isinstance(now, Policy | Role) and now.name.endswith(access_key(now)):
-            self.findings.append(finding(saved, f"its name is in use, so it is now {now.name}", is_kept=True))
+            self.findings.append(finding(saved, f"its name is in use, so it was renamed to {now.name}", is_kept=True))
         else:
-            self.findings.append(_with_revive_advice(finding(saved, "it differs from the file, and stays as it is now"), saved))
+            self.findings.append(_with_revive_advice(finding(saved, "it differs from the backup, and the current version was kept"), saved))
 
     def _add_token(self, token: Token, change: str, *, is_management_token: bool) -> None:
         if token.is_replica and change == STAYS_DELETED:  # replicas come and go
@@ -113,9 +113,9 @@ class TrustReport:
         if not self._is_guarded:
             count = Counter(each.change for each in self.tokens)
             warn(
-                f"Not every server has version 0.4, so all tokens are those of the file: {count[ADDED]} that this cluster did not have are "
-                f"valid, also revoked ones, and {count[REMOVED]} are gone. Revoke them again. Clients that were admitted after the backup "
-                "need a new invitation"
+                f"A server is not responding or needs an upgrade, so all tokens were replaced with those in the backup: {count[ADDED]} "
+                f"that this cluster did not have are now valid, including revoked ones, and {count[REMOVED]} were removed. "
+                "Repeat the revocations. Clients that were admitted after the backup need a new invitation"
             )
         if self._links:
             warn(
@@ -124,22 +124,25 @@ class TrustReport:
             )
         if self._origin is BackupOrigin.THIS:
             if self._ordinary_counts[STAYS_DELETED] and not self._terms.revives_tokens:
-                warn(f"Ordinary tokens that stay deleted: {self._ordinary_counts[STAYS_DELETED]}. To bring them back, add -revive-tokens")
+                warn(
+                    f"Deleted ordinary tokens that were not restored: {self._ordinary_counts[STAYS_DELETED]}. "
+                    "To restore them, add -revive-tokens"
+                )
         elif self._origin is BackupOrigin.LOST:
             warn(
-                "The file is of a cluster whose log was lost. Nodes and tokens that were removed after the backup have been restored. "
-                "Remove them"
+                "The backup is from a cluster whose Raft log was lost. "
+                "Nodes and tokens that were removed after the backup have been restored. Remove them again"
             )
         else:
             if self._terms.authority:
-                warn(f"The file is of a cluster with another authority. {INIT_FROM_ADVICE}")
+                warn(f"The backup is from a cluster with a different CA. {INIT_FROM_ADVICE}")
             else:
                 warn(
-                    "The file counts as that of another cluster, because it has no authority and its cluster is not known here. Its "
-                    "tokens are valid now. Its agents and their services are skipped, and return when they are admitted"
+                    "The backup is treated as another cluster's, because it contains no CA and its cluster ID is unknown here. Its tokens "
+                    "are now valid. Its agents and their services were skipped, and are registered again when the agents are admitted"
                 )
             if any(each.change == ADDED for each in self._tokens_by_rank[0]):
-                warn("The management tokens of the file are valid here now. Delete those that you do not need")
+                warn("The management tokens in the backup are now valid in this cluster. Delete those that you do not need")
 
 
 def link_warnings(saved: Sequence[ClusterLink], before: AccessTables, after: AccessTables) -> list[str]:
@@ -156,7 +159,7 @@ def link_warnings(saved: Sequence[ClusterLink], before: AccessTables, after: Acc
             "To link again, run rostra link add with a new invitation"
         )
     for warning in warnings:
-        log.warning("a restore needs attention", extra={"reason": warning})
+        log.warning("restore needs attention", extra={"reason": warning})
     return warnings
 
 

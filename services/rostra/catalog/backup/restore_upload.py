@@ -265,7 +265,7 @@ async def _finish(
         try:
             return await _propose(propose, replace(part, last=True, ancestors=ancestors, raises_lock_indexes=True))
         except Unsupported as error:
-            log.warning("lock indexes go on from those of the backup, and can repeat", extra={"reason": str(error)})
+            log.warning("lock indexes continue from the backup's values and may repeat", extra={"reason": str(error)})
     if ancestors:
         with suppress(Unsupported):
             return await _propose(propose, replace(part, last=True, ancestors=ancestors))
@@ -295,7 +295,7 @@ async def _read(chunks: AsyncIterator[bytes], reader: SnapshotReader, maker: Par
     async for chunk in chunks:
         size += len(chunk)
         if size > MAX_FILE_BYTES:
-            raise BadRequest(f"the snapshot is larger than {MAX_FILE_BYTES} bytes", field="body")
+            raise BadRequest(f"the snapshot exceeds the limit of {MAX_FILE_BYTES} bytes", field="body")
         for start in range(0, len(chunk), CHUNK_BYTES):
             for record in reader.feed(chunk[start : start + CHUNK_BYTES]):
                 if type(record) is Policy:
@@ -325,7 +325,10 @@ async def _report(
     index: int, reader: SnapshotReader, maker: PartMaker, part: RestorePart, state: CatalogState, trust: TrustReport | None
 ) -> Restored:
     """Logs every record that was skipped or changed, and returns the restore's result, which lists the first ``MAX_REPORTED`` of them."""
-    ended = "it ended with its locks, because a check of it is critical. Is an agent with the node ID from the file running on {}?"
+    ended = (
+        "it was invalidated and lost its locks, because one of its checks is critical. "
+        "Is an agent with the node ID from the backup running on {}?"
+    )
     findings = [
         finding(session, ended.format(session.node))
         async for session in in_slices(maker.sessions)
@@ -337,17 +340,18 @@ async def _report(
         findings += trust.findings
         warnings, tokens = trust.warnings, trust.tokens
     elif isinstance(reader.meta.cluster_secrets, ClusterSecrets):
-        warnings.append(f"The file is of a cluster with another authority. {INIT_FROM_ADVICE}")
+        warnings.append(f"The backup is from a cluster with a different CA. {INIT_FROM_ADVICE}")
     if reader.is_from_consul and not part.keeps_indexes:
         warnings.append(
             f"The records have new indexes, because the index of the file ({reader.meta.index}) is above that of this cluster. Watches "
-            f"and cas with Consul's indexes may miss changes. To keep them, restore into a new cluster with raft_first_index = "
+            "and check-and-set requests with Consul's indexes may miss changes. "
+            "To keep them, restore into a new cluster with raft_first_index = "
             f"{advised_first_index(reader.meta.index)}"
         )
         log.warning("restored with new indexes", extra={"file_index": reader.meta.index, "index": index})
     elif not reader.is_from_consul and reader.meta.index > max(index, FALLBACK_JUMP):
         warnings.append(
-            f"Indexes and fencing tokens fall, because the index of the file ({reader.meta.index}) is above that of this cluster. To "
+            f"Indexes and fencing tokens decrease, because the index of the file ({reader.meta.index}) is above that of this cluster. To "
             f"prevent that, restore into a new cluster with raft_first_index = "
             f"{advised_first_index(reader.meta.index)}"
         )
@@ -428,7 +432,9 @@ class _Spool:
         with _disk_errors_as_unavailable():
             disk = os.fstatvfs(self._file.fileno())
             if disk.f_blocks and (free := disk.f_bavail * disk.f_frsize) < len(data) + min(self.size, MAX_RESERVE_BYTES):
-                raise OSError(f"it has {self.size} bytes so far, and the {free} free bytes are left to the log")
+                raise OSError(
+                    f"the temporary file has reached {self.size} bytes, and the remaining {free} free bytes are reserved for the Raft log"
+                )
             self._file.write(LENGTH.pack(len(data)) + data)
 
 
@@ -437,5 +443,5 @@ def _disk_errors_as_unavailable() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        log.error("no room for the temporary file of a restore", extra={"error": str(error)})
-        raise Unavailable(f"no room to keep the snapshot while it is restored: {error}. Set TMPDIR for the server") from None
+        log.error("failed to write the temporary file for a restore", extra={"error": str(error)})
+        raise Unavailable(f"cannot store the snapshot in a temporary file during the restore: {error}. Set TMPDIR for the server") from None

@@ -23,8 +23,8 @@ def named_records(names: Revived, saved: Sequence[AccessRecord]) -> list[AccessR
         by_name = {identify(each)[1].lower(): each for each in records} | {access_key(each): each for each in records}
         for name in getattr(names, row.field):
             if (record := by_name.get(name.lower())) is None:
-                advice = "rostra snapshot inspect -rules shows what it has"
-                raise BadRequest(f'nothing was restored: {row.flag}: the file has no "{shown(name)}". {advice}', field=row.flag)
+                advice = "rostra snapshot inspect -rules lists its contents"
+                raise BadRequest(f'nothing was restored: {row.flag}: the file does not contain "{shown(name)}". {advice}', field=row.flag)
             if access_key(record).startswith(RESERVED):
                 raise BadRequest(f'nothing was restored: {row.flag}: "{shown(name)}" is built in', field=row.flag)
             found[kind, access_key(record)] = record
@@ -42,7 +42,7 @@ def require_auth_methods(records: Sequence[AccessRecord], revived: Revived, now:
     for rule in records:
         if isinstance(rule, BindingRule) and (key := rule.auth_method.lower()) not in now.auth_methods and key not in revived.auth_methods:
             raise BadRequest(
-                f"nothing was restored: the auth method of the binding rule {shown(rule.id)} is deleted. "
+                f"nothing was restored: the auth method of the binding rule {shown(rule.id)} was deleted. "
                 f"Add -revive-auth-method {shown(rule.auth_method)}",
                 field="revive-binding-rule",
             )

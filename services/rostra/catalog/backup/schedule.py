@@ -160,10 +160,12 @@ class BackupSchedule:
 
     async def poll(self) -> None:
         """Checks the destination between two backups. If the newest file is gone, or may be gone, another backup becomes due."""
-        scan = asyncio.create_task(self._scan_destination(), name="catalog: place of the backups")
+        scan = asyncio.create_task(self._scan_destination(), name="catalog: backup destination")
         try:
             if not (await asyncio.wait([scan], timeout=POLL_TIMEOUT_S))[0]:
-                log.error("scheduled backup failed, and is tried again", extra={"to": self._to, "error": "the place does not answer"})
+                log.error(
+                    "scheduled backup failed, and is tried again", extra={"to": self._to, "error": "the destination is not responding"}
+                )
                 self._set_report(self.report._replace(is_failing=True))
             with suppress(Exception):  # the backup that is now due reports the error
                 await scan
@@ -224,7 +226,7 @@ class BackupSchedule:
         self._is_listed = True
         stored = self._filter_cluster(listed)
         if self._newest is not None and self._newest != self._moved and self._newest not in (own := self._filter_own(stored)):
-            self._replace_unless_moved(self._newest, own, "the file is missing, or has another size")
+            self._replace_unless_moved(self._newest, own, "the file is missing, or its size has changed")
             if not stored:  # the destination has changed, such as by a late mount
                 self._first_unlisted_s, self._is_destination_checked = math.inf, False
         await self._check_for_lost_cluster(listed, stored)
@@ -268,14 +270,14 @@ class BackupSchedule:
         is_new_here = not self._is_destination_checked and not any(each.time_s < self._first_unlisted_s for each in stored)
         self._has_lost_cluster = lost is not None and (has_note or is_new_here)
         if lost is not None and self._has_lost_cluster:
-            troubles.report(LOST_CLUSTER, f"Its last backup is {lost.name}. The note is {note}. Both are in {self._to}.")
+            troubles.report(LOST_CLUSTER, f"Its latest backup is {lost.name}. The marker file is {note}. Both are in {self._to}.")
             self._next_poll_at = min(self._next_poll_at, asyncio.get_running_loop().time() + DirectoryDestination.poll_interval_s)
             if not has_note:
                 self._first_unlisted_s = min(self._first_unlisted_s, int(self._clock()))
                 try:
                     await on_disk(self._destination.put, note, NOTE)
                 except Exception as error:
-                    log.debug("the note about a lost cluster cannot be written", extra={"to": self._to, "error": str(error)})
+                    log.debug("failed to write the lost-cluster marker file", extra={"to": self._to, "error": str(error)})
                     return
         else:
             troubles.clear(LOST_CLUSTER)
@@ -367,7 +369,7 @@ class BackupSchedule:
         except Exception as error:
             problem = str(error) or repr(error)
         if problem:
-            log.warning("old backups cannot be deleted", extra={"to": self._to, "error": problem})
+            log.warning("failed to delete old backups", extra={"to": self._to, "error": problem})
         return not problem
 
     async def _save(self, earlier: list[StoredFile]) -> None:
@@ -379,7 +381,7 @@ class BackupSchedule:
         parts, destination = self._parts, self._destination
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a stale state must not supersede newer backups
         if self._prefix != self._own_prefix():
-            raise NotReady("this server has just got the log of another cluster")
+            raise NotReady("this server has just received the Raft log of another cluster")
         started_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + MAX_CLOCK_AHEAD_S)])
         self._note_change()
@@ -416,7 +418,7 @@ class BackupSchedule:
             buffer += piece
             size += len(piece)
             if size > MAX_FILE_BYTES:
-                raise OSError(f"the file has more than {MAX_FILE_BYTES} bytes, so it could not be restored")
+                raise OSError(f"the backup exceeds the limit of {MAX_FILE_BYTES} bytes, so it could not be restored")
             if len(buffer) >= WRITE_BYTES:
                 await self._append(draft, bytes(buffer), size)
                 buffer.clear()
@@ -445,7 +447,7 @@ class BackupSchedule:
                 raise
             for each in oldest:
                 await on_disk(self._destination.delete, each.name)
-            log.warning("old backups deleted early, to make room", extra={"to": self._to, "files": len(oldest), "reason": str(error)})
+            log.warning("old backups deleted early to free disk space", extra={"to": self._to, "files": len(oldest), "reason": str(error)})
 
     def _set_report(self, report: BackupReport) -> None:
         self.report = report

@@ -86,7 +86,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
     async def RestoreSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[snapshot_pb2.RestoreSnapshotResponse]:
         first = await anext(aiter(request_iterator), None)
         if first is None or first.WhichOneof("content") != "header":
-            raise BadRequest("the first message of a restore is its header", field="header")
+            raise BadRequest("the first message of a restore must be the header", field="header")
         datacenter = first.header.datacenter
         if self.datacenters.is_remote(datacenter):
             responses = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator, CallKind.BACKUP)
@@ -125,7 +125,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
 
     def _require_no_restore(self) -> None:
         if self._is_restoring:
-            raise Busy("another restore is under way", retry_after_s=1.0)
+            raise Busy("another restore is in progress", retry_after_s=1.0)
 
 
 def _restore_snapshot(channel: aio.Channel) -> Any:
@@ -135,5 +135,5 @@ def _restore_snapshot(channel: aio.Channel) -> Any:
 async def _data(requests: Any) -> AsyncIterator[bytes]:
     async for request in requests:
         if request.WhichOneof("content") != "data":
-            raise BadRequest("after the header of a restore comes data", field="content")
+            raise BadRequest("every message after the header of a restore must contain data", field="content")
         yield request.data

@@ -62,5 +62,7 @@ class VirtualRecords:
 
     def warnings(self, restored: Store) -> list[str]:
         count = sum(map(is_unconfirmed, filter(None, map(restored.checks.get, self._maintenance_checks))))
-        advice = f"They stay out of DNS until their next heartbeat or registration. If they are running, confirm all with: {CONFIRM_ALL}"
+        advice = (
+            f"They are excluded from DNS until their next heartbeat or registration. If they are running, confirm all with: {CONFIRM_ALL}"
+        )
         return [f"Agentless instances that exist only in the backup: {count:,}. {advice}"] if count else []

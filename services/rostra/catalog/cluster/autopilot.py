@@ -69,8 +69,8 @@ class ChangeKind(enum.Enum):
     """The kind of a membership change. The value is the text of the log line."""
 
     ADD = "adding server to raft"
-    MOVE = "following server to its address"
-    PROBE = "looking whether the server has another store"
+    MOVE = "updating server address"
+    PROBE = "checking whether the server has a new Raft store"
     """Adds a server that Raft has lost as a learner again, to find out whether it now has a different store."""
     PROMOTE = "promoting server to voter"
     REMOVE = "removing server from raft"
@@ -143,9 +143,9 @@ def due_changes(facts: ClusterFacts, settings: AutopilotConfiguration) -> Iterat
             if former is None:
                 yield MembershipChange(ChangeKind.PROMOTE, learner, "stable")
             elif is_lost(former):
-                yield MembershipChange(ChangeKind.REMOVE, former, "its node has another store")
+                yield MembershipChange(ChangeKind.REMOVE, former, "its node has a new Raft store")
         if is_lost(learner) and any(each.node_id == learner.node_id and _is_responding(each, facts) for each in members):
-            yield MembershipChange(ChangeKind.REMOVE, learner, "it has no vote, and its node has another store")
+            yield MembershipChange(ChangeKind.REMOVE, learner, "it is a non-voter, and its node has a new Raft store")
     yield from _found_by_gossip(facts)
     yield from _dev_voter_removal(facts)
     # Give a stable learner a chance to be promoted before any member is removed. The wait is limited, because it may never catch up.
@@ -230,7 +230,7 @@ def _found_by_gossip(facts: ClusterFacts) -> Iterator[MembershipChange]:
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             yield MembershipChange(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
         elif node_id != facts.configuration.leader_id and all(map(is_lost, known)):
-            yield MembershipChange(ChangeKind.PROBE, found, "gossip shows it alive, and raft does not hear it")
+            yield MembershipChange(ChangeKind.PROBE, found, "alive in gossip, but not responding to raft")
 
 
 def _removals(facts: ClusterFacts, settings: AutopilotConfiguration) -> Iterator[MembershipChange]:
@@ -247,9 +247,9 @@ def _removals(facts: ClusterFacts, settings: AutopilotConfiguration) -> Iterator
         if not failed or not settings.cleanup_dead_servers:
             continue
         if not member.voter:
-            yield MembershipChange(ChangeKind.REMOVE, member, "it failed, and has no vote")
+            yield MembershipChange(ChangeKind.REMOVE, member, "it failed and is a non-voter")
         elif remaining >= max(settings.min_quorum, KEEP_VOTERS):
-            yield MembershipChange(ChangeKind.REMOVE, member, "it failed, and enough others remain")
+            yield MembershipChange(ChangeKind.REMOVE, member, "it failed, and enough voters remain")
 
 
 def is_lost(member: RaftMember) -> bool:
@@ -332,7 +332,7 @@ class Autopilot:
             try:
                 await self._tick()
             except RostraError as error:
-                self._log_once(f"raft membership not changed: {error}")
+                self._log_once(f"failed to change raft membership: {error}")
             await next_beat(INTERVAL_S)
 
     async def state(self) -> AutopilotState:

@@ -125,7 +125,7 @@ class LeaderLoop:
         except _LostLeadership:
             log.info("cluster leadership lost", extra={"term": term})
         except RostraError as error:
-            log.debug("work of the leader interrupted", extra={"term": term, "reason": str(error)})
+            log.debug("leader loop interrupted", extra={"term": term, "reason": str(error)})
             await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def _abort_stalled_restore(self, term: int) -> None:
@@ -139,7 +139,7 @@ class LeaderLoop:
         if awaited != self._awaited_part:
             self._awaited_part, self._awaited_since = awaited, now
         elif staging is not None and now - self._awaited_since >= PART_TIMEOUT_NS / 1e9:
-            log.warning("a restore does not continue: dropping its parts", extra={"parts": staging.next_number})
+            log.warning("restore stalled, discarding its parts", extra={"parts": staging.next_number})
             with contextlib.suppress(Conflict):
                 part = RestorePart(staging.restore_id, staging.next_number + 1, b"", last=False)
                 await self._writes.write(part, only_in_term=term, author=LEADER)
@@ -237,7 +237,7 @@ class LeaderLoop:
             await self._writes.write(change.command, only_in_term=term, author=LEADER)
         except (Conflict, BadRequest) as error:
             if self.refused.get(change.member) != str(error):
-                log.warning("a member is not taken into the catalog", extra={"member": change.member, "reason": str(error)})
+                log.warning("failed to reconcile member", extra={"member": change.member, "reason": str(error)})
             self.refused[change.member] = str(error)
         else:
             log.info(f"member '%s' {change.kind.value}", change.member, extra={"member": change.member})

@@ -128,7 +128,7 @@ class MemberTracker:
                 await run_until_first_ends(follow=self._follow(backoff), ask=self._probe_gossip())
             except RostraError as error:
                 if self.is_current:
-                    log.warning("gossip is unreachable: no node is removed until it is back", extra={"reason": str(error)})
+                    log.warning("gossip is unreachable: no node is removed until it recovers", extra={"reason": str(error)})
             self.settled, self._current_since = False, None
             await asyncio.sleep(backoff.next_delay_s())
 

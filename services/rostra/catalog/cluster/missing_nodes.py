@@ -78,7 +78,7 @@ class MissingNodes:
                 try:
                     await self._tick()
                 except RostraError as error:
-                    log.debug("gossip was not told of missing nodes", extra={"reason": str(error)})
+                    log.debug("failed to report missing nodes to gossip", extra={"reason": str(error)})
 
     async def due(self) -> list[Node]:
         """Returns the nodes that must become critical: their grace period is over, and they are still missing."""

@@ -25,7 +25,7 @@ STALLED_S: Final = 3.0
 
 _GOSSIP_PROBLEMS: Final = {
     MemberStatus.ALIVE: "",
-    MemberStatus.FAILED: "gossip has lost it",
+    MemberStatus.FAILED: "gossip reports it as failed",
     MemberStatus.LEAVING: "it is leaving the cluster",
     MemberStatus.LEFT: "it has left the cluster",
 }
@@ -113,19 +113,19 @@ class ServerHealth:
 def _gossip_problem(server: Member | None, observation: Observation) -> str:
     """Returns why the server is unhealthy according to gossip, or an empty string."""
     if observation.servers is None:
-        return "the leader's gossip does not answer"
+        return "the leader's gossip role is not responding"
     if server is None:
-        return "gossip does not know it"
+        return "it is not a gossip member"
     if reason := _GOSSIP_PROBLEMS[server.status]:
         return reason
     if "catalog" in down_roles(server.tags):
-        return "its catalog does not run"
+        return "its catalog role is not running"
     if "consensus" in down_roles(server.tags):
-        return "its consensus does not run, or does not reach its gossip"
+        return "its consensus role is not running, or cannot reach its gossip role"
     # Troubles are the persistent problems that a server announces in its gossip tags.
     kinds = {each.kind for each in troubles_in(server.tags)}
     if "not_applying" in kinds:
-        return "it does not store or apply entries"
+        return "it is not storing or applying Raft log entries"
     return "a read through its announced port fails" if "unreachable" in kinds else ""
 
 
@@ -143,5 +143,5 @@ def _raft_problem(
     if behind > settings.max_trailing_logs:
         return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
     if previous.behind_since is not None and observation.now - previous.behind_since > STALLED_S:
-        return "it answers, but stores no new entries"
+        return "it is responding, but not storing new Raft log entries"
     return ""

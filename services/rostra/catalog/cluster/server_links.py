@@ -44,9 +44,9 @@ class ServerLinks:
         if not contact.is_healthy:
             return ""
         if not self._reaches_own:
-            return "the catalog of the server cannot reach its consensus"
+            return "the server's catalog cannot reach its consensus role"
         if any(each.address == contact.leader_address for each in self._unreached):
-            return "the catalog of the server cannot reach the consensus of the leader"
+            return "the server's catalog cannot reach the leader's consensus role"
         return ""
 
     async def run(self) -> None:

@@ -56,7 +56,7 @@ class Finder:
         self.as_written = query.strip()
         self.query = self.as_written.lower()
         if not self.query:
-            raise BadRequest("a text is required", field="query")
+            raise BadRequest("a search text is required", field="query")
         self._limit = limit or DEFAULT_HITS
         self._found: list[tuple[Order, Hit]] = []
 

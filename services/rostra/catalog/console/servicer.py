@@ -301,7 +301,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         return once without a change.
         """
         if options.filter:
-            raise BadRequest("the lists of the console have no filter expressions: use the window", field="filter")
+            raise BadRequest("console lists do not support filter expressions: use the window field", field="filter")
         meta = await self._reads.wait_for_change(
             options, timeout_s(header), lambda: topics, lambda: queries.last_change(self._state, topics)
         )

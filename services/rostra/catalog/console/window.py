@@ -75,7 +75,7 @@ class Selection(Generic[R]):
 
     def __init__(self, window: Window) -> None:
         if window.sort and window.sort not in _ORDERS:
-            raise BadRequest(f'unknown order "{window.sort}": use {", ".join(_ORDERS)}', field="sort")
+            raise BadRequest(f'unknown sort order "{window.sort}": must be one of: {", ".join(_ORDERS)}', field="sort")
         self._limit = row_limit(window.limit)
         self._sort_key = _ORDERS[window.sort or "worst"]
         self._after = _parse_cursor(window.after) if window.after else None
@@ -130,5 +130,5 @@ def _format_cursor(sort_key: SortKey) -> str:
 def _parse_cursor(text: str) -> SortKey:
     found = _CURSOR.fullmatch(text)
     if found is None:
-        raise BadRequest("this is not where a part of the list ended", field="after")
+        raise BadRequest("invalid pagination cursor", field="after")
     return int(found[1]), -int(found[2]), found[3]

@@ -58,11 +58,11 @@ class Assignments:
 
     def _why_unassigned(self, node: Node, check: Check) -> str:
         if not any(getattr(check.definition, field) for field in RUN_KINDS):
-            return "runners do not run this kind of check"
+            return "runners do not support this type of check"
         if (fold(node.name), fold(SERF_HEALTH)) in self._store.checks:
             return "its node has an agent, so register it there"
         if is_owned_by_session(self._store, node):
-            return "its node belongs to a program"
+            return "its node belongs to an application that registered over gRPC"
         if not is_marked_external(node):
             return "its node lacks the metadata external-node=true"
         if _refusal_in_output(check) == LOOPBACK:  # a runner would not help

@@ -40,7 +40,9 @@ class CommandOutcome(Struct, frozen=True):
 
 def reused_id() -> BadRequest:
     """Returns the error for a request that reuses the ID of a different request."""
-    return BadRequest("request_id is that of another request: choose 16 random bytes for each", field="header.request_id")
+    return BadRequest(
+        "request_id was already used for a different request: use 16 random bytes for each request", field="header.request_id"
+    )
 
 
 class Results:
@@ -74,7 +76,7 @@ class Results:
         """Returns ``outcome``, which is stored under ``request_id``, if it has this subject. Otherwise returns an outcome with an error."""
         first = self._subjects.get(request_id)
         if first is None:
-            return CommandOutcome(0, UnknownOutcome(f"a write with this request ID was done before, but its outcome {FORGOTTEN}"))
+            return CommandOutcome(0, UnknownOutcome(f"a write with this request ID was already applied, but its outcome {FORGOTTEN}"))
         return outcome if first == subject else CommandOutcome(0, reused_id())
 
     def remember(self, request_id: bytes, outcome: CommandOutcome, subject: bytes = b"") -> None:

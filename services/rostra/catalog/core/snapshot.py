@@ -225,7 +225,7 @@ class Loader:
     def finish(self) -> CatalogState:
         """Returns the state. Call it after all bytes have been loaded."""
         if not self._complete or not self._reader.is_empty:
-            raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
+            raise Conflict("the catalog's snapshot is truncated" if not self._complete else "the catalog's snapshot has trailing data")
         topics = self._state.topics
         topics.load(self._floor, self._topic_indexes)
         topics.forgotten = self._forgotten_topics
@@ -244,7 +244,7 @@ class Loader:
         position = self._position if _ORDER[self._position] == kind else _next_position(kind, self._position)
         # The preamble, at position 0, must be the first frame and no other.
         if position < 0 or self._complete or (position == 0) is not (self._frames == 0):
-            raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
+            raise Conflict(f"the catalog's snapshot has an unexpected frame: {kind or 'of an unknown kind'}")
         self._position = position
         self._load_frame(kind, frame)
         self._frames += 1
@@ -280,7 +280,7 @@ class Loader:
             case "staged":
                 self._load_staging(frame.staged)
             case "trailer":
-                require(frame.trailer.frames == self._frames, f"{self._frames} frames and not {frame.trailer.frames}")
+                require(frame.trailer.frames == self._frames, f"{self._frames} frames, expected {frame.trailer.frames}")
                 self._complete = True
             case "key":
                 record = record_of(frame, is_in(self._store))
@@ -290,7 +290,10 @@ class Loader:
                 record_of(frame, is_in(self._store)).put(self._store)
 
     def _load_preamble(self, preamble: command_pb2.StatePreamble) -> None:
-        require(preamble.format_version == FORMAT_VERSION, f"format {preamble.format_version}, this version reads {FORMAT_VERSION}")
+        require(
+            preamble.format_version == FORMAT_VERSION,
+            f"format {preamble.format_version}, but this version supports only format {FORMAT_VERSION}",
+        )
         self._state.applied_index = preamble.applied_index
         self._state.skipped_indexes = preamble.skipped_indexes
         self._state.applied_term = preamble.applied_term

@@ -34,9 +34,9 @@ def application_registration(requested: Registration, previous: Registration | N
     """
     node, service = requested.node, requested.service
     if not node.id:
-        raise BadRequest("Must provide the ID of the node, a UUID that the program chooses", field="registration.node.id")
+        raise BadRequest("Must provide the node ID, a UUID that the application chooses", field="registration.node.id")
     if service is None or not service.name:
-        raise BadRequest("Must provide the service of the program", field="registration.service")
+        raise BadRequest("Must provide the application's service", field="registration.service")
     service = replace(service, id=service.id or service.name)
     registration = Registration(
         replace(node, meta={**node.meta, **EXTERNAL_NODE}),
@@ -44,7 +44,7 @@ def application_registration(requested: Registration, previous: Registration | N
         checks=tuple(_own_check(check, service) for check in requested.checks),
     )
     if previous is not None and _names(registration) != _names(previous):
-        raise BadRequest("node, names and IDs must stay the same on a stream", field="registration")
+        raise BadRequest("the node, names and IDs must not change within a stream", field="registration")
     return registration
 
 
@@ -54,9 +54,11 @@ def application_session(registration: Registration, grace_s: float) -> Session:
     Each report restarts the TTL, which is the grace period plus one report interval. A connection that breaks just before a report
     therefore still has the whole grace period.
     """
-    assert registration.service is not None, "a program has a service"
+    assert registration.service is not None, "an application has a service"
     if not MIN_GRACE_S <= grace_s <= MAX_GRACE_S:
-        raise BadRequest(f"the grace period must be {MIN_GRACE_S:.0f} s to {MAX_GRACE_S:.0f} s, not {grace_s:g} s", field="grace_ms")
+        raise BadRequest(
+            f"the grace period must be between {MIN_GRACE_S:.0f} s and {MAX_GRACE_S:.0f} s, got {grace_s:g} s", field="grace_ms"
+        )
     ttl = format_duration(grace_s + report_interval_s(grace_s))
     return Session(registration.node.id, registration.node.name, registration.service.name, ttl=ttl, owns_node=True)
 
@@ -68,7 +70,7 @@ def report_interval_s(grace_s: float) -> float:
 
 def is_unchanged(store: Store, registration: Registration, index: int) -> bool:
     """Whether the catalog still has all records as they were at ``index``. Operators and other applications can change them."""
-    assert registration.service is not None, "a program has a service"
+    assert registration.service is not None, "an application has a service"
     node = fold(registration.node.name)
     records = (
         store.nodes.get(node),
@@ -89,5 +91,5 @@ def _own_check(check: Check, service: Service) -> Check:
 
 def _names(registration: Registration) -> tuple[object, ...]:
     node, service = registration.node, registration.service
-    assert service is not None, "a program has a service"
+    assert service is not None, "an application has a service"
     return node.id, node.name, service.id, service.name, {check.check_id for check in registration.checks}

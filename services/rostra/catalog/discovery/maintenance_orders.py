@@ -44,12 +44,14 @@ class MaintenanceOrders:
         agent can no longer fetch the order.
         """
         if len(self._pending) >= MAX_PENDING:
-            raise Busy(f"{MAX_PENDING} orders for maintenance are open", retry_after_s=NOTICE_EVERY_S)
+            raise Busy(f"too many pending maintenance requests (limit: {MAX_PENDING})", retry_after_s=NOTICE_EVERY_S)
         waiting = self._pending[order.id] = _PendingOrder(node, order)
         try:
             await self._wait_for_fetch(node, waiting)
             if not await _is_set_within(waiting.reported, REPORT_S):
-                raise UnknownOutcome(f'the agent of node "{node}" has the order, but did not report in time: it may or may not be done')
+                raise UnknownOutcome(
+                    f'the agent of node "{node}" received the request, but did not report in time: it may or may not have taken effect'
+                )
         finally:
             del self._pending[order.id]
         if waiting.refusal:
@@ -78,14 +80,14 @@ class MaintenanceOrders:
                     try:
                         await self._send_event(NOTICE, notice_for(node))
                     except RostraError as error:
-                        cause = f"the leader cannot tell it by gossip: {error}"
+                        cause = f"the leader cannot notify it through gossip: {error}"
                     if await _is_set_within(waiting.fetched, NOTICE_EVERY_S):
                         return
         if waiting.fetched.is_set():
             return
         if not self._is_leader():  # the agent will fetch from the new leader
             raise NotLeader
-        raise Conflict(f'the agent of node "{node}" did not fetch the order within {FETCH_S:g} s, so nothing was changed: {cause}')
+        raise Conflict(f'the agent of node "{node}" did not fetch the request within {FETCH_S:g} s, so nothing was changed: {cause}')
 
 
 async def _is_set_within(event: asyncio.Event, limit_s: float) -> bool:

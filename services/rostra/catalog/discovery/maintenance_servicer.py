@@ -101,7 +101,7 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
     ) -> int:
         """Sets maintenance mode on a virtual node, which has no agent to do so. Returns the log index."""
         if service is None:
-            raise Conflict(f'nothing was changed on node "{node.name}": a virtual node has no maintenance mode, so name a service')
+            raise Conflict(f'nothing was changed on node "{node.name}": virtual nodes do not support maintenance mode; specify a service')
         check = maintenance_check(service.id, request.reason)
         command = (
             Registration(node, skip_node_update=True, checks=(check,))
@@ -161,18 +161,18 @@ class MaintenanceServicer(Servicer, MaintenanceServiceServicer):
         if node is None:
             raise NotFound(f'Unknown node "{name}"')
         if not self._members.is_current:
-            raise NotReady("the leader cannot reach its gossip")
+            raise NotReady("the leader cannot reach its gossip role")
         agents = [each for each in self._members.named(name) if is_rostra_agent(each.tags, datacenter)]
         agent = next((each for each in agents if _may_be_running(each)), None)
         if agent is None:
-            why = f"its agent is {agents[0].status.value}" if agents else "it has no running agent of rostra"
+            why = f"its agent is {agents[0].status.value}" if agents else "it has no running rostra agent"
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
         if _is_too_old(agent):
-            why = f'its agent has version {agent.tags["build"]}; run "rostra maint" there'
+            why = f'its agent runs version {agent.tags["build"]}; run "rostra maint" there'
             raise Conflict(f'nothing was changed on node "{node.name}": {why}')
         for member in self._members.members.values():  # the agent may fetch from any server
             if _is_too_old(member) and _may_be_running(member) and is_server(member.tags, datacenter):
-                raise Unsupported(f'server "{member.name}" has version {member.tags["build"]}')
+                raise Unsupported(f'server "{member.name}" runs version {member.tags["build"]}')
         return node
 
 
@@ -181,9 +181,9 @@ def _validate(request: maintenance_pb2.OrderMaintenanceRequest) -> None:
         raise BadRequest("Missing node name", field="node")
     for field in ("node", "service_id"):
         if len(getattr(request, field)) > MAX_NAME_CHARACTERS:
-            raise BadRequest(f"{field} has more than {MAX_NAME_CHARACTERS} characters", field=field)
+            raise BadRequest(f"{field} exceeds the limit of {MAX_NAME_CHARACTERS} characters", field=field)
     if len(request.reason.encode()) > MAX_REASON_BYTES:
-        raise BadRequest(f"reason has more than {MAX_REASON_BYTES} bytes", field="reason")
+        raise BadRequest(f"reason exceeds the limit of {MAX_REASON_BYTES} bytes", field="reason")
 
 
 def _may_be_running(member: Member) -> bool:

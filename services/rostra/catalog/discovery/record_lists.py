@@ -69,7 +69,7 @@ def check_near(request: ListRequest) -> None:
     """Raises ``BadRequest`` if the request wants pages sorted by distance. Coordinates change between pages, so entries would be skipped or
     repeated."""
     if request.near and request.paged:
-        raise BadRequest('pages are in order of name, so "paged" cannot be set with "near"', field="paged")
+        raise BadRequest('pages are sorted by name, so "paged" cannot be set with "near"', field="paged")
 
 
 class RecordLists:

@@ -61,7 +61,7 @@ class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
                     yield response
             return
         if not request.HasField("registration"):
-            raise BadRequest("the first message must have the registration", field="registration")
+            raise BadRequest("the first message must contain the registration", field="registration")
         application = _Application(self._parts, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
         while request is not None:
             if request.HasField("registration"):

@@ -325,17 +325,17 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
 
 def _key_action(number: int) -> KeyAction:
     if number not in {action.value for action in KeyAction}:
-        raise BadRequest(f"action {number} is not one that this version knows", field="action")
+        raise BadRequest(f"action {number} is not supported by this server", field="action")
     return KeyAction(number)
 
 
 def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperation:
     if len(request.member) > MAX_MEMBER_CHARACTERS:
-        raise BadRequest(f"the name of a member has at most {MAX_MEMBER_CHARACTERS} characters", field="member")
+        raise BadRequest(f"the member name exceeds the limit of {MAX_MEMBER_CHARACTERS} characters", field="member")
     try:
         return GossipOperation(request.operation)
     except ValueError:
-        raise BadRequest(f"operation {request.operation} is not one that this version knows", field="operation") from None
+        raise BadRequest(f"operation {request.operation} is not supported by this server", field="operation") from None
 
 
 def _compile_filter(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:

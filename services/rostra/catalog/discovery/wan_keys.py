@@ -32,7 +32,7 @@ async def _mirror(gossip: GossipClient, source: str, target: str, action: KeyAct
     own = await gossip.list_keys(source, local_only=True)
     key = _find(own.primary_keys if action is KeyAction.USE else own.keys, digest)
     if (key is None) != (action is KeyAction.REMOVE):
-        raise Conflict(f"the change has not reached the server in the {source.upper()} pool, so the {target.upper()} pool stays as it is")
+        raise Conflict(f"the change has not reached the server in the {source.upper()} pool, so the {target.upper()} pool was not changed")
     if key is None:
         listed = await gossip.list_keys(target, relay_factor=relay_factor)
         if (key := _find(listed.keys, digest)) is None:  # only a member that did not respond may still have the key

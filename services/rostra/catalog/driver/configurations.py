@@ -41,5 +41,5 @@ class Configurations:
                 async with asyncio.timeout(max(0.0, REPORT_INTERVAL_S - age_s) + timeout_s):
                     await self._arrived.wait()
             except TimeoutError:
-                raise Timeout("consensus does not report its configuration") from None
+                raise Timeout("the consensus role did not report the Raft configuration in time") from None
         return self._latest or await self._consensus.get_configuration(timeout_s)

@@ -98,7 +98,8 @@ def _require_id(node: Node, store: Store, find_members: FindMembers | None, *, i
     if find_members is None:
         if _is_passing(store, holder) and not (is_own and same_host(holder.address, node.address)):
             raise Conflict(
-                f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), and gossip cannot be asked whether that is alive',
+                f'node ID "{node.id}" is in use by node {holder.name} ({holder.address}), and gossip is unavailable to check whether that '
+                "node is alive",
                 retry_after_s=UNDECIDED_RETRY_S,
             )
         return
@@ -106,7 +107,7 @@ def _require_id(node: Node, store: Store, find_members: FindMembers | None, *, i
     if former is None or former.status not in _LIVING or _is_same_machine(former, node):
         return
     if not _is_renamed(former, node, find_members, is_own=is_own):
-        raise Conflict(f'node ID "{node.id}" is that of node {former.name} ({former.address}), which gossip shows alive')
+        raise Conflict(f'node ID "{node.id}" is in use by node {former.name} ({former.address}), which is alive in gossip')
 
 
 def _is_renamed(former: Member, node: Node, find_members: FindMembers, *, is_own: bool) -> bool:
@@ -125,7 +126,7 @@ def _is_renamed(former: Member, node: Node, find_members: FindMembers, *, is_own
 
 def _name_reserved_error(name: str, holder: Node, *, is_alive: bool) -> Conflict:
     text = f"Node name {name} is reserved by node {holder.id} with name {holder.name} ({holder.address})"
-    return Conflict(text) if is_alive else Conflict(f"{text}, which may return", retry_after_s=UNDECIDED_RETRY_S)
+    return Conflict(text) if is_alive else Conflict(f"{text}, which may rejoin", retry_after_s=UNDECIDED_RETRY_S)
 
 
 def _is_same_machine(member: Member, node: Node) -> bool:

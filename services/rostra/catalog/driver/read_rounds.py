@@ -29,8 +29,8 @@ DISK_POLL_INTERVAL_S: Final = 0.5
 """While reads wait, consensus is polled at this interval to find out whether its disk is full or hangs."""
 NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
 DISK_PROBLEMS: Final = {
-    "disk_full": "the disk of the server is full",
-    "disk_hangs": "the disk of the server does not complete a write to the log",
+    "disk_full": "the server's disk is full",
+    "disk_hangs": "a write to the Raft log is stalled on the server's disk",
 }
 """Error messages, by the key that consensus sets in its ``stats``."""
 
@@ -116,7 +116,7 @@ class ReadRounds:
         """Returns the error, with its cause, for a read that this server cannot make fresh now."""
         if local_problem := self.local_problem():
             return NotServed(local_problem)
-        return NotServed("the leader did not answer in time") if self._knows_leader() else NoLeader()
+        return NotServed("the leader did not respond in time") if self._knows_leader() else NoLeader()
 
     def local_problem(self) -> str:
         """Returns why reads are waiting if the cause is in this server, otherwise an empty string."""

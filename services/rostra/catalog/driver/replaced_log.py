@@ -36,7 +36,7 @@ async def is_log_replaced(consensus: ConsensusClient, cluster_id: str, state: Ca
         case SnapshotStart() as start:  # a later snapshot replaces the state in any case
             return start.last_index <= state.log_index and (start.last_index, start.last_term, start.time_ns) != own
         case _:
-            raise NotReady("the log of this server has not caught up with the catalog yet")
+            raise NotReady("this server's Raft log has not caught up with the catalog yet")
 
 
 async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> AttachEvent | None:
@@ -57,7 +57,7 @@ async def _leader_index(consensus: ConsensusClient) -> int:
             await stream.send(1, Consistency.CONSISTENT, RESPONSE_TIMEOUT_S)
             result = await stream.receive()
     except TimeoutError:
-        raise NotReady("consensus does not tell the index of the leader") from None
+        raise NotReady("the consensus role did not report the leader's index in time") from None
     if result.error is not None:
         raise result.error
     return result.index

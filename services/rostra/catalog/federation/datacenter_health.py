@@ -10,7 +10,7 @@ from prometheus_client import Gauge
 from rostra.catalog.federation.datacenters import DatacenterRouter
 from rostra.common.model.lag import Lag
 
-_UP = Gauge("rostra_datacenter_up", "Whether this server reaches another datacenter, and that datacenter has a leader", ["datacenter"])
+_UP = Gauge("rostra_datacenter_up", "Whether this server can reach another datacenter, and that datacenter has a leader", ["datacenter"])
 _ROUND_TRIP = Gauge(
     "rostra_datacenter_round_trip_seconds",
     "Round trip time to the leader of another datacenter; NaN while it is unreachable",
@@ -35,7 +35,7 @@ class DatacenterMonitor:
             _UP.labels(name).set(health.is_up)
             _ROUND_TRIP.labels(name).set(health.round_trip_s if health.is_up else math.nan)
             if not health.is_up:
-                outages[name] = Lag(route.due_at, f"The last error for {name}: {health.error.rstrip('.')}.")
+                outages[name] = Lag(route.due_at, f"Last error for {name}: {health.error.rstrip('.')}.")
         for name in self._measured - measured:
             _UP.remove(name)
             _ROUND_TRIP.remove(name)

@@ -139,14 +139,14 @@ class LinkRoute(DatacenterRoute):
         is_renamed = self.link.name != self.link.datacenter.lower()
         if is_renamed and hasattr(request, "options") and _DATACENTER_SELECTOR.search(request.options.filter):
             # The provider would compare the filter with its own name. After this error, a gateway applies the filter locally instead.
-            raise Unsupported(f"the provider of link {self.link.name} has another name: remove Datacenter from the filter")
+            raise Unsupported(f"the provider of link {self.link.name} uses a different datacenter name: remove Datacenter from the filter")
         if not isinstance(request, ExecuteQueryRequest) or not request.after:
             return request
         translated = ExecuteQueryRequest()
         translated.CopyFrom(request)
         translated.after = _rename_in_page_key(request.after, self.link.name, self.link.datacenter)
         if not translated.after:
-            raise BadRequest('after must be "next" of a page of the same list', field="after")
+            raise BadRequest('after must be the "next" value from a page of the same list', field="after")
         return translated
 
     def translate_response(self, response: Any) -> Any:

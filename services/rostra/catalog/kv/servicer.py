@@ -66,12 +66,14 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
 
     async def _get_keys(self, request: keys_pb2.GetKeysRequest) -> keys_pb2.GetKeysResponse:
         if (count := len(request.keys) + len(request.prefixes)) > MAX_KEYS:
-            raise BadRequest(f"{count} keys were asked for; the maximum is {MAX_KEYS}", field="keys")
+            raise BadRequest(f"{count} keys were requested; the maximum is {MAX_KEYS}", field="keys")
         consistency = consistency_from_proto(request.consistency)
         if not request.tokens and not request.prefixes:
             return await self._get_for_caller(request, consistency)
         if len(request.tokens) != count:
-            raise BadRequest("there must be one token for each key and prefix; without prefixes there may be none", field="tokens")
+            raise BadRequest(
+                "one token is required for each key and prefix; tokens may be omitted only if there are no prefixes", field="tokens"
+            )
         wanted: list[bytes | KeyPrefix] = [*request.keys[:]]
         wanted += [KeyPrefix(each.prefix, each.names_only, each.separator) for each in request.prefixes]
         found = await self._small_reads.find(wanted, request.tokens[:], consistency, timeout_s(request.header))
@@ -147,7 +149,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         verb = KeyVerb.DELETE_TREE if request.with_prefix else KeyVerb.DELETE
         if request.HasField("only_at_index"):
             if request.with_prefix:
-                raise BadRequest("a prefix has no modify index", field="only_at_index")
+                raise BadRequest("only_at_index cannot be used with a prefix", field="only_at_index")
             verb = KeyVerb.DELETE_CAS
         try:
             index = await self._writes.write(KeyOperation(verb, request.key, index=request.only_at_index), request.header)
@@ -184,7 +186,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     ) -> AsyncIterator[keys_pb2.StreamTransactionResponse]:
         transaction = self._transaction(request.transaction)
         if not is_read_only(transaction):
-            raise BadRequest("a transaction that writes needs Transact", field="transaction")
+            raise BadRequest("a transaction that contains writes must use Transact", field="transaction")
         await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
         time_slice = await start_request()
         caller = await self._access.caller()

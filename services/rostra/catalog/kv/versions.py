@@ -55,7 +55,7 @@ def fill_page(
     """
     prefix, is_past = state.store.history.covering(request.key), request.WhichOneof("only") in ("at_index", "at_ns")
     if request.at_index > state.applied_index:
-        raise BadRequest(f"at is after the last index, {state.applied_index}", field="at")
+        raise BadRequest(f"at must not exceed the last index, {state.applied_index}", field="at")
     if prefix is None:
         if is_past:
             raise Conflict(f'history is not enabled for "{printable_key(request.key)}"')
@@ -65,7 +65,7 @@ def fill_page(
     try:
         cursor = bytes.fromhex(request.page)
     except ValueError:
-        raise BadRequest("page is not from an earlier answer", field="page") from None
+        raise BadRequest("page must be a value from an earlier response", field="page") from None
     first, size = key_at(cursor), 0
     for key, changes, current in _keys(state, request, first):
         yield
@@ -95,7 +95,7 @@ def _note_incomplete(
 ) -> None:
     """Notes that versions of the key before this index and time may be missing. Raises ``Conflict`` if the request needs them."""
     if (request.HasField("at_index") and request.at_index < index) or (request.HasField("at_ns") and request.at_ns < ns):
-        raise Conflict(f'the history of "{printable_key(key)}" is complete only from index {index} on')
+        raise Conflict(f'the history of "{printable_key(key)}" is complete only from index {index} onward')
     response.complete_from, response.complete_from_ns = max(response.complete_from, index), max(response.complete_from_ns, ns)
 
 

@@ -90,14 +90,17 @@ class IncomingCalls:
         if record is not None and record.membership is not None and record.membership.is_link and record.membership.key.hex() == link.key:
             return record.secret_id
         if not self._parts.driver.is_caught_up(self._parts.leadership.commit_index):
-            raise NotReady("the catalog has not caught up with the log yet")
+            raise NotReady("the catalog has not caught up with the Raft log yet")
         raise PermissionDenied(REVOKED)
 
     @contextmanager
     def _counted(self, member: str) -> Iterator[None]:
         name = member.removeprefix(LINK_PREFIX)
         if self._open[name] >= self._max_calls:
-            raise Busy(f"the link has {self._max_calls} open calls at this server of the linked cluster (limits.max_link_calls)")
+            raise Busy(
+                f"the link has reached the limit of {self._max_calls} open calls at this server of the linked cluster "
+                "(limits.max_link_calls)"
+            )
         if self._open[name] >= RESERVED_CALLS and self._open.total() >= MAX_SHARED_CALLS:
             raise Busy(f"all links together have reached the limit of {MAX_SHARED_CALLS} open calls at this server of the linked cluster")
         self._open[name] += 1

@@ -112,7 +112,7 @@ class OutgoingLink:
             if self.current is sent:  # otherwise ``update_record`` has requested another report
                 self.current = updated
             if self.state is not LinkState.UP:
-                log.info("link reached its provider", extra={"link": self.name})
+                log.info("link connected to its provider", extra={"link": self.name})
             self.state, self.error = LinkState.UP, ""
             self.last_contact_ns = time.time_ns()
         if before != (self.state, self.error, self.servers, self.generation):
@@ -128,7 +128,7 @@ class OutgoingLink:
         try:
             await write(SetLink(self.current, self.current.modify_index))
         except RostraError as error:
-            log.info("link update not stored yet", extra={"link": self.name, "reason": str(error)})
+            log.info("failed to store a link update, will retry", extra={"link": self.name, "reason": str(error)})
             self.report_soon()
 
 

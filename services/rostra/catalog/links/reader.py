@@ -48,7 +48,9 @@ class LinkReader:
         dialler = self._links.load_dialler()
         invite = read_link_invitation(invitation)
         if invite.fingerprint in cluster_secrets.fingerprints:
-            raise BadRequest("the invitation has this cluster's own CA: run rostra link add in the other cluster", field="Invitation")
+            raise BadRequest(
+                "the invitation was issued by this cluster's own CA: run rostra link add in the other cluster", field="Invitation"
+            )
         name = name or invite.datacenter.lower()
         await self._check_name(name, dialler)
         _check_hosts(hosts)
@@ -86,7 +88,7 @@ class LinkReader:
 
     def _require(self, name: str) -> OutgoingLink:
         if (link := self._find(name)) is None:
-            raise NotFound(f"this cluster reads no link named {name[:64]!r}: rostra link list shows the names")
+            raise NotFound(f"unknown outgoing link {name[:64]!r}: rostra link list shows the names")
         return link
 
     async def _check_name(self, name: str, dialler: Dialler) -> None:
@@ -112,9 +114,12 @@ class LinkReader:
         try:
             await self._parts.writes.write(RemoveLink(""))
         except Unsupported as error:
-            raise Unsupported(f"links require version 0.7 on all servers: {error}. The invitation was not used") from None
+            raise Unsupported(
+                f"not all servers have confirmed support for links ({error}): upgrade them, or check that all are running. "
+                "The invitation was not used"
+            ) from None
         except RostraError as error:
-            raise Unavailable(f"this cluster accepts no writes: {error}. The invitation was not used") from None
+            raise Unavailable(f"this cluster is not accepting writes: {error}. The invitation was not used") from None
 
     async def _store(self, record: ClusterLink, replaced_id: str) -> None:
         stored = self._records.get(record.name)  # the leader may have updated its addresses meanwhile
@@ -123,9 +128,11 @@ class LinkReader:
             self._check_limit(record.name)
             await self._parts.writes.write(SetLink(record, replaced_index))
         except UnknownOutcome as error:
-            raise UnknownOutcome(f"{error}. The invitation is spent: request a new one unless rostra link list shows the link up") from None
+            raise UnknownOutcome(
+                f"{error}. The invitation has been used: request a new one unless rostra link list shows that the link is up"
+            ) from None
         except RostraError as error:
-            raise Conflict(f"the link was not stored: {error}. The invitation is spent: request a new one") from None
+            raise Conflict(f"the link was not stored: {error}. The invitation has been used: request a new one") from None
 
     def _status(self, link: OutgoingLink) -> LinkStatus:
         state, error, contact_ns = link.state, link.error, link.last_contact_ns

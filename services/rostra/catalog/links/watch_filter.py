@@ -81,7 +81,7 @@ class WatchFilter:
             fragments += 1
             size += len(response.fragment.data)
             if fragments > MAX_FRAGMENTS or size > MAX_JOINED_BYTES:
-                raise Unavailable(f"a message of the linked cluster is too large: the limit is {MAX_JOINED_BYTES >> 20} MiB")
+                raise Unavailable(f"a message from the linked cluster exceeds the limit of {MAX_JOINED_BYTES >> 20} MiB")
             await self._responses.send(response)
             if not response.fragment.more:
                 return

@@ -60,7 +60,7 @@ class QueryExecution:
         fresh."""
         page = NamedPage(request, f"query/{fold(query.service.service)}", parts=3)
         if request.paged and (request.limit or request.near):
-            raise BadRequest('pages are in order of name, so "paged" cannot be set with "limit" or "near"', field="paged")
+            raise BadRequest('pages are sorted by name, so "paged" cannot be set with "limit" or "near"', field="paged")
         response = queries_pb2.ExecuteQueryResponse(service=query.service.service, dns_ttl=query.dns_ttl, datacenter=self._datacenters.own)
         with acting_for(query.token or TOKEN.get()):
             if not request.paged:
@@ -111,7 +111,7 @@ class QueryExecution:
         datacenters.
         """
         if datacenter not in await self._failover_datacenters(query.service.failover):
-            raise BadRequest("after names a datacenter that the query does not use now: restart from the first page", field="after")
+            raise BadRequest("after refers to a datacenter that the query no longer uses: restart from the first page", field="after")
         await self._query_remote(datacenter, query, request, response)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:

@@ -131,7 +131,7 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
 def _query_from_client(message: queries_pb2.PreparedQuery) -> PreparedQuery:
     """Converts a query that a client wants to store."""
     if message.token == HIDDEN:  # Consul stores it, and the query then finds nothing
-        raise BadRequest(f'Token is "{HIDDEN}", as responses show it: supply the token itself, or none', field="Token")
+        raise BadRequest(f'Token is the placeholder "{HIDDEN}" from a response: supply the actual token, or omit it', field="Token")
     return replace(query_from_proto(message), create_index=0, modify_index=0)
 
 

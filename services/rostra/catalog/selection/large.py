@@ -74,7 +74,7 @@ class LargeReads:
             await self._block(selector, consistency, timeout_s, wait_index, wait_s)
         async with self._capture:
             if self._unsent > MAX_UNSENT:
-                raise Busy("too many large lists are being sent", retry_after_s=1.0)
+                raise Busy("too many large list responses are in progress", retry_after_s=1.0)
             time_slice, caller = await start_request(), await self._access.caller()
             state, contact, sieve = self._driver.state, self._contact(consistency), selector.sieve(caller)
             is_empty = not selector.count_records(state.store)

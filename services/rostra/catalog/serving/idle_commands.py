@@ -41,4 +41,4 @@ def is_idle(command: Command, state: CatalogState) -> bool:
                 raise unknown_query(query_id)
             return False
         case _:
-            raise PermissionDenied("Permission denied: no right covers this command")
+            raise PermissionDenied("Permission denied: no permission covers this command")

@@ -69,4 +69,4 @@ class LeaderChannel:
         if not isinstance(error, NotLeader | NotReady | NotConnected):
             return error
         leader = self._leadership.current.leader
-        return NotServed(f"the leader {leader} does not serve requests now: {error}") if leader else NoLeader()
+        return NotServed(f"the leader {leader} is currently not serving requests: {error}") if leader else NoLeader()

@@ -128,7 +128,7 @@ class SessionExpiry:
                     try:
                         await self._lead(self._leadership.current.term)
                     except RostraError as error:
-                        log.debug("sessions are not watched", extra={"reason": str(error)})
+                        log.debug("session expiry interrupted", extra={"reason": str(error)})
                         await asyncio.sleep(RETRY_DELAY_S)
                     finally:
                         self._term = 0
@@ -178,7 +178,7 @@ class SessionExpiry:
         await self._ensure_fresh()
         late_s = asyncio.get_running_loop().time() - due_at
         if late_s > OUTAGE_S:
-            log.warning("sessions could not be renewed for some time: their time to live starts again", extra={"seconds": round(late_s, 1)})
+            log.warning("session renewals were unavailable, resetting session TTLs", extra={"seconds": round(late_s, 1)})
             self._timers.restart()
             self._virtual_timers.restart()
         elif late_s > LATE_S:
@@ -211,10 +211,10 @@ class SessionExpiry:
             elif session is not None and session.owns_node:
                 # The session was created together with its node, which is removed with it.
                 metrics.PROGRAMS_LOST.inc()
-                log.info("program removed: it no longer reports", extra={"node": session.node, "service": session.name})
+                log.info("application deregistered: it stopped reporting", extra={"node": session.node, "service": session.name})
             else:
                 metrics.SESSIONS_EXPIRED.inc()
-                log.info("session ended: not renewed in time", extra={"session": session_id})
+                log.info("session expired: not renewed in time", extra={"session": session_id})
         return to_retry
 
     def _leads(self, term: int) -> bool:

@@ -104,7 +104,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSessions(self, request: sessions_pb2.RenewSessionsRequest, context: Any) -> sessions_pb2.RenewSessionsResponse:
         if len(request.ids) > MAX_RENEWED:
-            raise BadRequest(f"a request renews at most {MAX_RENEWED} sessions", field="ids")
+            raise BadRequest(f"the request exceeds the limit of {MAX_RENEWED} sessions", field="ids")
         if self._access.is_on:
             caller = await self._reads.caller(request.header)
             for session_id in request.ids:
@@ -166,7 +166,9 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             async with StreamTasks() as tasks:
                 tasks.start(_apply_requests(requests, candidate), "catalog: election, values")
                 if self._access.is_on:
-                    tasks.start(self._withdraw_when_unauthorized(candidate, (lock, CreateSession(session))), "catalog: election, rights")
+                    tasks.start(
+                        self._withdraw_when_unauthorized(candidate, (lock, CreateSession(session))), "catalog: election, permissions"
+                    )
                 async for standing in candidate.run():
                     yield sessions_pb2.ElectResponse(
                         leads=standing.leads,
@@ -210,7 +212,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         """Stops all elections. Each candidate is notified that it does not lead, and then its lock is released."""
         candidates = tuple(self._candidates)
         for candidate in candidates:
-            candidate.leave(NotReady("the catalog stops"))
+            candidate.leave(NotReady("the catalog is shutting down"))
         if candidates:
             await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_TIMEOUT_S)
 

@@ -26,7 +26,7 @@ async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], time
     node may have just been admitted.
     """
     if len(claims) > MAX_CLAIMS:
-        raise BadRequest(f"claims: at most {MAX_CLAIMS}", field="claims")
+        raise BadRequest(f"claims: exceeds the limit of {MAX_CLAIMS}", field="claims")
     is_certain = False
     if refused := unsupported_claims(parts.driver.state.store.access, claims):
         try:

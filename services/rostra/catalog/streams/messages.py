@@ -43,9 +43,9 @@ async def first_message(requests: Any) -> Any:
     try:
         first = await anext(requests)
     except StopAsyncIteration:
-        raise BadRequest("the stream ended before it began", field="hello") from None
+        raise BadRequest("the stream ended before its first message", field="hello") from None
     if first.WhichOneof("content") != "hello":
-        raise BadRequest("the first message of a stream is Hello", field="hello")
+        raise BadRequest("the first message of a stream must be Hello", field="hello")
     return first
 
 
@@ -93,7 +93,7 @@ def consistency_of(
     try:
         return _CONSISTENCIES[request.consistency]
     except KeyError:
-        raise BadRequest("unknown consistency", field="consistency") from None
+        raise BadRequest("unknown consistency mode", field="consistency") from None
 
 
 def check_datacenter(named: str, own: str) -> None:

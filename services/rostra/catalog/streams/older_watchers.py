@@ -57,7 +57,7 @@ class OlderWatchers:
             return False
         suffix = f"+{self._driver.state.position.stamp}"
         if self._suffixes.pop(_agent_key(hello), "") != suffix:
-            log.warning("an older agent has views from before the log was put back: it gets new ones", extra={"node": hello.node.name})
+            log.warning("agent has cached data from before a Raft log rollback, forcing a reload", extra={"node": hello.node.name})
         self._suffixes[_agent_key(hello)] = suffix
         if len(self._suffixes) > MAX_AGENTS:
             del self._suffixes[next(iter(self._suffixes))]

@@ -44,10 +44,10 @@ class PendingStreams:
         """Waits until the stream may be accepted. Returns immediately if no other stream was just accepted. Raises ``Busy`` if the queue is
         full."""
         if self._pacing_task is None:
-            self._pacing_task = asyncio.create_task(self._release_gradually(), name="catalog: newcomers")
+            self._pacing_task = asyncio.create_task(self._release_gradually(), name="catalog: pending streams")
             return
         if len(self) >= MAX_WAITING:
-            raise Busy(f"{MAX_WAITING} agents are waiting for this server")
+            raise Busy(f"too many agents are waiting to connect to this server (limit: {MAX_WAITING})")
         turn = asyncio.get_running_loop().create_future()
         self._queue[turn] = None
         try:

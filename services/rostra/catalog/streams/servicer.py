@@ -203,7 +203,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())
             raise NotServed(refusal)
         if not self._driver.is_caught_up(self._leadership.commit_index):
-            raise NotReady("the catalog has not caught up with the log yet") if self._contact().known_leader else self._reads.failure()
+            raise NotReady("the catalog has not caught up with the Raft log yet") if self._contact().known_leader else self._reads.failure()
         check_hello(opening.hello, self._driver.cluster_id)
         watch = Watcher(opening, self._wakes, self._token_watches)
         hello_response = await self._hello_response(opening, watch)
@@ -343,12 +343,12 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.position = state.position
             return watch.position
         if relation is not Relation.AHEAD:
-            watch.end(Resync("the catalog may have another log than the views"))
+            watch.end(Resync("the cached data may be from a different Raft log than the catalog's"))
         return None
 
     async def _close_if_rolled_back(self, watch: Watcher, topic: Topic, index: int) -> None:
         if await self._older_watchers.confirm_rollback(watch.hello, topic, index):
-            watch.end(Resync("the log was put back"))
+            watch.end(Resync("the Raft log was rolled back"))
 
     async def _handle_watch_requests(self, requests: Any, watch: Watcher, stream_tasks: StreamTasks) -> None:
         key_queue = KeySubscriptionQueue(self._key_turns)
@@ -413,7 +413,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         if consistency not in watch.batched_reads:
             watch.batched_reads[consistency] = []
-            stream_tasks.start(self._serve_batched_reads(watch, consistency, stream_tasks), "catalog: fresh questions")
+            stream_tasks.start(self._serve_batched_reads(watch, consistency, stream_tasks), "catalog: batched reads")
         watch.batched_reads[consistency].append(detached_copy(request))
         watch.waiting_bytes += RESPONSE_OVERHEAD_BYTES + request.ByteSize()
         watch.pending_subscriptions.add(request.subscription)
@@ -548,7 +548,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.outbox.respond_to_barrier(request.barrier, self._driver.catalog_index(read_index))
             return
         if watch.pending_barriers >= MAX_BARRIERS:
-            watch.outbox.respond_to_barrier(request.barrier, 0, Busy(f"{MAX_BARRIERS} barriers are pending on this stream"))
+            watch.outbox.respond_to_barrier(
+                request.barrier, 0, Busy(f"too many pending read barriers on this stream (limit: {MAX_BARRIERS})")
+            )
             return
         watch.pending_barriers += 1
         self.has_pending_barriers.set()
@@ -593,7 +595,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         )
 
 
-ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"
+ANOTHER_CLUSTER: Final = "the catalog now belongs to another cluster, or its Raft log was rolled back"
 
 
 def cluster_changed_error() -> Resync:

@@ -193,7 +193,7 @@ class WatchState:
         self._subscriptions: dict[int, _WatchedTopic] = {}
         self._dirty: dict[int, None] = {}
         """The numbers of the subscriptions that may have deltas to send."""
-        self._catalog_queue, self._key_queue = _SnapshotQueue("topics of the catalog"), _SnapshotQueue("keys, prefixes and sessions")
+        self._catalog_queue, self._key_queue = _SnapshotQueue("catalog topics"), _SnapshotQueue("keys, prefixes and sessions")
         self._recovering: dict[int, None] = {}
         """Subscriptions that were live and need a new snapshot. Barrier responses are held back until the watcher has been notified."""
         self._copy_sources: dict[Publisher, int] = {}
@@ -226,10 +226,10 @@ class WatchState:
         self.unsubscribe(number)
         queue = self._key_queue if feed.topic.kind in KEYS_AND_SESSIONS else self._catalog_queue
         if queue.count >= MAX_SUBSCRIPTIONS:
-            self.refuse(number, Busy(f"a server watches at most {MAX_SUBSCRIPTIONS} {queue.name} for one process"))
+            self.refuse(number, Busy(f"this process has reached the server's limit of {MAX_SUBSCRIPTIONS} watched {queue.name}"))
             return False
         if queue.long_name_bytes + name_bytes(feed.topic) > MAX_LONG_NAME_BYTES:
-            self.refuse(number, Busy(f"the long names of the {queue.name} that one process watches take too much memory at the server"))
+            self.refuse(number, Busy(f"the long names of the {queue.name} that this process watches use too much memory on the server"))
             return False
         queue.count += 1
         queue.long_name_bytes += name_bytes(feed.topic)

@@ -27,7 +27,7 @@ from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic, T
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2
 
-NO_ROOM: Final = "the server has no memory left for another part of a topic: too many tokens see different parts of the catalog"
+NO_ROOM: Final = "the server has reached its memory limit for ACL-filtered results: too many tokens see different parts of the catalog"
 SILENT_RENAMES: Final = SOME_SESSIONS | {TopicKind.SESSIONS, TopicKind.CHECKS}
 """The kinds of topics in which renaming a node or service changes the visibility of entries without raising the topic's index."""
 

@@ -24,7 +24,7 @@ T = TypeVar("T")
 def check_view_fits(store: Store, topic: Topic, caller: Caller | None, max_bytes: int) -> None:
     """Raises ``Busy`` if the view would need more than ``max_bytes``. 0 means no limit."""
     if max_bytes and estimate_view_bytes(store, normalized(topic), caller) > max_bytes:
-        text = f"a copy of this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})"
+        text = f"caching this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})"
         raise NoRoomForView(text, retry_after_s=REFUSED_S)
 
 

@@ -56,15 +56,15 @@ async def _ping(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> s
     for number in range(MAX_FRAMES):
         size, kind, flags = await _read_head(reader)
         if size > MAX_FRAME or (number == 0 and kind != SETTINGS):
-            return "the server does not speak HTTP/2"
+            return "the server does not support HTTP/2"
         payload = await reader.readexactly(size)
         if kind == PING and flags & ACK and payload == OPAQUE:
             return ""
         if kind == GOAWAY:
-            return "the server said GOAWAY"
+            return "the server sent GOAWAY"
         if kind == SETTINGS and not flags & ACK:
             write_if_open(writer, frame(SETTINGS, flags=ACK))
-    return "the server does not answer the ping"
+    return "the server did not respond to the ping"
 
 
 async def _read_head(reader: asyncio.StreamReader) -> tuple[int, int, int]:

@@ -27,10 +27,10 @@ class OsServiceCheck:
         try:
             code = await self._command.run(tail, self._timeout_s)
         except TimeoutError:
-            return critical(f'OS service "{self._name}": systemctl did not answer in time')
+            return critical(f'OS service "{self._name}": systemctl did not respond in time')
         except OSError:
-            return critical(f'OS service "{self._name}": this machine has no systemctl')
+            return critical(f'OS service "{self._name}": cannot run systemctl on this machine')
         state = tail.text.strip()
         if code == 0:
             return passing(f'OS service "{self._name}" is {state or "active"}')
-        return critical(f'OS service "{self._name}" is not active: {state or f"systemctl ended with {code}"}')
+        return critical(f'OS service "{self._name}" is not active: {state or f"systemctl exited with code {code}"}')

@@ -140,7 +140,7 @@ class ExternalDriver:
                     seen = _version(reading)
                     await on_change(reading)
             except RostraError as error:
-                log.debug("external nodes cannot be read", extra={"reason": error})
+                log.debug("failed to read external nodes", extra={"reason": error})
                 if isinstance(error, UnknownToken) and RUNNERS in topics:
                     self._is_token_unknown = True
                     self._drop_all()
@@ -258,7 +258,7 @@ class ExternalDriver:
         _CHECKS.labels("refused").set(not_run - left_out)
         _CHECKS.labels("left_out").set(left_out)
         if left_out or self._nodes_left_out:
-            troubles.report("runner_full", f"Checks left out: {left_out:,}. Nodes left out: {len(self._nodes_left_out):,}.")
+            troubles.report("runner_full", f"Checks skipped: {left_out:,}. Nodes skipped: {len(self._nodes_left_out):,}.")
         else:
             troubles.clear("runner_full")
         if self._is_token_unknown:
@@ -266,7 +266,7 @@ class ExternalDriver:
         elif unwritten := next((each for each in checks if each.write_error), None):
             troubles.report("runner_refused", f"{printable(unwritten.write_error)}.", about=unwritten.stored.node)
         elif self._are_runners_hidden:
-            troubles.report("runner_refused", "Its token may not read the runners, so it cannot share the work with them.")
+            troubles.report("runner_refused", "Its token lacks permission to read the runners, so it cannot share the work with them.")
         else:
             troubles.clear("runner_refused")
 

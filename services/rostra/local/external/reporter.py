@@ -73,7 +73,7 @@ class Reporter:
             try:
                 await self._confirm_share()
             except RostraError as error:
-                log.debug("external results wait", extra={"reason": error})
+                log.debug("external check results delayed", extra={"reason": error})
                 await asyncio.sleep(TICK_S)
                 continue
             async with asyncio.TaskGroup() as group:
@@ -90,7 +90,7 @@ class Reporter:
                 try:
                     await self._remove_if_overdue(key)
                 except RostraError as error:
-                    log.debug("removal of an external service waits", extra={"reason": error})
+                    log.debug("failed to remove an external service, will retry", extra={"reason": error})
                     await asyncio.sleep(TICK_S)
 
     async def _write_result(self, tracked: TrackedCheck) -> None:

@@ -78,7 +78,7 @@ class Clashes:
                     with acting_for(self._secret()):
                         await self._reader.wait((SERVICES,), partial(_has_new_index, index), timeout_s=RETRY_S)
             except RostraError as error:
-                log.debug("containers cannot be compared with the catalog", extra={"reason": error})
+                log.debug("failed to compare containers with the catalog", extra={"reason": error})
             await asyncio.sleep(PAUSE_S)
 
     async def refresh(self) -> None:
@@ -144,7 +144,7 @@ async def clashes(groups: Sequence[Group], services: Sequence[ServiceSummary]) -
         for item in defined_in(summary.tags) & by_name.keys() if by_name else ():
             name, service = by_name[item]
             if _is_used_by_unrelated(service, summary):
-                differing[name] = f"{name}: by its SERVICE_NAME, it gets requests for {item} of {summary.name}."
+                differing[name] = f"{name}: because of its SERVICE_NAME, it receives requests for {item} of {summary.name}."
         for key, value in _definitions(summary.tags):
             for other in own.get(key, {}).keys() - {value}:
                 differing |= {name: f"{name}: {key} differs in an instance of {summary.name}." for name in own[key].pop(other)}
@@ -191,7 +191,7 @@ def _items(summary: ServiceSummary) -> Iterable[str]:
 
 def _report(kind: str, texts: Sequence[str]) -> None:
     if texts:
-        troubles.report(kind, printable(" ".join(texts)) + (f" In all: {len(texts):,}." if len(texts) > 1 else ""))
+        troubles.report(kind, printable(" ".join(texts)) + (f" Total: {len(texts):,}." if len(texts) > 1 else ""))
     else:
         troubles.clear(kind)
 

@@ -92,12 +92,12 @@ class ContainerEndpoints:
         subject = f"port {number}" if number else "its port"
         networks = sorted(self._network_owner.network_settings.networks or ())
         if inner := next((port[0] for port, endpoint in self.open.items() if endpoint[1] == number != port[0]), 0):
-            return f"{subject} is the published one: name the inner port, {inner}"
+            return f"{subject} is the published port: specify the container port, {inner}"
         if bound := sorted(port for port in self.unreachable if number in (0, port[0])):
             return f"port {bound[0][0]} {self.unreachable[bound[0]]}"
         is_host = self._network_owner.host_config.network_mode == "host"
         if self._rules.network and not is_host and not self.is_in_network:
-            return f"it is not in the network {self._rules.network} of containers.network: connect it"
+            return f"it is not connected to the network {self._rules.network} (containers.network): connect it"
         if not self._own and (self._shares_network or is_host or self.is_in_network):
             return "it exposes no port of its own: set SERVICE_<port>_NAME"
         if "ingress" in networks and SWARM_SERVICE in (self._network_owner.config.labels or ()):
@@ -105,7 +105,8 @@ class ContainerEndpoints:
         network = self._surroundings.network if self._surroundings.network in networks else next(iter(networks), "NAME")
         where = f" of {self._network_owner.name.removeprefix('/')}" if self._shares_network else ""
         return (
-            f'{subject} is not published: add it to the ports{where}, or set containers.network = "{network}" if clients reach that network'
+            f"{subject} is not published: "
+            f'add it to the ports{where}, or set containers.network = "{network}" if clients can reach that network'
         )
 
     @property
@@ -136,9 +137,9 @@ class ContainerEndpoints:
     def _obstacle(self, binding: Binding) -> str:
         """Says why clients cannot use a binding; empty if they can."""
         if binding.host_ip and ip_address(binding.host_ip).is_loopback:
-            return "is bound to loopback, where no other machine reaches it: publish it without 127.0.0.1"
+            return "is bound to loopback, so other machines cannot reach it: publish it without 127.0.0.1"
         if not binding.host_port:
-            return "has no port on the host, as in a routed network: set containers.network to that network"
+            return "has no host port, as in a routed network: set containers.network to that network"
         if binding.host_ip == "::" and ":" not in self._rules.address:
             return "is published only for IPv6, but the node has an IPv4 address: publish it without [::]"
         return ""
@@ -149,10 +150,10 @@ def _network_owner(container: Container, surroundings: Surroundings) -> Containe
     if not container.network_owner_id:
         return container
     if surroundings.holder is None:
-        raise BadRequest("the container whose network it uses has ended: start that container, then recreate this one")
+        raise BadRequest("the container whose network it uses has exited: start that container, then recreate this one")
     started, other = container.state.started_at, surroundings.holder.state.started_at
     if started and other and other.timestamp() > started.timestamp() and surroundings.holder.host_config.network_mode != "host":
-        raise BadRequest(f"it has lost its network in a restart of {surroundings.holder.name.removeprefix('/')}: restart it too")
+        raise BadRequest(f"it lost its network when {surroundings.holder.name.removeprefix('/')} restarted: restart it too")
     return surroundings.holder
 
 

@@ -42,7 +42,7 @@ def group_of(container: Container, rules: Rules, signals: Collection[str] = (), 
     except BadRequest as error:
         return Group(name, problem=str(error))
     except ValueError:
-        return Group(name, problem="the engine reports a port or an address that is not valid")
+        return Group(name, problem="the container engine reported an invalid port or address")
     status, output = _health(container, signals)
     checked = tuple((each, [*checks, stated_check(f"container:{each.id}", "container", status, output)]) for each, checks in instances)
     return Group(name, checked, "; ".join(dict.fromkeys(mapping.problems)))
@@ -76,16 +76,16 @@ class _Mapping:
             return True
         # The container has Traefik's labels, but no ``traefik.enable``.
         if self._routes.is_undecided:
-            self.problems.append("it has labels for Traefik: set traefik.enable to true or false")
+            self.problems.append("it has Traefik labels: set traefik.enable to true or false")
         elif self._settings.is_deliberate and self._is_published:
-            self.problems.append("its settings SERVICE_… have no effect: set SERVICE_NAME, or containers.all")
+            self.problems.append("its SERVICE_* settings have no effect: set SERVICE_NAME or containers.all")
         return False
 
     def instances(self) -> list[_Instance]:
         settings, routes = self._settings, self._routes
         settings.check()
         if not (self._id + self._guess + self._container.project).isprintable():
-            raise BadRequest("its name has a control character")
+            raise BadRequest("its name contains a control character")
         routes.link(self._names())
         endpoints = self._endpoints(routes.labelled)
         if routes.is_undecided:  # Traefik's labels without ``traefik.enable`` may add ports, but take none away
@@ -152,7 +152,9 @@ class _Mapping:
     def _selected_ports(self, ports: set[Port], named: set[Port]) -> list[Port]:
         selected = sorted(port for port in ports if not self._settings.get(port[0], "IGNORE"))
         if len(selected) > MAX_INSTANCES:
-            self.problems.append(f"it has more than {MAX_INSTANCES} ports, so ranges are left out, except for ports that a label names")
+            self.problems.append(
+                f"it has more than {MAX_INSTANCES} ports, so port ranges are skipped, except for ports specified in a label"
+            )
             selected = [port for port in selected if port in named or not {(port[0] - 1, port[1]), (port[0] + 1, port[1])} & ports]
         return selected[:MAX_INSTANCES]
 

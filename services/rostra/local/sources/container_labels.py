@@ -93,7 +93,7 @@ class Settings:
         """Yields a warning for each setting that has no effect in the instances with these ports."""
         for port, name in sorted(self._unread - self._values.keys()):
             if name.startswith("CHECK_"):
-                yield f"{_key(port, name)} is no known setting of a check"
+                yield f"{_key(port, name)} is not a known check setting"
             else:
                 yield f"{_key(port, name)} has no effect: add {name} to containers.meta_variables, or write it as a label"
         for (port, name), value in self._values.items():
@@ -117,7 +117,7 @@ class Settings:
             for name in sorted(_PROBES):
                 if self._is_set(port, name) and (probe := self._effective_setting(port, name)) in self._labelled:
                     both = f"it has both the label {_key(*probe)} and the variable {_key(*ttl)}, which needs heartbeats"
-                    yield f"{both}: set the label {_key(*ttl)}, empty for none"
+                    yield f"{both}: set the label {_key(*ttl)} (leave it empty for no TTL check)"
 
     def _effective_setting(self, port: int, name: str) -> tuple[int, str]:
         return port if (port, name) in self._values else 0, name
@@ -154,7 +154,7 @@ class Settings:
         for scheme in ("http", "https"):
             if path := self.get(port, name := f"CHECK_{scheme.upper()}"):
                 if not path.startswith("/"):
-                    raise self._invalid(port, name, "expected a path that begins with /")
+                    raise self._invalid(port, name, "expected a path that starts with /")
                 if not re.fullmatch(r"[A-Za-z]*", method := self.get(port, f"{name}_METHOD")):
                     raise self._invalid(port, f"{name}_METHOD", "expected a method such as HEAD")
                 found.append(replace(run, http=f"{scheme}://{target}{path}", method=method, disable_redirects=True))
@@ -179,7 +179,7 @@ class Settings:
         except ValueError as error:
             raise self._invalid(port, name, str(error)) from None
         if seconds <= 0:
-            raise self._invalid(port, name, "expected a duration above 0")
+            raise self._invalid(port, name, "expected a positive duration")
         return seconds
 
     def _is_set(self, port: int, name: str) -> bool:
@@ -190,9 +190,9 @@ class Settings:
             if each not in (0, port):
                 continue
             if name in _SCRIPTS and self.get(port, name):
-                raise BadRequest(f"{_key(each, name)} is refused: an image must not run commands on its host. Use HEALTHCHECK")
+                raise BadRequest(f"{_key(each, name)} is not allowed: an image must not run commands on its host. Use HEALTHCHECK")
             if name.startswith("CHECK_") and name not in _KNOWN:  # as metadata, it would leave the instance without its check
-                raise BadRequest(f"{_key(each, name)} is no known setting of a check")
+                raise BadRequest(f"{_key(each, name)} is not a known check setting")
 
     def _invalid(self, port: int, name: str, reason: str) -> BadRequest:
         return BadRequest(f"{_key(*self._effective_setting(port, name))}: {reason}")
@@ -204,7 +204,7 @@ def _key(port: int, name: str) -> str:
 
 def check_texts(texts: Mapping[str, str]) -> None:
     if len(texts) > MAX_SETTINGS or sum(len(key) + len(value) for key, value in texts.items()) > MAX_CHARACTERS:
-        raise BadRequest(f"it has more than {MAX_SETTINGS} labels for rostra, or they have more than {MAX_CHARACTERS} characters")
+        raise BadRequest(f"its rostra labels exceed the limit of {MAX_SETTINGS} labels or {MAX_CHARACTERS} characters")
     for key, value in texts.items():
         if not (key + value).isprintable():
-            raise BadRequest(f"{key} has a control character")
+            raise BadRequest(f"{key} contains a control character")

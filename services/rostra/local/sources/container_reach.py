@@ -52,8 +52,8 @@ def without_ports_of_machine(group: Group, address: str, owner: Container, *, sh
     if len(reachable) == len(group.services):
         return group
     problem = (
-        f"the agent needs network_mode: host, or containers.network. Its address {address} is not the machine's, "
-        f"but that of the container {owner.name.removeprefix('/')}"
+        "the agent needs network_mode: host, or containers.network. "
+        f"Its address {address} belongs not to the host but to the container {owner.name.removeprefix('/')}"
     )
     return replace(group, services=reachable, problem=problem)
 
@@ -80,7 +80,7 @@ def with_closed(group: Group, closed: Collection[str]) -> Group:
     def updated(service: Service, check: Check) -> Check:
         if service.id not in closed or check.type != STATED:
             return check
-        return replace(check, status=HealthStatus.CRITICAL, output="The container engine does not answer, and the port is closed.")
+        return replace(check, status=HealthStatus.CRITICAL, output="The container engine is not responding, and the port is closed.")
 
     if not any(service.id in closed for service, _ in group.services):
         return group

@@ -53,6 +53,6 @@ def restore_docker_references(group: Group, items: Collection[str]) -> Group:
         )
         return key + equals + ",".join(parts)
 
-    problem = f"only Traefik's Docker provider can know {', '.join(sorted(items))}: register the container that defines it, or use @file"
+    problem = f"only Traefik's Docker provider can resolve {', '.join(sorted(items))}: register the container that defines it, or use @file"
     services = [(replace(service, tags=tuple(map(as_written, service.tags))), checks) for service, checks in group.services]
     return Group(group.name, services, "; ".join(filter(None, (problem, group.problem))))

@@ -77,7 +77,7 @@ class _Item(Struct):
         if not (text := self.get(field)):
             return None
         if not re.fullmatch(r"[0-9]{1,5}", text):
-            raise BadRequest(f"{self.key(field)}: expected the number of a port")
+            raise BadRequest(f"{self.key(field)}: expected a port number")
         return int(text), self.transport
 
     @property
@@ -150,7 +150,9 @@ class Routes:
             if service.port not in reachable and others and not self.labelled:
                 service.port = min(others)
                 instead = f"port {lowest}" if lowest else "none"
-                self.problems.append(f"it gets requests at port {service.port[0]}, where Traefik takes {instead}: set {service.key(PORT)}")
+                self.problems.append(
+                    f"it receives requests on port {service.port[0]}, but Traefik would choose {instead}: set {service.key(PORT)}"
+                )
             elif not lowest:
                 self.problems.append(f"it exposes no port: set {service.key(PORT)}")
         return {each.port for each in self._items if each.port and each.port[0]}
@@ -171,7 +173,8 @@ class Routes:
             for field in (_URL, "forwardauth.address"):
                 if found := _SHORT_HOST.fullmatch(item.get(field)):
                     self.problems.append(
-                        f"{item.key(field)}: only its own network knows {found[1]}. Use a fully qualified name or an address"
+                        f"{item.key(field)}: {found[1]} resolves only in the container's own network. "
+                        "Use a fully qualified name or an address"
                     )
 
     def tags(self, served: Mapping[Port, str], endpoints: Mapping[Port, tuple[str, int]]) -> dict[Port | None, list[str]]:
@@ -221,7 +224,7 @@ class Routes:
 
     def _report_default_rule(self, name: str, router: str) -> None:
         if name != self._names.in_docker:
-            difference = f"its default rule has the name {name or 'in the catalog'}, not {self._names.in_docker}"
+            difference = f"its default rule uses the name {name or 'in the catalog'}, not {self._names.in_docker}"
             self.problems.append(f"{difference}: set traefik.http.routers.{router}.rule")
 
     def _link(self, protocol: str, names: Names) -> None:
@@ -269,7 +272,7 @@ class Routes:
         elif checked and checked in endpoints and endpoints[checked][0] == address:
             service.put(_CHECK_PORT, str(endpoints[checked][1]))
         elif checked and checked[0]:
-            self.problems.append(f"Traefik does not check it: publish port {checked[0]} of {service.key(_CHECK_PORT)}")
+            self.problems.append(f"Traefik cannot run its health check: publish port {checked[0]} of {service.key(_CHECK_PORT)}")
             service.fields = {field: each for field, each in service.fields.items() if not field.startswith(_CHECK)}
         service.fields.pop(PORT, None)
         if not service.fields and service.protocol == "http":

@@ -154,7 +154,7 @@ class _ContainerCache:
 
     def fail(self, error: Exception) -> None:
         why = "timed out" if isinstance(error, TimeoutError) else reason(error)
-        self._receiver.fail(f"The container engine does not answer: {why}.")
+        self._receiver.fail(f"The container engine is not responding: {why}.")
         self._is_silent.set()
 
     def amend(self) -> None:
@@ -245,7 +245,7 @@ class _Connection:
         async with asyncio.timeout(LIST_INTERVAL_S):
             response = await self._engine.get("/containers/json", ids)
         if response.status != 200 or not response.is_complete or not ids.is_list:
-            raise ExchangeError(f"no complete list of containers, with status {response.status}")
+            raise ExchangeError(f"failed to get a complete container list (status {response.status})")
         return ids.found
 
     def _fail(self, error: Exception) -> None:
@@ -265,7 +265,7 @@ class _Connection:
 
     async def _read_events(self) -> None:
         response = await self._engine.get(_EVENTS, Lines(self._on_event, MAX_RESPONSE_BYTES))
-        raise ExchangeError(f"the stream of events has ended, with status {response.status}")
+        raise ExchangeError(f"the event stream ended (status {response.status})")
 
     def _on_event(self, line: bytes) -> None:
         try:
@@ -332,7 +332,9 @@ class _Connection:
             if response.status == 404:
                 return None
             if tail.total > MAX_RESPONSE_BYTES:
-                return Group(self._last(container_id).name, problem=f"its labels and settings have more than {MAX_RESPONSE_BYTES} bytes")
+                return Group(
+                    self._last(container_id).name, problem=f"its labels and settings exceed the limit of {MAX_RESPONSE_BYTES} bytes"
+                )
             if response.status == 200:
                 container = msgspec.json.decode(tail.data, type=Container)
                 if container.state.status not in ALIVE:

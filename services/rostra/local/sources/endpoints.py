@@ -169,7 +169,7 @@ def _instances(service: KubeService, pods: Mapping[str, _Pod]) -> list[tuple[Ser
     if chosen is not None:  # a pod lacks a port if the Service names a target port that its containers do not have
         pods = {name: pod for name, pod in pods.items() if chosen.name in pod.ports}
         if not pods:
-            raise BadRequest(f"no pod on this machine has the target of the port {chosen.name or chosen.port}")
+            raise BadRequest(f"no pod on this machine has the target port for port {chosen.name or chosen.port}")
     node_ports = {port.name: port.node_port for port in spec.ports if port.node_port}
     if node_ports and spec.type in ("NodePort", "LoadBalancer"):  # a load balancer may have no node ports
         ready = sum(pod.state == "ready" for pod in pods.values())

@@ -113,15 +113,15 @@ class Feed:
 
     def deliver(self, groups: Iterable[Group]) -> None:
         if self._silence_reason:
-            log.info("source answers again", extra={"source": self._source.name})
+            log.info("service source is responding again", extra={"source": self._source.name})
         self._wanted = {group.name: group for group in groups}
         self._silence_reason, self._overdue_at = "", math.inf
         self._has_work.set()
 
     def fail(self, reason: str) -> None:
-        before, self._silence_reason = self._silence_reason, printable(reason) or "No reason is known."
+        before, self._silence_reason = self._silence_reason, printable(reason) or "Reason unknown."
         if not before:
-            log.warning("source does not answer", extra={"source": self._source.name, "reason": self._silence_reason})
+            log.warning("service source is not responding", extra={"source": self._source.name, "reason": self._silence_reason})
             self._overdue_at = min(self._overdue_at, asyncio.get_running_loop().time() + SILENCE_GRACE_S)
         if self._silence_reason != before:
             self._has_work.set()
@@ -163,7 +163,7 @@ class Feed:
             try:
                 await self._source.run(self)
             except Exception as error:  # a bug in a source must not stop the agent
-                log.exception("source failed", extra={"source": self._source.name})
+                log.exception("service source failed", extra={"source": self._source.name})
                 self.fail(f"{type(error).__name__}: {error}")
             await asyncio.sleep(RETRY_S)
 
@@ -171,7 +171,7 @@ class Feed:
         """Applies what differs from the last list. Returns False if something needs another try."""
         has_list, wanted = self._wanted is not None, self._wanted or {}
         if is_overdue:
-            output = f"The status is not known. {self._silence_reason}"
+            output = f"The status is unknown. {self._silence_reason}"
             wanted = {name: with_unknown_status(group, output) for name, group in wanted.items()}
         gone = [Group(name) for name in self._applied if name not in wanted]
         changed = [group for name, group in wanted.items() if (old := self._applied.get(name)) is not group and old != group]
@@ -200,7 +200,7 @@ class Feed:
             try:
                 await self._driver.change_locally(partial(self._define, some, refusals))
             except RostraError as error:
-                log.error("change of a source is not applied", extra={"origin": printable(some[0].name), "reason": error})
+                log.error("failed to apply a change from a service source", extra={"origin": printable(some[0].name), "reason": error})
                 is_done = False
                 continue
             for group in some:
@@ -240,7 +240,9 @@ class Feed:
         _GROUPS.labels(source, "registered").set(len(self._applied) - len(self._problems))
         _GROUPS.labels(source, "left_out").set(len(self._problems))
         if is_overdue or (self._silence_reason and self._wanted is None):  # without any response, a setting is probably wrong
-            troubles.report("source_silent", self._silence_reason or f"The source {source} has given no list yet.", source=source)
+            troubles.report(
+                "source_silent", self._silence_reason or f"The source {source} has not returned a service list yet.", source=source
+            )
         else:
             troubles.clear("source_silent", source=source)
         if self._problems:

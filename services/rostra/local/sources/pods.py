@@ -46,7 +46,7 @@ class Pods:
                 await self._follow(receiver)
             except* (Unavailable, OSError) as errors:
                 error = errors.exceptions[0]
-                receiver.fail(f"Cannot read the Services of Kubernetes: {str(error) or type(error).__name__}")
+                receiver.fail(f"Cannot read Kubernetes Services: {str(error) or type(error).__name__}")
             await asyncio.sleep(self._rng.uniform(self._pause_s / 2, self._pause_s))
             self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
 

@@ -33,8 +33,8 @@ class TagFile:
         except FileNotFoundError:
             return None
         except (OSError, ValueError) as error:
-            advice = "the tags of the registrations take effect: set other tags in the catalog again"
-            log.warning("overridden tags are not restored", extra={"file": self._path, "reason": error, "advice": advice})
+            advice = "the tags from the registrations now apply: set any overridden tags in the catalog again"
+            log.warning("failed to restore overridden tags", extra={"file": self._path, "reason": error, "advice": advice})
             return Deliveries()
 
     def save(self, deliveries: Deliveries) -> None:
@@ -51,5 +51,5 @@ class TagFile:
             self._has_failed = False
         except OSError as error:
             if not self._has_failed:
-                log.warning("overridden tags cannot be stored; a restart may lose them", extra={"reason": error})
+                log.warning("failed to store overridden tags; a restart may lose them", extra={"reason": error})
             self._has_failed = True

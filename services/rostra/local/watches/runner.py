@@ -115,7 +115,7 @@ class Watches(Part):
         if is_empty_for_lack_of_token(response.headers, response.tail.data):
             raise PermissionDenied(NO_TOKEN)
         if not response.is_complete:
-            raise ExchangeError("the answer is incomplete")
+            raise ExchangeError("the response is incomplete")
 
         def parse() -> bytes:
             # The hook does nothing, but calling Python code lets other threads take the GIL while a long list is parsed.

@@ -65,7 +65,7 @@ class AccessModeCheck:
         if hello.access.has_tokens and self._own_mode is AccessMode.OFF and not self._has_warned:
             self._has_warned = True
             about = {"who": self._name, "catalog": hello.peer}
-            log.warning("this process lacks the acl block: it follows its catalog, but has no tokens of its own", extra=about)
+            log.warning("this process has no acl block: it uses the catalog's ACL mode, but has no tokens of its own", extra=about)
         self._callers.set_enabled(is_on=self._is_on)
 
     def _refusal(self, hello: CatalogHello) -> str:
@@ -77,7 +77,7 @@ class AccessModeCheck:
         """Records the refusal of a catalog, which then counts as unreachable. Once all catalogs are refused, drops all views and rejects
         all tokens."""
         if self._refusals.get(address) != refusal:
-            log.warning("a catalog is not used", extra={"upstream": address, "reason": refusal})
+            log.warning("not using a catalog", extra={"upstream": address, "reason": refusal})
         addresses = {candidate.address for candidate in self._upstreams.candidates()}
         self._refusals = {each: text for each, text in self._refusals.items() if each in addresses} | {address: refusal}
         if addresses <= self._refusals.keys():

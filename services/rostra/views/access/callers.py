@@ -38,7 +38,7 @@ MAX_TOKENS: Final = 1024
 first."""
 LOOKUP_TIMEOUT_S: Final = 1.0
 """How long a token lookup waits once this process has had no server for longer than the RPC hold timeout. Then ``down_policy`` decides."""
-TOO_OLD: Final = "Permission denied: the server is of a version without access control"
+TOO_OLD: Final = "Permission denied: the server does not support access control"
 UNREACHABLE: Final = "no server answers, so the token cannot be checked"
 
 

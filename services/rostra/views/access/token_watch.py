@@ -288,7 +288,7 @@ class TokenWatch:
         token = self._tokens.get(secret)
         if token is None:
             if len(self._lookups) >= MAX_LOOKUPS:
-                raise Busy(f"{MAX_LOOKUPS} tokens are being looked up in this process")
+                raise Busy(f"too many concurrent token lookups in this process (limit: {MAX_LOOKUPS})")
             token = self._tokens[secret] = _Token(next(self._numbers), secret)
             self._bytes += TOKEN_BYTES + len(secret)
             self._watch(token)

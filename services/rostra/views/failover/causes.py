@@ -20,7 +20,7 @@ class FailureCauses:
 
     def record_attempt(self, address: str) -> None:
         """Records a connection attempt, so that one that never completes also appears in the error."""
-        self._errors.setdefault(address, Unavailable("no answer yet"))
+        self._errors.setdefault(address, Unavailable("no response yet"))
 
     def clear(self) -> None:
         """Forgets all failures, because a request was served."""
@@ -36,7 +36,9 @@ class FailureCauses:
         for _, error in failures:
             if isinstance(error, NoPath):
                 return NoPath(str(error))
-        return NotServed("no catalog answers this agent: " + ("; ".join(_describe(*each) for each in failures[:3]) or "none was asked yet"))
+        return NotServed(
+            "no catalog answers this agent: " + ("; ".join(_describe(*each) for each in failures[:3]) or "none has been contacted yet")
+        )
 
 
 def _describe(address: str, error: RostraError) -> str:

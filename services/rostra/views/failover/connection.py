@@ -19,11 +19,11 @@ from rostra.views.failover.upstreams import Upstream
 T = TypeVar("T")
 
 REASON_TEXTS: Final = {
-    Reason.ENDED: "the stream of the server has ended",
+    Reason.ENDED: "the stream from the server ended",
     Reason.CHOICE: "another server is preferred",
-    Reason.LATE: "the server did not answer in time",
+    Reason.LATE: "the server did not respond in time",
     Reason.BEHIND: "the server has no contact with a leader",
-    Reason.SILENT: "the server fell silent (i/o timeout)",
+    Reason.SILENT: "the server stopped responding (i/o timeout)",
 }
 
 

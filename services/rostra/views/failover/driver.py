@@ -58,7 +58,7 @@ class StreamUser(Protocol):
 async def receive_report(stream: WatchStream) -> Contact:
     """Returns the first event of a stream, which is a report."""
     if not isinstance(report := await stream.receive(), Contact):
-        raise Unavailable("the server began without a report")
+        raise Unavailable("the server did not start the stream with a status report")
     return report
 
 
@@ -201,13 +201,13 @@ class FailoverDriver:
                 # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
                 is_new, self._last_error = str(error) != self._last_error, str(error)
                 quiet = logging.DEBUG if is_new else TRACE
-                level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (quiet, "catalog not reached")
+                level, event = (logging.INFO, "lost connection to catalog") if chosen.is_set() else (quiet, "failed to connect to catalog")
                 self._count_loss(level, event, {"upstream": address, "error": str(error)})
                 refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
                 self.causes.record(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
 
     async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
-        log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
+        log.info("connected to catalog", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
         self._active_stream = (upstream, stream)
         if self._home is not None:
             self._home.use(upstream, self.failover.reason)
@@ -234,7 +234,7 @@ class FailoverDriver:
             if reason is Reason.SILENT:
                 self.causes.record(self.connection.upstream.address, Unavailable(REASON_TEXTS[reason]))
             if self._active_stream is not None:
-                log.info("catalog lost", extra={"upstream": self.connection.upstream.address, "error": REASON_TEXTS[reason]})
+                log.info("lost connection to catalog", extra={"upstream": self.connection.upstream.address, "error": REASON_TEXTS[reason]})
             self.connection.close(reason)
             self.connection, self.lost_at = None, asyncio.get_running_loop().time()
             self._connected.clear()

@@ -99,7 +99,7 @@ class OneShotReads:
         self._timer = loop.call_later(LATE_S, self._move_late_reads_to_tasks) if self._waiting else None
 
     def _continue_in_task(self, read: OneShotRead) -> None:
-        task = asyncio.create_task(self._run_slow_read(read), name="views: late question")
+        task = asyncio.create_task(self._run_slow_read(read), name="views: slow read")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

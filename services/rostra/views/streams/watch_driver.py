@@ -186,7 +186,7 @@ class WatchDriver:
         """Returns the future of the barrier for a read that arrives now. All reads of a batch share it. Raises immediately while it is
         known that there is no leader."""
         if self._stopped:
-            raise NotReady("the views have stopped")
+            raise NotReady("the catalog client has stopped")
         metrics.count_request()
         self.mark_needed()
         if self.barriers.leaderless:
@@ -279,7 +279,7 @@ class WatchDriver:
         self.mark_needed()
         self._to_send.set()
         if self._stopped:
-            raise NotReady("the views have stopped")
+            raise NotReady("the catalog client has stopped")
         future = self._loop.create_future()
         if subscription.live_seq is None:
             self._live_waiters.setdefault(subscription, set()).add(future)
@@ -312,7 +312,7 @@ class WatchDriver:
             return NoLeader()
         if self._loading is not None:  # omits the topic's name, which the request's token may not be allowed to see
             return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
-        return NotServed("the leader did not answer in time")
+        return NotServed("the leader did not respond in time")
 
     async def run(self) -> None:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""
@@ -400,7 +400,7 @@ class WatchDriver:
             log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
         elif self.subscriptions.cluster_id:
             about = {"upstream": address, "was": self.subscriptions.cluster_id}
-            log.warning("the servers are of another cluster: dropping all views and rights", extra=about)
+            log.warning("the servers belong to another cluster: dropping all cached data and permissions", extra=about)
         self.subscriptions.invalidate_all()
         self.on_log_replaced()
 
@@ -419,9 +419,9 @@ class WatchDriver:
         if self._expiry is not None:
             self._expiry.cancel()
         for barrier in self.barriers.remove_all():
-            _fail(barrier, NotReady("the views have stopped"))
+            _fail(barrier, NotReady("the catalog client has stopped"))
         for subscription in tuple(self._live_waiters):
-            self._fail_live_waiters(subscription, NotReady("the views have stopped"))
+            self._fail_live_waiters(subscription, NotReady("the catalog client has stopped"))
 
     async def _send(self, stream: WatchStream) -> None:
         """Sends tokens, subscriptions and barriers as they become due, until cancelled."""
@@ -545,7 +545,7 @@ class WatchDriver:
             self._on_live(subscriptions.to_wake.popleft())
         while subscriptions.dropped:
             dropped = subscriptions.dropped.popleft()
-            self._fail_live_waiters(dropped, dropped.refusal or PermissionDenied("Permission denied: the rights of the token have changed"))
+            self._fail_live_waiters(dropped, dropped.refusal or PermissionDenied("Permission denied: the token's permissions have changed"))
 
     def _on_live(self, subscription: TopicSubscription | None) -> None:
         if subscription is None:
@@ -576,7 +576,7 @@ class WatchDriver:
         # ``UNSOLICITED`` marks a progress message that the server sends for this process's own writes, not in response to a barrier.
         if response.number != UNSOLICITED and self.subscriptions.history.is_rolled_back(response.index):
             self._drop_views(self.upstream, was_rolled_back=True)
-            raise Resync("the log ends before the views")
+            raise Resync("the server's Raft log is older than the cached data")
         if response.number != UNSOLICITED:
             self.subscriptions.history.unconfirmed_index = 0  # the server has caught up, even if it sends no log positions
         waiting = self.barriers.depth

@@ -66,7 +66,7 @@ class WriteDriver:
 
     def _enqueue(self, prepared: EncodedCommand, timeout_s: float) -> PendingWrite[EncodedCommand, WriteFuture]:
         if self._stopped:
-            raise NotReady("the views have stopped")
+            raise NotReady("the catalog client has stopped")
         # Reads have already timed out waiting for a leader, and none was seen since.
         if self._watch_driver.barriers.leaderless:
             raise self._watch_driver.no_leader_error()
@@ -113,7 +113,7 @@ class WriteDriver:
         for pending in self._writes.remove_all():
             if not pending.future.done():
                 error = pending.timeout_error()
-                pending.future.set_exception(NotReady("the views have stopped") if isinstance(error, NoLeader) else error)
+                pending.future.set_exception(NotReady("the catalog client has stopped") if isinstance(error, NoLeader) else error)
                 pending.future.exception()
 
     async def _run_stream(self, connection: Connection) -> None:
@@ -176,7 +176,7 @@ class WriteDriver:
                     refused = result.error
             if refused is not None:
                 # All pending writes are sent again a little later, in their order.
-                raise Unavailable(f"a write has to be sent again: {refused}")
+                raise Unavailable(f"a write must be retried: {refused}")
 
 
 def _resolve(decided: FinalResult[WriteFuture]) -> None:

@@ -81,7 +81,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     def timeout_error(self) -> RostraError:
         """Returns the error for a write whose time is up."""
         if self.may_be_applied or self.state is WriteState.IN_FLIGHT:
-            cause = f" (the last answer: {self.cause})" if self.cause else ""
+            cause = f" (last response: {self.cause})" if self.cause else ""
             return UnknownOutcome(f"the write was sent, but no result arrived in time; it may or may not have been applied{cause}")
         return NoLeader()
 
@@ -123,7 +123,7 @@ class Writes(Generic[P, T]):
     ) -> PendingWrite[P, T]:
         """Adds a write to the queue. Raises ``Busy`` if there are too many."""
         if len(self) >= self._max_pending:
-            raise Busy(f"{self._max_pending} writes are under way")
+            raise Busy(f"too many pending writes (limit: {self._max_pending})")
         write = PendingWrite(payload, size, future, now, deadline, token, client, trace)
         self._queue[write] = None
         return write

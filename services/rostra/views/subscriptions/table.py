@@ -243,7 +243,7 @@ class Subscriptions:
         elif relation is Relation.UNKNOWN:
             self.history.switch_log(self.history.position)
         elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
-            raise Resync("the server lags behind views that have to be loaded again")
+            raise Resync("the server is behind cached data that must be reloaded")
         elif relation is Relation.AHEAD:
             self._forget_cached(self.history.name)
         if not self.supports_address_topics:
@@ -407,7 +407,7 @@ class Subscriptions:
             return None
         for each in receivers:
             if each.parts is not None or (each.live_seq is None and not each.may_resume):
-                raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
+                raise Resync(f"received a change to {each.topic} before its snapshot was complete")
             each.view.hides = delta.hides
             each.position = LogPosition(delta.index, delta.stamp)
             if delta.is_merged:
@@ -437,7 +437,7 @@ class Subscriptions:
         if subscription is None:
             return None
         if not subscription.may_resume or subscription.parts is not None:
-            raise Resync(f"{subscription.topic} was resumed where that was not asked")
+            raise Resync(f"unexpected resumption of {subscription.topic}")
         self._outbox.on_response(subscription)
         if resumed.once:
             return self._complete_one_shot(subscription, resumed.index, is_fresh=resumed.fresh)
@@ -581,7 +581,7 @@ class Subscriptions:
         """Completes a one-shot read, and caches its view. ``index`` is the index of the response. Returns None if the read must be sent
         again."""
         if not subscription.is_one_shot:
-            raise Resync(f"{subscription.topic} was answered once where that was not asked")
+            raise Resync(f"unexpected one-shot response for {subscription.topic}")
         if subscription.sent_to_lagging_server and not (self.history.unconfirmed_index and len(subscription.view)):
             self._postpone(subscription)
             return None

@@ -46,16 +46,16 @@ class Target(NamedTuple):
 def check_url(url: str) -> Target:
     """Parses a URL. Raises ``BadRequest`` if it is invalid."""
     if len(url) > MAX_LENGTH or not _PRINTABLE.fullmatch(url):
-        raise BadRequest(f"a URL has at most {MAX_LENGTH} printable ASCII characters, and no blanks")
+        raise BadRequest(f"the URL must be at most {MAX_LENGTH} printable ASCII characters, without spaces")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
     except ValueError as error:
-        raise BadRequest(f"the URL is invalid: {error}") from None
+        raise BadRequest(f"invalid URL: {error}") from None
     if parts.scheme not in ("http", "https") or not host:
-        raise BadRequest("the URL must begin with https:// or http://, and a host")
+        raise BadRequest("the URL must start with https:// or http://, followed by a host")
     if parts.username is not None or parts.fragment:
-        raise BadRequest("the URL has a user or a fragment")
+        raise BadRequest("the URL must not contain a user name or a fragment")
     is_tls = parts.scheme == "https"
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Target(host, port or (443 if is_tls else 80), path, is_tls)
@@ -65,7 +65,7 @@ def check_next_url(previous: Target, url: str) -> Target:
     """Parses a URL from the response of ``previous``. Raises ``BadRequest`` if it is invalid, or downgrades from HTTPS to HTTP."""
     target = check_url(url)
     if previous.is_tls and not target.is_tls:
-        raise BadRequest(f"{previous.display_url} leads to {target.display_url}, which is not encrypted")
+        raise BadRequest(f"{previous.display_url} points to {target.display_url}, which is not encrypted")
     return target
 
 

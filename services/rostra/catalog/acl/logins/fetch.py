@@ -59,7 +59,7 @@ class FetchedPage(Struct, frozen=True):
         try:
             return json.decode(self.body, type=dict[str, Any])
         except (DecodeError, UnicodeDecodeError, RecursionError):
-            raise Unavailable("the answer is no JSON object") from None
+            raise Unavailable("the response is not a JSON object") from None
 
 
 async def fetch(
@@ -114,15 +114,15 @@ async def fetch(
                 target = check_next_url(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
                     raise Unavailable(
-                        f"{page.target.display_url} redirects to {target.origin}, but credentials go only to the configured host"
+                        f"{page.target.display_url} redirects to {target.origin}, but credentials are sent only to the configured host"
                     )
     except TimeoutError:
-        raise Unavailable(f"{target.display_url} did not answer within {TIMEOUT_S:g} s{through}") from None
+        raise Unavailable(f"{target.display_url} did not respond within {TIMEOUT_S:g} s{through}") from None
     except BadRequest as error:
         raise Unavailable(str(error)) from None
     except (OSError, ValueError, ExchangeError, ProxyError) as error:
-        raise Unavailable(f"{target.display_url} cannot be read: {error or type(error).__name__}") from None
-    raise Unavailable(f"{target.display_url} was not reached within {MAX_REDIRECTS} redirects")
+        raise Unavailable(f"cannot fetch {target.display_url}: {error or type(error).__name__}") from None
+    raise Unavailable(f"cannot fetch {target.display_url}: stopped after {MAX_REDIRECTS} redirects")
 
 
 @lru_cache(maxsize=32)
@@ -147,7 +147,7 @@ async def _exchange(route: HttpRoute, target: Target, context: ssl.SSLContext | 
     except ExchangeError:  # its text quotes the response, which the person logging in must not see
         raise ExchangeError("the response is not HTTP, or the connection was closed too early") from None
     if response.tail.total > MAX_BYTES:
-        raise ExchangeError(f"the response is longer than {MAX_BYTES} bytes")
+        raise ExchangeError(f"the response exceeds the limit of {MAX_BYTES} bytes")
     if not response.is_complete:
         raise ExchangeError("the body is malformed, or the connection was closed too early")
     headers = response.headers

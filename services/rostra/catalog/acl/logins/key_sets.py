@@ -21,7 +21,7 @@ MAX_AGE_S: Final = 3600.0
 """How long cached keys stay in use if they cannot be fetched again."""
 MIN_FETCH_INTERVAL_S: Final = 10.0
 """The shortest time between two fetches caused by tokens that no known key has signed. Anybody can send such tokens."""
-NO_KEYS: Final = "the provider publishes no usable key, so nobody can log in: configure it to sign with a key pair, not with HS256"
+NO_KEYS: Final = "the provider publishes no usable key, so all logins fail: configure it to sign with a key pair, not with HS256"
 EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can modify this traffic can log in"
 
 
@@ -67,7 +67,7 @@ class FetchedKeys:
             key_id = next(iter(reasons), "")
         if key_id not in reasons or self._with_id(key_id):
             return ""
-        return f'the key "{key_id[:200]}" of the provider cannot be read: {reasons[key_id]}'
+        return f'cannot parse the provider key "{key_id[:200]}": {reasons[key_id]}'
 
     async def discovery_document(self) -> dict[str, Any]:
         """Returns the provider's discovery document, which is fetched together with the keys."""
@@ -86,7 +86,7 @@ class FetchedKeys:
         if self._renewal is not None:
             await asyncio.shield(self._renewal)
         if self._age_s() > MAX_AGE_S:
-            raise Unavailable(f"the keys of the auth method cannot be fetched: {self._problem}")
+            raise Unavailable(f"cannot fetch the keys of the auth method: {self._problem}")
 
     async def fetch(self) -> Sequence[str]:
         """Fetches the keys now. Returns warnings. Raises ``Unavailable``."""
@@ -105,7 +105,7 @@ class FetchedKeys:
             await self.fetch()
         except Unavailable as error:
             self._problem = str(error)
-            log.warning("cannot fetch the keys of an auth method", extra={"error": self._problem})
+            log.warning("failed to fetch auth method keys", extra={"error": self._problem})
         finally:
             self._tried_at, self._renewal = self._clock(), None
 
@@ -120,7 +120,7 @@ class FetchedKeys:
             self._discovery_document = document
             return check_next_url(page.target, str(document.get("jwks_uri")))
         except BadRequest as error:
-            raise Unavailable(f"the provider names no usable URL of its keys (jwks_uri): {error}") from None
+            raise Unavailable(f"the provider's discovery document has no usable key set URL (jwks_uri): {error}") from None
 
     def _check_target(self, target: Target) -> None:
         if not target.is_exposed:
@@ -134,7 +134,7 @@ class FetchedKeys:
     def _with_id(self, key_id: str) -> Sequence[Key]:
         keys = [key for key in self._key_set.keys if not key_id or key.id in ("", key_id)]
         if len(keys) > MAX_KEYS:
-            raise PermissionDenied(f"more than {MAX_KEYS} keys of the provider fit the token: it needs a key ID (kid) that names one")
+            raise PermissionDenied(f"more than {MAX_KEYS} provider keys match the token: it must have a key ID (kid) that identifies one")
         return keys
 
     def _age_s(self) -> float:

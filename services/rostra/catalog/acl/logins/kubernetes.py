@@ -71,7 +71,7 @@ class KubernetesVerifier:
         namespace, name = found[1], found[2]
         page = await self._request(f"/api/v1/namespaces/{quote(namespace, safe='')}/serviceaccounts/{quote(name, safe='')}")
         if page.status == HTTPStatus.NOT_FOUND:
-            raise PermissionDenied(f"annotation lookup failed: there is no service account {namespace}/{name}")
+            raise PermissionDenied(f"annotation lookup failed: service account {namespace}/{name} does not exist")
         annotations = _object(_object(self._content(page, token), "metadata"), "annotations")
         return {
             "serviceaccount": {"namespace": namespace, "name": str(annotations.get(self._NAME) or name), "uid": str(user.get("uid") or "")}
@@ -97,7 +97,7 @@ class KubernetesVerifier:
             return page.json()
         except Unavailable as error:
             reason = f": {self._sanitized(message, token)}" if (message := _message(page)) else ""
-            raise Unavailable(f"the API server of Kubernetes did not verify the login: {error}{reason}") from None
+            raise Unavailable(f"the Kubernetes API server did not verify the login: {error}{reason}") from None
 
     def _sanitized(self, text: object, token: str) -> str:
         """Returns a message of the API server as one short line without credentials, for the client and the log."""

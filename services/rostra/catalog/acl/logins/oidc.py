@@ -27,7 +27,7 @@ log = logging.getLogger("rostra.catalog")
 MAX_CLAIM_NAMES: Final = 100
 MAX_SUBJECT: Final = 255
 """The maximum length of ``sub`` (section 2)."""
-UNVERIFIED: Final = Unreadable("the provider has not verified the address (email_verified)")
+UNVERIFIED: Final = Unreadable("the provider has not verified the email address (email_verified)")
 """The value of the claim ``email`` for binding rules, if the provider says that it is unverified."""
 
 
@@ -66,7 +66,7 @@ class OidcVerifier:
 
     async def verify(self, token: str) -> Identity:
         """Refuses every token: an ID token alone does not prove that its holder has logged in."""
-        raise PermissionDenied('an auth method of the type "oidc" takes no bearer token: use rostra login -type oidc')
+        raise PermissionDenied('an auth method of type "oidc" does not accept a bearer token: use rostra login -type oidc')
 
     async def start_login(self, method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
         """Returns the provider's authorization URL for the browser. ``method`` is the name of the auth method."""
@@ -113,9 +113,9 @@ class OidcVerifier:
         """Validates the callback, so that one provider's code is never sent to another (RFC 9207, section 2.4)."""
         issuer = self._settings.id_tokens.discovery_url
         if callback.iss and callback.iss != issuer:
-            raise PermissionDenied(f'Iss is "{one_line(callback.iss)}", but the login began with the provider "{issuer}"')
+            raise PermissionDenied(f'Iss is "{one_line(callback.iss)}", but the login was started with the provider "{issuer}"')
         if callback.error:
-            raise PermissionDenied(f"the provider answered {one_line(callback.error)} to the authorization request")
+            raise PermissionDenied(f"the provider rejected the authorization request: {one_line(callback.error)}")
         if callback.iss == "" and announces_issuer:
             raise PermissionDenied(f'Iss is empty, but the provider "{issuer}" always sends it')
         if not callback.code:
@@ -127,11 +127,11 @@ class OidcVerifier:
         if client_id not in (audience if isinstance(audience, list) else [audience]) or claims.get("azp", client_id) != client_id:
             raise PermissionDenied("error validating claims: the ID token is for another client (aud, azp)")
         if claims.get("nonce") != self._key.derive("nonce", state.random):
-            raise PermissionDenied("error validating claims: the ID token is of another login (nonce)")
+            raise PermissionDenied("error validating claims: the ID token belongs to another login (nonce)")
         if not claims.get("sub"):
-            raise PermissionDenied("error validating claims: the ID token names nobody (sub)")
+            raise PermissionDenied("error validating claims: the ID token has no subject (sub)")
         if len(subject := str(claims["sub"])) > MAX_SUBJECT or not subject.isprintable():
-            raise PermissionDenied(f"error validating claims: sub has a control character, or more than {MAX_SUBJECT} characters")
+            raise PermissionDenied(f"error validating claims: sub contains a control character or exceeds {MAX_SUBJECT} characters")
 
     async def _with_user_info(self, claims: Claims, access_token: str, deadline: float) -> Claims:
         """Returns the claims, plus those from UserInfo (section 5.3) if any are needed.
@@ -148,10 +148,12 @@ class OidcVerifier:
         except Unavailable as error:
             if lacking and not isinstance(error, UserInfoRefused):
                 raise
-            log.warning("login goes on without UserInfo", extra={"error": str(error), "claims": " ".join(lacking)})
+            log.warning(
+                "failed to fetch UserInfo, continuing the login without it", extra={"error": str(error), "claims": " ".join(lacking)}
+            )
             return dict.fromkeys(lacking, Unreadable(str(error))) | own
         if info.get("sub") != own["sub"]:
-            raise PermissionDenied("error validating claims: UserInfo is about another person (sub)")
+            raise PermissionDenied("error validating claims: UserInfo is for a different subject (sub)")
         if info.get("email") != own.get("email"):  # email_verified applies only to the address from the same source
             without_address = info if "email" in own else own
             without_address.pop("email_verified", None)

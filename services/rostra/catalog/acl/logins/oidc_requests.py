@@ -53,7 +53,7 @@ class ProviderRequests:
             async with asyncio.timeout_at(deadline):
                 yield
         except TimeoutError:
-            raise Unavailable(f"{failed}: no answer within the {TIMEOUT_S:g} s of a login") from None
+            raise Unavailable(f"{failed}: no response within the login timeout of {TIMEOUT_S:g} s") from None
         except Unavailable as error:
             raise type(error)(f"{failed}: {error}") from None
 
@@ -66,7 +66,7 @@ class ProviderRequests:
             target = check_next_url(check_url(self._issuer), str((await self._id_tokens.fetched.discovery_document()).get(name)))
             refuse_exposed(target)
         except BadRequest as error:
-            raise Unavailable(f"the provider names no usable {name}: {error}") from None
+            raise Unavailable(f"the provider's discovery document has no usable {name}: {error}") from None
         return target
 
     async def tokens(self, form: Mapping[str, str], deadline: float) -> dict[str, Any]:
@@ -92,11 +92,11 @@ class ProviderRequests:
                 responses.append(f"{refusal.text} ({auth_method})")
                 if refusal.code in WRONG_CODE:
                     self._last_auth_method = auth_method  # if the other method has used up the code, at least the next login works
-                    problem = "the provider refuses the Code: it is wrong, was used before, or has expired"
+                    problem = "the provider rejected the Code: it is invalid, already used, or expired"
                     raise PermissionDenied(f"{problem}: token request: {'; '.join(responses)}")
                 if page.status not in PERMANENT_STATUSES and refusal.code not in WRONG_CLIENT:
                     break
-            problem = "it refuses OIDCClientID or OIDCClientSecret" if refusal.code in WRONG_CLIENT else "it sent no ID token"
+            problem = "it rejected OIDCClientID or OIDCClientSecret" if refusal.code in WRONG_CLIENT else "it sent no ID token"
             raise Unavailable(f"{problem}: {'; '.join(responses)}")
 
     async def user_info(self, access_token: str, deadline: float) -> Claims:
@@ -113,7 +113,7 @@ class ProviderRequests:
             except PermissionDenied as error:
                 raise PermissionDenied(f"error validating UserInfo: {error}") from None
         if claims.get("iss", self._issuer) != self._issuer or (audiences and self._settings.client_id not in audiences):
-            raise PermissionDenied("error validating UserInfo: it is of another provider, or for another client (iss, aud)")
+            raise PermissionDenied("error validating UserInfo: it was issued by another provider or for another client (iss, aud)")
         return claims
 
 

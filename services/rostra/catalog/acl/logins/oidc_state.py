@@ -47,12 +47,12 @@ class StateKey:
         """Returns the state. Raises ``PermissionDenied`` unless this client started the login with this method, and it has not expired."""
         content, _, signature = text.partition(".")
         if not hmac.compare_digest(signature.encode(), self.derive("state", content).encode()):
-            raise PermissionDenied("State is not one of this auth method, or its client secret has changed: log in again")
+            raise PermissionDenied("State is not valid for this auth method, or the client secret has changed: log in again")
         state = msgpack.decode(urlsafe_b64decode(f"{content}=="), type=State)
         if state.method != method:
-            raise PermissionDenied("State is that of another auth method")
+            raise PermissionDenied("State belongs to another auth method")
         if not hmac.compare_digest(state.client, self.derive("client", client_nonce)):
-            raise PermissionDenied("ClientNonce is not the one with which the login began")
+            raise PermissionDenied("ClientNonce does not match the nonce that started the login")
         if now_s > state.ends_s:
             raise PermissionDenied(f"State has expired: the login took over {VALID_S // 60} minutes, or the clocks of the servers differ")
         return state

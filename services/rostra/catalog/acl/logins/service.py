@@ -127,7 +127,7 @@ class Logins:
             except BadRequest as error:  # another version accepted it; rules only add permissions, so the others still count
                 log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
         if self._method(method.name).config != method.config:
-            raise Unavailable("the auth method has changed during the login: try again")
+            raise Unavailable("the auth method changed during the login: try again")
         return replace(binder.links(), name=binder.token_name(method))
 
     def _is_registered(self, kind: str, name: str) -> bool:

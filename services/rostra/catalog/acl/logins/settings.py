@@ -69,7 +69,7 @@ def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
             raise _invalid(authority, f"'{authority}' should not be set unless '{url}' is set")
     keys = _texts(config, "JWTValidationPubKeys")
     if len(keys) > MAX_KEYS:
-        raise _invalid("JWTValidationPubKeys", f"JWTValidationPubKeys has more than {MAX_KEYS} keys")
+        raise _invalid("JWTValidationPubKeys", f"JWTValidationPubKeys exceeds the limit of {MAX_KEYS} keys")
     algorithms = _texts(config, "JWTSupportedAlgs")
     for algorithm in algorithms:
         if algorithm not in ALGORITHMS:
@@ -151,7 +151,7 @@ def _texts(config: Mapping[str, Any], name: str) -> Sequence[str]:
     value = config.get(name) or []
     values = [value] if isinstance(value, str) else value
     if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
-        raise _mistyped(name, "a list of texts", value)
+        raise _mistyped(name, "a list of strings", value)
     return tuple(values)
 
 
@@ -174,7 +174,7 @@ def _leeway(config: Mapping[str, Any], name: str, default_s: float) -> float:
         try:
             value = parse_duration(value) * 1e9
         except ValueError:
-            raise _invalid(name, f'{name} is no duration like "10s": {value}') from None
+            raise _invalid(name, f'{name} must be a duration such as "10s", got: {value}') from None
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise _mistyped(name, "a duration", value)
     return max(0.0, value / 1e9) if value else default_s

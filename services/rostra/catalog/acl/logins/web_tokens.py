@@ -109,7 +109,7 @@ def _decode(payload: bytes) -> Claims:
     try:
         return json.decode(payload, type=dict[str, Any])
     except (DecodeError, UnicodeDecodeError, RecursionError):
-        raise PermissionDenied("error parsing token: the claims are no JSON object") from None
+        raise PermissionDenied("error parsing token: the claims are not a JSON object") from None
 
 
 def _refuse(problem: str) -> PermissionDenied:
@@ -139,7 +139,7 @@ def _time(claims: Claims, name: str) -> float:
     if value is None:
         return 0.0
     if isinstance(value, bool) or not isinstance(value, int | float) or not abs(value) < MAX_TIMESTAMP_S:
-        raise _refuse(f"{name} is no time")
+        raise _refuse(f"{name} is not a valid timestamp")
     return float(value)
 
 
@@ -149,7 +149,7 @@ def audiences_in(claims: Claims) -> Sequence[str]:
         return ()
     values = value if isinstance(value, list) else [value]
     if not all(isinstance(each, str) for each in values):
-        raise _refuse("aud is neither a text nor a list of texts")
+        raise _refuse("aud must be a string or a list of strings")
     return values
 
 
@@ -175,7 +175,7 @@ def _find(claims: Claims, path: str) -> Any:
         raise UnknownValue(top.reason)
     elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0, section 5.6.2; Entra ID uses it for long lists of groups
     if claims.get(parts[0]) is None and isinstance(elsewhere, dict) and parts[0] in elsewhere:
-        raise UnknownValue("the token only names another source for it")
+        raise UnknownValue("the token contains only a reference to an external claim source")
     found: Any = claims
     for part in parts:
         match found:
@@ -188,7 +188,7 @@ def _find(claims: Claims, path: str) -> Any:
             case list():
                 raise UnknownValue(f'"{part}" is not a list index')
             case _:
-                raise UnknownValue(f'"{part}" is looked for in a single value')
+                raise UnknownValue(f'cannot look up "{part}" in a value that is not an object or a list')
     return found
 
 
