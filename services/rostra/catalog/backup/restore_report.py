@@ -33,6 +33,8 @@ ADDED: Final = "comes"
 REMOVED: Final = "goes"
 STAYS_DELETED: Final = "stays deleted"
 KEEPS_PERMISSIONS: Final = "keeps its present rights"
+_LOGGED_CHANGES: Final = {ADDED: "added", REMOVED: "removed", STAYS_DELETED: "not restored", KEEPS_PERMISSIONS: "current permissions kept"}
+"""The log's wording of each change. The constants themselves are values in the API."""
 
 INIT_FROM_ADVICE: Final = "Its clients need a new invitation. To keep them, bootstrap a new cluster with -init-from FILE"
 
@@ -72,7 +74,7 @@ class TrustReport:
         self.tokens = [each for rank in self._tokens_by_rank for each in rank]
         self._add_warnings()
         async for each in in_slices(self.tokens[:MAX_LISTED]):
-            fields = {"accessor": each.accessor_id, "description": each.description, "change": each.change}
+            fields = {"accessor": each.accessor_id, "description": each.description, "change": _LOGGED_CHANGES[each.change]}
             log.log(logging.WARNING if each.is_management else logging.INFO, "token affected by restore", extra=fields)
         for warning in self.warnings:
             log.warning("restore needs attention", extra={"reason": warning})
