@@ -15,7 +15,7 @@ QUERIES: Final = ConsulMetrics({"rpc.queries_blocking": (MetricKind.GAUGE, "Pend
 REQUESTS: Final = Counter("rostra_gateway_requests", "HTTP requests, by how they were served: memo, view, catalog or route", ["way"])
 CONSOLE_STREAMS: Final = Gauge("rostra_gateway_console_streams", "Open streams of the web console")
 REFUSED: Final = Counter("rostra_gateway_refused", "Requests and connections refused because of a limit or invalid HTTP", ["why"])
-PAGES: Final = Counter("rostra_gateway_console_pages", "Pages of the web console")
+PAGES: Final = Counter("rostra_gateway_console_pages", "Web console pages served")
 LATE_RESPONSES: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their initial data, because it took too long")
 
 REQUESTS_BY_READ_PATH: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}

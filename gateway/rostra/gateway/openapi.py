@@ -23,7 +23,7 @@ from rostra.version import VERSION
 HTML_TYPE: Final = "text/html"
 _COMMON_ERRORS: Final = {
     400: "The request is invalid; the response body gives the reason.",
-    403: "The configuration of the agent forbids the request.",
+    403: "The agent's configuration forbids the request.",
     429: "A rate or resource limit was exceeded.",
     500: "The request cannot be served at the moment: No cluster leader, No path to datacenter, …",
 }
@@ -41,8 +41,8 @@ DESCRIPTIONS: Final = {
     "stale": "Respond immediately from this agent's cache, even without a leader.",
     "consistent": "The leader confirms its leadership with a quorum first.",
     "leader": "The default: linearizable under the leader's lease.",
-    "max_stale": "Allow a stale read unless the data is older than this. Only for catalog and health reads.",
-    "segment": "There are no network segments: with this parameter the list is empty.",
+    "max_stale": "Allow a stale read unless the data is older than this duration. Only for catalog and health reads.",
+    "segment": "Network segments are not supported: with this parameter, the list is empty.",
     "index": "X-Consul-Index of the previous response: block until the index changes.",
     "wait": "Maximum time to block, with a unit: 10s, 5m.",
     "filter": 'Expression that selects items by their fields, such as Service.Meta.version == "2". See docs/reference/filters.md.',
@@ -77,26 +77,26 @@ DESCRIPTIONS: Final = {
     "release": "Session ID: release this session's lock.",
     "address": "HOST:PORT of the server in the Raft configuration.",
     "id": "ID of the server in the Raft configuration.",
-    "authmethod": "List only records of the auth method with this name.",
+    "authmethod": "List only records that belong to the auth method with this name.",
     "policy": "List only records that have the policy with this ID.",
     "role": "List only tokens that have the role with this ID.",
-    "servicename": "List only tokens that have an identity of this service.",
-    "global": "Count in all datacenters.",
+    "servicename": "List only tokens that have a service identity with this name.",
+    "global": "Include all datacenters in the counts.",
     "hash": "X-Consul-ContentHash of the previous response: block until the service's hash changes.",
     "local-only": "true: list only the keys of this datacenter.",
     "relay-factor": "From 0 to 5: each member also relays its response through this many others.",
     "logjson": "Send each line as JSON.",
     "loglevel": "The lowest level to send: trace, debug, info (the default), warn or error.",
     "name": "List only events with this name.",
-    "note": "Text that becomes the output of the check.",
+    "note": "Output text to set on the check.",
     "prune": "Also remove the member from the list immediately.",
-    "reason": "Text that becomes the notes of the maintenance check.",
+    "reason": "Text to store in the notes of the maintenance check.",
     "replace-existing-checks": "Remove the service's checks that are not in the request body.",
     "service": "List only entries of the service with this name.",
-    "wan": "Use the WAN pool, which has the servers of all datacenters.",
+    "wan": "Use the WAN pool, which contains the servers of all datacenters.",
 }
 _PATH_PARAMETER_DESCRIPTIONS: Final = {
-    "/v1/agent/service/": "ID of the instance. By default that is the name of its service.",
+    "/v1/agent/service/": "ID of the instance. By default, the ID is the service name.",
     "/v1/agent/health/service/id/": "ID of the instance.",
     "/v1/event/": "Name of the event.",
     "{query}/": "ID or name of the prepared query.",
@@ -182,7 +182,7 @@ def _responses(route: Route) -> dict[str, Any]:
     """Returns the OpenAPI responses of a route, by status. A test calls every route and compares its responses with these."""
     errors = {**_COMMON_ERRORS, **route.errors}
     if route.operation(b"") in (Operation.READ, Operation.WRITE):
-        errors[503] = "The server's rate limit is reached."
+        errors[503] = "The server's rate limit was exceeded."
     if (route.body is not None or route.body_type) and not route.streams_body:
         errors |= LARGE_BODY
     by_status = {status: {"description": text, "content": {TEXT_TYPE: {"schema": {"type": "string"}}}} for status, text in errors.items()}
@@ -231,7 +231,7 @@ def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
 <html lang="en"><meta charset="utf-8"><title>rostra</title><link rel="icon" href="data:,">
 <style>body{{font:16px/1.5 system-ui;margin:3em auto;max-width:60em;padding:0 1em}}td{{padding:.1em 1em .1em 0;vertical-align:top}}</style>
 <h1>rostra {html.escape(version)}</h1>
-<p>This agent serves Consul's HTTP API. <a href="{root}/v1/openapi.json">Its description (OpenAPI 3.1)</a> is made from the table below.
+<p>This agent serves Consul's HTTP API. <a href="{root}/v1/openapi.json">Its description (OpenAPI 3.1)</a> is generated from this table.
 <table>
 {rows}
 </table>

@@ -21,7 +21,7 @@ from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, q
 
 GRACE_S: Final = 60
 """A backup is overdue after two intervals plus this time, which allows for clock skew."""
-SAVE_MANUALLY: Final = "Until all servers have version 0.5, run rostra snapshot save after each change of members or secrets."
+SAVE_MANUALLY: Final = "Until all servers are upgraded, run rostra snapshot save after each change of members or secrets."
 
 
 def needs_mark(servers: Sequence[Member]) -> bool:
@@ -38,20 +38,22 @@ def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: Recov
     reports = {each.name: report for each in alive if (report := report_in(each.tags))}
     if not reports:
         if not alive or any(report_in(each.tags) for each in servers if each.status is MemberStatus.FAILED):
-            return query_failed("gossip shows no living server that could tell")
-        return Verdict(State.PASSING, "Off: no server has -backup-to.")
+            return query_failed("no live server in gossip reports its backup status")
+        return Verdict(State.PASSING, "Disabled: -backup-to is not set on any server.")
     ages = {name: now_s - each.last_s for name, each in reports.items() if each.last_s is not None}
     recent = {name for name, age_s in ages.items() if abs(age_s) <= 2 * reports[name].interval_s + GRACE_S}
     text = _describe_latest(reports, ages)
     problems: list[Verdict | None] = []
     if overdue := [name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)]:
         advice = 'Look for "scheduled backup failed" in the logs of those servers.'
-        problems.append(Verdict(State.WARNING if recent else State.CRITICAL, f"Failing or overdue on {_names(overdue)}.", advice))
+        problems.append(
+            Verdict(State.WARNING if recent else State.CRITICAL, f"Backups are failing or overdue on {_names(overdue)}.", advice)
+        )
     elif not ages:
-        return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader.")
+        return Verdict(State.UNKNOWN, text, "Try again when the cluster has a leader.")
     if cannot_delete := [name for name, each in reports.items() if each.cannot_delete]:
         advice = 'Look for "old backups cannot be deleted" in the logs of those servers.'
-        problems.append(Verdict(State.WARNING, f"Old ones cannot be deleted by {_names(cannot_delete)}.", advice))
+        problems.append(Verdict(State.WARNING, f"Old backups cannot be deleted on {_names(cannot_delete)}.", advice))
     if saving := {name: each for name, each in reports.items() if name not in overdue}:
         problems.append(_content_problem(alive, saving, current_mark))
     if current_mark is not None:
@@ -59,22 +61,29 @@ def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: Recov
     if any(problems):
         found = merged(*filter(None, problems))
         return Verdict(found.state, f"{text} {found.text}", found.advice)
-    text += f" Servers that have a recent one: {len(recent)} of {len(alive)}."
+    text += f" Servers with a recent backup: {len(recent)} of {len(alive)}."
     if current_mark is not None and current_mark.mark and (older := [name for name, each in reports.items() if each.mark is None]):
-        text += f" Those of {_names(older)} may lack the latest members and secrets, because version 0.4 saves only by the clock."
+        text += (
+            f" Backups of {_names(older)} may lack the latest members and secrets: "
+            "those servers save only on a schedule, not after each change."
+        )
     return Verdict(State.PASSING, text)
 
 
 def _content_problem(alive: Sequence[Member], reports: Mapping[str, BackupReport], current_mark: RecoveryMark | None) -> Verdict | None:
     """Returns a verdict if the newest backups may lack the current members and secrets, and otherwise None."""
     if current_mark is None:
-        text = "No server has confirmed that it has the present members and secrets."
-        return Verdict(State.UNKNOWN, text, "Try again when the servers have a leader, and all have version 0.5.")
+        text = "No server has confirmed that it contains the current members and secrets."
+        return Verdict(State.UNKNOWN, text, "Try again when the cluster has a leader, and all servers run version 0.5 or later.")
     if all(each.mark is None for each in reports.values()) and any(map(epoch_of, alive)):
-        return Verdict(State.UNKNOWN, "It may lack the latest members and secrets: version 0.4 saves only by the clock.", SAVE_MANUALLY)
+        return Verdict(
+            State.UNKNOWN,
+            "It may lack the latest members and secrets: the servers save only on a schedule, not after each change.",
+            SAVE_MANUALLY,
+        )
     if outdated := [name for name, each in reports.items() if each.mark not in (None, current_mark.mark)]:
-        lacks = "the present members and secrets" if current_mark.mark else "the present backup key, or a restore"
-        advice = "Try again in a few seconds: the servers save automatically. A large catalog takes longer."
+        lacks = "the current members and secrets" if current_mark.mark else "the current backup key or the restored data"
+        advice = "Try again in a few seconds: the servers save a backup automatically. A large catalog takes longer."
         return Verdict(State.WARNING, f"No backup with {lacks} is known yet on {_names(outdated)}.", advice)
     return None
 
@@ -88,16 +97,16 @@ def _key_mismatch(alive: Sequence[Member], current_mark: RecoveryMark) -> Verdic
     if len(by_key) > 1:
         keys = "; ".join(f"{'none' if key == NOT_SEALED else f'age1…{key}'} on {_names(names)}" for key, names in sorted(by_key.items()))
         advice = "Set the same backup.seal_to on all servers. In a secure cluster, remove it, and use rostra rotate backup-key."
-        return Verdict(State.WARNING, f"The servers seal to different keys: {keys}.", advice)
+        return Verdict(State.WARNING, f"The servers encrypt backups with different keys: {keys}.", advice)
     return None
 
 
 def _describe_latest(reports: Mapping[str, BackupReport], ages: Mapping[str, float]) -> str:
     if not ages:
-        return "None is known."
+        return "No backup has been reported."
     age_s, name = min((age_s, name) for name, age_s in ages.items())
     age = format_duration(max(0, int(age_s)) if age_s < 60 else age_s // 60 * 60)
-    return f"The last one is {age} old." + (f" It is sealed to {reports[name].sealed_to}." if reports[name].sealed_to else "")
+    return f"The last backup is {age} old." + (f" It is encrypted to {reports[name].sealed_to}." if reports[name].sealed_to else "")
 
 
 def _names(names: Iterable[str]) -> str:

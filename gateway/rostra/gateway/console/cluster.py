@@ -20,14 +20,14 @@ from rostra.common.text.durations import format_duration
 from rostra.gateway.console.messages import Fields
 
 _GOSSIP_REASONS: Final[Mapping[str, str]] = {
-    "failed": "gossip has lost it",
+    "failed": "gossip reports it as failed",
     "left": "it has left the cluster",
     "leaving": "it is leaving the cluster",
-    "none": "gossip does not know it",
+    "none": "it is not a gossip member",
 }
-_EXPIRED: Final = "its certificate has ended"
-_NO_LEADER: Final = "No leader is known here, so nothing can be written."
-_NO_LEASE: Final = "its consensus is down or cannot reach etcd"
+_EXPIRED: Final = "its certificate has expired"
+_NO_LEADER: Final = "This node sees no cluster leader, so writes fail."
+_NO_LEASE: Final = "its consensus role is down or cannot reach etcd"
 
 
 def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_servers: Sequence[Member] = ()) -> Fields:
@@ -49,17 +49,17 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_ser
     state = "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning"
     if healthy < needed:  # "at most": a server notices that its disk is full only when it writes
         state = "critical"
-        text = f"Too few servers are well: at most {healthy} of {len(voters)}, and {needed} {'is' if needed == 1 else 'are'} needed."
-        text += " Writes fail, or may fail at any moment."
+        text = f"Too few servers are healthy: at most {healthy} of {len(voters)}, and {needed} {'is' if needed == 1 else 'are'} needed."
+        text += " Writes are failing, or may fail at any moment."
     elif len(voters) == 1:
-        text = "There is one server. While it is down, nothing can be written."
+        text = "The cluster has only one server. Writes fail whenever it is down."
     elif can_lose:
         text = f"The cluster of {_count(len(voters))} tolerates {can_lose} failure{'' if can_lose == 1 else 's'}."
     else:
-        text = f"{healthy} of {_count(len(voters))} are well, and {needed} {'is' if needed == 1 else 'are'} needed."
-        text += " The cluster tolerates no failure."
+        text = f"{healthy} of {_count(len(voters))} are healthy, and {needed} {'is' if needed == 1 else 'are'} needed."
+        text += " The cluster cannot tolerate a failure."
     if len(voters) < expected:
-        text += f" The cluster expects {expected} servers, and has {len(voters)}."
+        text += f" The cluster expects {expected} servers, but has {len(voters)}."
     return {
         "state": state,
         "from_leader": True,
@@ -90,8 +90,8 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, has_le
         if rows:
             text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in remaining)} of {_count(len(rows))}. Needed: {needed}."
     else:
-        why = "The leader does not answer" if shows_servers else "This token may not ask the leader (operator:read)"
-        state, text = "warning" if reasons else "unknown", f"{why}, so it is unknown how many failures the cluster tolerates."
+        why = "The leader does not respond" if shows_servers else "The token lacks operator:read to query the leader"
+        state, text = "warning" if reasons else "unknown", f"{why}, so the failure tolerance is unknown."
     return {
         "state": state,
         "from_leader": False,
@@ -125,7 +125,7 @@ def by_consensus(election: Election, expired: Container[str], in_gossip: Sequenc
         needed, missing = election.expected, list(election.unjoined) if len(rows) < election.expected else []
         found = f"{len(rows)} of {_count(needed)}" if needed else _count(len(rows))
         names = f": {', '.join(row['name'] for row in rows)}" if shows_servers else ""
-        text = f"This node has found no cluster, so it cannot write. Found {found}{names}."
+        text = f"This node has not found a cluster, so writes fail. Found {found}{names}."
     return {
         **by_gossip((), has_leader=False, shows_servers=True),
         "needed": needed,

@@ -106,7 +106,11 @@ class ClusterLists(EndpointGroup):
         else:
             cluster = by_gossip(servers, expired, has_leader=has_leader, shows_servers=may_see)
         if is_link:
-            cluster = {**cluster, "link": True, "text": "A link does not show the servers." if has_leader else cluster["text"]}
+            cluster = {
+                **cluster,
+                "link": True,
+                "text": "Server details are not available through a link." if has_leader else cluster["text"],
+            }
         return {
             "index": 1,
             "now_ms": time.time_ns() // 1_000_000,

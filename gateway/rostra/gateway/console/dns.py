@@ -20,8 +20,8 @@ from rostra.gateway.http.request import Request
 DOWN: Final = "down"
 PORT_IN_USE: Final = "port"
 _NO_RESPONSE: Final = {
-    DOWN: DnsResult("NO_RESPONSE", reason="the dns service of the agent's node is down"),
-    PORT_IN_USE: DnsResult("NO_RESPONSE", reason="another process uses the agent's DNS port"),
+    DOWN: DnsResult("NO_RESPONSE", reason="the dns role on the agent's node is down"),
+    PORT_IN_USE: DnsResult("NO_RESPONSE", reason="the agent's DNS port is in use by another process"),
 }
 
 

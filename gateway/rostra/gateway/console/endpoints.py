@@ -62,9 +62,9 @@ DESCRIPTIONS: Final = {
     "q": "Text that a row must contain in its name, address, tags or metadata, ignoring case.",
     "state": "List only rows in this state: passing, warning, critical or maintenance.",
     "tag": "List only rows with this tag.",
-    "sort": "Order of the rows: worst (the default), name or latest.",
-    "after": "Continue a list: `next` from the previous response.",
-    "before": "Continue the list of changes: `next` from the previous response.",
+    "sort": "Sort order: worst (the default), name or latest.",
+    "after": "Pagination cursor: `next` from the previous response.",
+    "before": "Pagination cursor for the list of changes: `next` from the previous response.",
     "limit": "Maximum number of rows: at most 1000, by default 200. Search results: at most 100, by default 10.",
     "service": "Name of the service.",
     "node": "Name of the node.",
@@ -72,7 +72,7 @@ DESCRIPTIONS: Final = {
     "id": "Service ID of an instance.",
     "since": "List only changes at or after this time, in milliseconds since 1970.",
     "until": "List only changes before this time, in milliseconds since 1970.",
-    "last": "How far back, with a unit: 10m, 6h.",
+    "last": "Time range up to now, with a unit: 10m, 6h.",
     "list": "The list to watch: now, services, nodes, instances, changes, locks or cluster. It takes the parameters of that list.",
     "kind": "List only changes of this kind: node, service, check or key.",
 }
@@ -117,9 +117,9 @@ class ConsoleEndpoints(EndpointGroup):
             route("/v1/console/nodes", "Lists the nodes with their state.", show(lists.nodes), nodes, (*rows, "node")),
             route("/v1/console/instances", "Lists the instances of a service or a node, and whether each is in DNS.",
                   show(lists.instances), services, (*rows, "service", "node", "id"), needs_one_of=("service", "node")),
-            route("/v1/console/dns", "Shows what a DNS name stands for, and whether this node's DNS resolves it.", show(self._dns.dns),
+            route("/v1/console/dns", "Shows what a DNS name refers to, and whether this node's DNS resolves it.", show(self._dns.dns),
                   (*services, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "name"), needs_one_of=("name",)),
-            route("/v1/console/changes", "Lists what changed, the newest first.", show(lists.changes), (*nodes, SEE_KEYS),
+            route("/v1/console/changes", "Lists changes, newest first.", show(lists.changes), (*nodes, SEE_KEYS),
                   ("dc", "since", "until", "last", "kind", "q", "service", "node", "before", "limit")),
             route("/v1/console/history", "Shows the state of a service or an instance over time.", show(lists.history), services,
                   ("dc", "service", "node", "id", "last"), needs_one_of=("service",)),
@@ -127,7 +127,7 @@ class ConsoleEndpoints(EndpointGroup):
                   ("dc", "node"), needs_one_of=("node",)),
             route("/v1/console/locks", "Lists the locked keys with the sessions that hold them.", show(lists.locks),
                   (SEE_KEYS, SEE_SESSIONS), ("dc", "q", "after", "limit")),
-            route("/v1/console/find", "Finds services, nodes, addresses, tags, metadata, keys and prepared queries.", show(lists.find),
+            route("/v1/console/find", "Searches services, nodes, addresses, tags, metadata, keys and prepared queries.", show(lists.find),
                   (*services, SEE_KEYS, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "q", "limit"), needs_one_of=("q",)),
             route("/v1/console/cluster", "Shows failure tolerance, server health, and the state and host of each server's roles.",
                   show(situation.cluster), (operator,), ("dc",)),
@@ -155,7 +155,9 @@ class ConsoleEndpoints(EndpointGroup):
     async def traffic(self, request: Request, _options: ReadOptions) -> Fields:
         """Returns this gateway's recent traffic. The field "steps" is None without agent:read."""
         if self._remote_datacenter(request):
-            raise invalid("dc", request.parameters.get("dc"), f"{self._settings.datacenter}, because the traffic is that of this node")
+            raise invalid(
+                "dc", request.parameters.get("dc"), f"{self._settings.datacenter}, because traffic is reported only for this node"
+            )
         hidden = hidden_from(request, agent=self._settings.node_name)
         return {"step_ms": BUCKET_S * 1000, "steps": None if hidden else self._traffic.buckets(), "hidden": hidden}
 

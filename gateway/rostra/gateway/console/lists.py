@@ -70,7 +70,7 @@ class Lists:
         """Lists the instances of a service or of a node, and whether each is in DNS."""
         service, node, instance = (request.parameters.get(name) for name in ("service", "node", "id"))
         if not service and not node:
-            raise HttpError(400, "Bad request: the parameter service or node is missing")
+            raise HttpError(400, "Bad request: parameter service or node is required")
         query = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
         fields = await self._fetch_fields(request, lambda client: client.list_instances(query, options), service=service, node=node)
         explained = await self._explain(request, service, fields["rows"])
@@ -117,10 +117,10 @@ class Lists:
         try:
             return await call(self._data.of(self.remote_datacenter(request)))
         except BadRequest as error:
-            where = f"the parameter {error.field}: " if error.field else ""
+            where = f"invalid parameter {error.field}: " if error.field else ""
             raise HttpError(400, f"Bad request: {where}{error}") from error
         except Unsupported as error:
-            raise HttpError(501, "The servers of this datacenter have an older version, which does not know this yet") from error
+            raise HttpError(501, "The servers of this datacenter do not support this request yet; upgrade them") from error
         except NoPath as error:
             raise no_path() from error
 

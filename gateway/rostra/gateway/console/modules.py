@@ -62,7 +62,7 @@ def _with_imports(names: Iterable[str], imports: Mapping[str, Sequence[str]]) ->
 
     def visit(name: str, importers: Sequence[str]) -> None:
         if name in importers:
-            raise ValueError(f"modules of the console import each other: {', '.join(importers)}")
+            raise ValueError(f"circular import between console modules: {', '.join(importers)}")
         if name not in found:
             for imported in imports[name]:
                 visit(imported, (*importers, name))

@@ -50,8 +50,8 @@ NO_CACHE: Final[Header] = (b"Cache-Control", b"no-store")
 CACHE_FOREVER: Final[Header] = (b"Cache-Control", b"public, max-age=31536000, immutable")
 HTML: Final[Header] = (b"Content-Type", b"text/html; charset=utf-8")
 DISABLED_MESSAGE: Final = (
-    "The web console of this agent is off. To enable it, start the agent with -ui, or set enabled = true in the ui_config block of its "
-    "configuration. The page at / lists the API."
+    "The web console is disabled on this agent. To enable it, start the agent with -ui, or set enabled = true in the ui_config block of "
+    "its configuration. The page at / lists the API."
 )
 
 
@@ -105,7 +105,7 @@ class Console:
         because that is slow."""
         async with self._assets_lock:
             if self._assets is None:
-                with first_use("the files of the web console"):
+                with first_use("the web console files"):
                     await on_disk(check_version)
                     self._assets = await on_disk(Assets)
             return self._assets
@@ -113,7 +113,7 @@ class Console:
     async def _page(self, relative_path: str, query: str, encodings: str) -> HttpResponse | StreamedResponse:
         depth = relative_path.count("/")
         if depth > DEPTH_MAX:
-            return text_response(414, f"The path has more than {DEPTH_MAX} slashes")
+            return text_response(414, f"The path exceeds the limit of {DEPTH_MAX} slashes")
         base = "../" * depth or "./"
         api = base + "../" * (self._path.count(b"/") - 1)
         initial = initial_request(relative_path, query, self._settings.datacenter)
@@ -137,7 +137,7 @@ class Console:
         ``INITIAL_DATA_TIMEOUT_S``. The page then fetches the data itself, and the agent continues with the response meanwhile."""
         if not initial.list:
             return b""
-        fetch = asyncio.create_task(self._fetch_initial_data(initial), name="console: first answer")
+        fetch = asyncio.create_task(self._fetch_initial_data(initial), name="console: initial data")
         self._fetches.add(fetch)
         fetch.add_done_callback(self._fetches.discard)
         done, _ = await asyncio.wait((fetch,), timeout=INITIAL_DATA_TIMEOUT_S)
@@ -189,7 +189,7 @@ def _file(assets: Assets, version: str, name: str, headers: Mapping[str, str]) -
     if asset is not None and version != assets.hash and name.endswith(SCRIPT):
         asset = RELOAD_SCRIPT
     if asset is None:
-        return text_response(404, "The web console has no such file", (NO_CACHE,))
+        return text_response(404, "Web console file not found", (NO_CACHE,))
     caching = CACHE_FOREVER if version == assets.hash else NO_CACHE
     file_headers = ((b"Content-Type", asset.media_type), VARY, caching, *_security_headers())
     if len(asset.body) >= MIN_BYTES and accepts_gzip(headers.get("accept-encoding", "")):

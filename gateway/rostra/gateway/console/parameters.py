@@ -72,7 +72,7 @@ def duration_ms(parameters: Parameters, name: str) -> int:
     except ValueError:
         duration_s = 0.0
     if duration_s <= 0:
-        raise invalid(name, text, "a duration with a unit, like 10m")
+        raise invalid(name, text, "a duration with a unit, such as 10m")
     return max(1, round(duration_s * 1000))
 
 
@@ -80,7 +80,7 @@ def changes(parameters: Parameters) -> console.ListChangesRequest:
     """Parses the request for the list of changes. ``last`` counts back from now."""
     since_ms, last_ms = number(parameters, "since", MAX_MS), duration_ms(parameters, "last")
     if since_ms and last_ms:
-        raise HttpError(400, "Bad request: only one of the parameters since and last can be given")
+        raise HttpError(400, "Bad request: parameters since and last are mutually exclusive")
     return console.ListChangesRequest(
         since_ms=max(1, time.time_ns() // 1_000_000 - last_ms) if last_ms else since_ms,
         until_ms=number(parameters, "until", MAX_MS),
@@ -99,7 +99,7 @@ def history(parameters: Parameters) -> console.GetServiceHistoryRequest:
     if last_ms > LONGEST_HISTORY_MS:
         raise invalid("last", parameters.get("last"), "at most 24h")
     if bool(parameters.get("id")) != bool(parameters.get("node")):
-        raise HttpError(400, "Bad request: the parameters node and id name an instance together")
+        raise HttpError(400, "Bad request: parameters node and id must be specified together")
     return console.GetServiceHistoryRequest(
         service=required(parameters, "service"), last_ms=last_ms, id=parameters.get("id"), node=parameters.get("node")
     )
@@ -114,13 +114,13 @@ def required(parameters: Parameters, name: str) -> str:
     """Returns the value of a required parameter."""
     text = parameters.get(name)
     if not text:
-        raise HttpError(400, f"Bad request: the parameter {name} is missing")
+        raise HttpError(400, f"Bad request: parameter {name} is required")
     return text
 
 
 def invalid(name: str, text: str, expected: str) -> HttpError:
     """Returns the error for a parameter with an invalid value."""
-    return HttpError(400, f'Bad request: the parameter {name} is "{text[:64]}", not {expected}')
+    return HttpError(400, f'Bad request: invalid value "{text[:64]}" for parameter {name}: must be {expected}')
 
 
 def _word(parameters: Parameters, name: str, words: Collection[str]) -> str:

@@ -28,7 +28,7 @@ _BODY: Final = """<link rel="icon" href="{assets}icon.png">
 </head>
 <body>
 <noscript><p>The web console needs JavaScript. <a href="{api}v1/openapi.html">The API page</a> works without it.</p></noscript>
-<div id="app"><p class="late">The console does not start. <a href="">Load it again</a></p></div>
+<div id="app"><p class="late">The console failed to start. <a href="">Reload</a></p></div>
 <script type="application/json" id="settings">{settings}</script>
 {first}</body>
 </html>

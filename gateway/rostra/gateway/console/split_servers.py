@@ -21,7 +21,7 @@ def older_agents_verdict(members: Sequence[Member], datacenter: str) -> Verdict 
     older = [each.name for each in agents if not reads_host_tags(each.tags)]
     if not (split and older):
         return None
-    text = f"Servers on several hosts: {some_names(split)}. Agents before version 0.6 cannot use them: {some_names(older)}."
+    text = f"Servers that are split across hosts: {some_names(split)}. Agents older than version 0.6 cannot use them: {some_names(older)}."
     return Verdict(State.WARNING, text, "Upgrade these agents.")
 
 
@@ -35,6 +35,6 @@ def disks_verdict(local_disk: Mapping[str, Any] | None, processes: Sequence[Node
     if local_disk and (local_disk["path"], local_disk["total"], hosts) == (disk.path, disk.total_bytes, {consensus.host}):
         return disk_verdict(local_disk)
     if not consensus.state.is_up:
-        return merged(query_failed("consensus does not report the disk of the log"), disk_verdict(local_disk))
+        return merged(query_failed("consensus does not report disk usage for the Raft log"), disk_verdict(local_disk))
     sizes = {"total": disk.total_bytes, "free": disk.free_bytes, "inodesTotal": disk.total_inodes, "inodesFree": disk.free_inodes}
-    return merged(disk_verdict({"path": f"the log in {disk.path} on {consensus.host}", **sizes}), disk_verdict(local_disk))
+    return merged(disk_verdict({"path": f"the Raft log in {disk.path} on {consensus.host}", **sizes}), disk_verdict(local_disk))

@@ -66,7 +66,7 @@ class StatusEndpoint(EndpointGroup):
     async def status(self, request: Request, _options: ReadOptions) -> Fields:
         settings = self._settings
         if self._remote_datacenter(request):
-            raise invalid("dc", request.parameters.get("dc"), f"{settings.datacenter}, because the status is that of this node")
+            raise invalid("dc", request.parameters.get("dc"), f"{settings.datacenter}, because status is reported only for this node")
         hidden = hidden_from(request, agent=settings.node_name, node="", operator="")
         processes = () if "agent" in hidden else self._backends.processes()
         async with asyncio.TaskGroup() as tasks:
@@ -163,7 +163,7 @@ class StatusEndpoint(EndpointGroup):
                 await self._backends.reader.read(request.permissions.scope_topics((RUNNERS,)), Consistency.STALE, timeout_s=QUERY_TIMEOUT_S)
             ).views
         except RostraError:
-            return {"external": verdicts.query_failed("no server has listed the check runners")}
+            return {"external": verdicts.query_failed("no server returned the list of check runners")}
         runners = runners_verdict([each for each in view.values() if isinstance(each, ServiceInstance)], sees_all=not view.hides)
         try:
             async with asyncio.timeout(QUERY_TIMEOUT_S):
@@ -171,10 +171,12 @@ class StatusEndpoint(EndpointGroup):
         except Unsupported:
             return {
                 "external": runners
-                and msgspec.structs.replace(runners, text=f"{runners.text} The server is too old to count unrun checks.")
+                and msgspec.structs.replace(
+                    runners, text=f"{runners.text} The server does not support counting checks that are not being run."
+                )
             }
         except (RostraError, TimeoutError):
-            unknown = verdicts.query_failed("no server has counted the checks that nobody runs")
+            unknown = verdicts.query_failed("no server returned the number of checks that are not being run")
             return {"external": unknown if runners is None else verdicts.merged(runners, unknown)}
         connected += unrun.replicas
         if unrun.count:
@@ -191,9 +193,9 @@ class StatusEndpoint(EndpointGroup):
         if "agent" in hidden or "node" in hidden:
             incomplete = verdicts.forbidden(AGENT_READ if "agent" in hidden else "node:read on all nodes")
         elif members is None:
-            incomplete = verdicts.query_failed("gossip does not answer")
+            incomplete = verdicts.query_failed("gossip does not respond")
         elif not processes or not all(each.state.is_up for each in processes):
-            incomplete = verdicts.query_failed("not all processes of this node report")
+            incomplete = verdicts.query_failed("not all processes of this node are reporting")
         may_see = partial(request.permissions.caller.allows, Resource.NODE, Level.READ)
         found = trouble_verdicts(Observations(self._settings.node_name, processes, visible(members or (), request), may_see, incomplete))
         if found["sync"].state is verdicts.State.PASSING:
@@ -202,13 +204,13 @@ class StatusEndpoint(EndpointGroup):
 
     async def _check_certificates(self, request: Request, members: Awaitable[Sequence[Member] | None], hidden: Sequence[str]) -> Verdict:
         if (known := await members) is None:
-            return verdicts.query_failed("gossip does not answer")
+            return verdicts.query_failed("gossip does not respond")
         return verdicts.certificates_verdict(certificates(visible(known, request), time.time()), sees_all="node" not in hidden)
 
     async def _check_access(self, hidden: Sequence[str]) -> Verdict:
         settings, callers, tokens = self._settings, self._backends.callers, self._backends.tokens
         if callers is None or not callers.is_on:
-            return verdicts.ACCESS_OFF if self._backends.reader.contact.caught_up else verdicts.query_failed("no server has answered yet")
+            return verdicts.ACCESS_OFF if self._backends.reader.contact.caught_up else verdicts.query_failed("no server has responded yet")
         if "agent" in hidden:
             return verdicts.forbidden(AGENT_READ)
         if tokens is None:
@@ -229,7 +231,7 @@ class StatusEndpoint(EndpointGroup):
 
     async def _check_backups(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
         if (known := await members) is None:
-            return verdicts.query_failed("gossip does not answer")
+            return verdicts.query_failed("gossip does not respond")
         servers = [each for each in known if is_server(each.tags, self._settings.datacenter)]
         if len(visible(servers, request)) < len(servers):
             return verdicts.forbidden("node:read on the servers")
@@ -251,7 +253,7 @@ async def _with_timeout(check: Awaitable[Verdict]) -> Verdict:
         async with asyncio.timeout(VERDICT_TIMEOUT_S):
             return await check
     except TimeoutError:
-        return verdicts.query_failed(f"no answer within {VERDICT_TIMEOUT_S:.0f} s")
+        return verdicts.query_failed(f"no response within {VERDICT_TIMEOUT_S:.0f} s")
     except RostraError as error:
         return verdicts.query_failed(str(error))
 

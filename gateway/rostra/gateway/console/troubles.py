@@ -19,15 +19,15 @@ from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged
 HEALTHY_TEXTS: Final = {
     "sync": "This node has no uncommitted changes, and its copy of the catalog is up to date.",
     "identity": "No node reports a name conflict or a second cluster.",
-    "network": "No node reports a closed port, a lost address or blocked UDP.",
-    "clock": "No node reports a wrong clock.",
-    "progress": "No server reports that its disk or its catalog hangs.",
+    "network": "No node reports a closed port, a lost IP address or blocked UDP.",
+    "clock": "No node reports clock skew.",
+    "progress": "No server reports a stalled disk or catalog.",
 }
 """By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
 REJECTION_KINDS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged", "wrong_service")
 """The kinds of trouble that mean that the servers reject this node."""
 UNKNOWN_KIND: Final = TroubleKind(
-    "progress", False, "It reports a problem that this version does not recognize.", "Run rostra status on that node."
+    "progress", False, "The node reports a problem that this version does not recognize.", "Run rostra status on that node."
 )
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
@@ -54,7 +54,7 @@ def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
         (each, member.name) for member in alive if not (has_own and member.name == observed.node) for each in troubles_in(member.tags)
     )
     older = sum(not reports_troubles(member.tags) for member in alive)
-    note = f" Nodes of an older version, which report nothing: {older:,}." if older else ""
+    note = f" Nodes of an older version, which do not report problems: {older:,}." if older else ""
     verdicts = {
         subject: observed.incomplete or Verdict(State.PASSING, text + (note if subject in _GOSSIPED else ""))
         for subject, text in HEALTHY_TEXTS.items()

@@ -31,10 +31,11 @@ DISK_PLENTY_BYTES: Final = 3000 * MB
 MIN_FREE_INODES: Final = 100
 MAX_NAMES: Final = 3
 """Maximum number of nodes named in one verdict."""
-FORBIDDEN: Final = "The token may not see this."
-ON_ETCD: Final = "The log is on etcd."
+FORBIDDEN: Final = "The token lacks permission to read this."
+ON_ETCD: Final = "The log is stored in etcd."
 CHECK_ETCD: Final = (
-    "Check that etcd is healthy, has space, and accepts the servers' credentials: etcdctl endpoint status. A server's log shows the cause."
+    "Check that etcd is healthy, has free space, and accepts the servers' credentials: etcdctl endpoint status. "
+    "The server logs show the cause."
 )
 WITHOUT_LOCAL: Final = "To register services and run health checks on this node, also start rostra local, or use -full-gateway."
 BOOTSTRAP: Final = (
@@ -81,7 +82,7 @@ def forbidden(permission: str) -> Verdict:
 
 def with_unchecked_token(verdict: Verdict) -> Verdict:
     """Rewords a ``forbidden`` verdict for a caller that lacks permissions only because no server could check its token."""
-    return query_failed("no server has checked the token") if verdict.text == FORBIDDEN else verdict
+    return query_failed("no server could verify the token") if verdict.text == FORBIDDEN else verdict
 
 
 def query_failed(reason: str) -> Verdict:
@@ -102,23 +103,25 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
         return Verdict(state, text, _election_advice(cluster))
     if state is State.CRITICAL and unreachable_reason:
         if cluster["members_known"] and not cluster["voters"]:
-            advice = "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows the cause: the address, or the gossip key."
+            advice = (
+                "Join the cluster: rostra join ADDRESS. If that fails, the agent log shows whether the address or the gossip key is wrong."
+            )
             advice = BOOTSTRAP if has_consensus else advice
         else:
             advice = "Check that a server and its catalog are running, and that its port is reachable."
             advice += " With TLS, check that this node's certificate is valid."
             advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
-        return Verdict(state, f"This node reaches no server: {unreachable_reason.removeprefix(FOR_CLIENTS)}.", advice)
+        return Verdict(state, f"This node cannot reach any server: {unreachable_reason.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
         if cluster["from_leader"]:
             return Verdict(
-                state, text, "Fix the problem listed for each server; free space on a full disk. Run rostra status on each server."
+                state, text, "Fix the problem listed for each server; if a disk is full, free up space. Run rostra status on each server."
             )
         if cluster["on_etcd"]:
             return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
             advice = (
-                "Start any server that is down: after a restart, gossip may not know all voters. Run rostra status on each server, and "
+                "Start any server that is down: after a restart, gossip may not list all voters. Run rostra status on each server, and "
                 "check that they can reach each other's server port."
             )
             return Verdict(state, text, advice)
@@ -127,14 +130,14 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
         is_short, steps = cluster["voters"] < cluster["expected_voters"], []
         if cluster["reasons"] or not is_short:
             remove = "node remove" if is_secure else "force-leave"
-            steps.append(f"Run rostra status on each unhealthy server. Remove a lost one: rostra {remove} NAME.")
+            steps.append(f"Run rostra status on each unhealthy server. To remove a permanently lost server: rostra {remove} NAME.")
         if is_short:
-            steps.append(f"Start or add the missing servers. If fewer are intended: {SET_MIN_QUORUM}={cluster['voters']}.")
+            steps.append(f"Start or add the missing servers. If the smaller cluster is intended: {SET_MIN_QUORUM}={cluster['voters']}.")
         return Verdict(state, text, " ".join(steps))
     if state is State.UNKNOWN:
         if "operator" in cluster["hidden"]:
             return forbidden("operator:read")
-        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else query_failed("the leader does not answer")
+        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else query_failed("the leader does not respond")
     return Verdict(state, text)
 
 
@@ -145,12 +148,18 @@ def _election_advice(cluster: Fields) -> str:
     if not cluster["election"]["has_cluster"]:
         if absent > 0:
             return (
-                f"For a new cluster, start {absent} more server{'' if absent == 1 else 's'}. If a cluster exists, start its servers that "
-                "are down. If all are running, check -retry-join and the gossip port on each."
+                f"For a new cluster, start {absent} more server{'' if absent == 1 else 's'}. If a cluster exists, start those of its "
+                "servers that are down. If all are running, check -retry-join and the gossip port on each."
             )
         if not cluster["needed"]:
-            return "For a new cluster, restart the servers with -bootstrap-expect and their number. Otherwise, check -retry-join."
-        return "Fix the problem listed for each server." if cluster["reasons"] else "Each server's log says why its bootstrap waits."
+            return (
+                "For a new cluster, restart the servers with -bootstrap-expect set to the number of servers. Otherwise, check -retry-join."
+            )
+        return (
+            "Fix the problem listed for each server."
+            if cluster["reasons"]
+            else "Check each server's log for the reason why it has not bootstrapped."
+        )
     if cluster["voters"] - len(missing) < cluster["needed"]:
         return (
             f"Start {', '.join(missing)} with the existing data directory. If a missing server is running, check its server port and "
@@ -158,7 +167,7 @@ def _election_advice(cluster: Fields) -> str:
         )
     advice = (
         "Enough servers are running. Check that they can reach each other's server port, and read their logs. After rostra leave, a "
-        "server returns only with rostra join or -rejoin."
+        "server rejoins only with rostra join or -rejoin."
     )
     return f"{advice} Also start {', '.join(missing)}." if missing else advice
 
@@ -176,7 +185,7 @@ def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdi
 def _with_role(reason: str) -> str:
     """Adds a hint about the consensus role to a reason that only says that a server does not respond to the leader."""
     is_silent = reason.partition(": ")[2].startswith(("it has not answered the leader", "no answer to the leader"))
-    return f"{reason} (its consensus is down or partitioned)" if is_silent else reason
+    return f"{reason} (its consensus role is down or partitioned)" if is_silent else reason
 
 
 def first_sync_verdict(processes: Sequence[NodeProcess], *, is_caught_up: bool) -> Verdict | None:
@@ -198,7 +207,7 @@ def services_verdict(processes: Sequence[NodeProcess]) -> Verdict:
     problems = []
     if gone := _down_processes(processes):
         state = State.WARNING if all(served.issuperset(each.roles) for each in gone) else State.CRITICAL
-        advice = f"Start {', '.join(each.name for each in gone)} again. The agent log shows why a process exited."
+        advice = f"Restart {', '.join(each.name for each in gone)}. The agent log shows why a process exited."
         if any(each.state is ProcessState.DOWN for each in gone):
             advice += " If it hangs, kill it first."
         if any(each.roles == ("local",) for each in gone):
@@ -213,7 +222,7 @@ def services_verdict(processes: Sequence[NodeProcess]) -> Verdict:
         return Verdict(State.UNKNOWN, _states(unknown), "Try again in a few seconds.")
     count = f"{len(processes)} processes" if len(processes) > 1 else "one process"
     lacks_local = "gossip" in served and "local" not in served
-    return Verdict(State.PASSING, f"All run, in {count}." + (f" {WITHOUT_LOCAL}" if lacks_local else ""))
+    return Verdict(State.PASSING, f"All roles are running, in {count}." + (f" {WITHOUT_LOCAL}" if lacks_local else ""))
 
 
 def _running_roles(processes: Sequence[NodeProcess]) -> set[str]:
@@ -230,7 +239,9 @@ def _states(processes: Sequence[NodeProcess]) -> str:
 
 
 _RENEW_MANUALLY: Final = "Replace the files, then run rostra reload on each of these nodes."
-_RENEWED_AUTOMATICALLY: Final = "Cluster-issued certificates are renewed automatically. The node's log shows why renewal failed."
+_RENEWED_AUTOMATICALLY: Final = (
+    "Cluster-issued certificates are renewed automatically. The agent log on that node shows why renewal failed."
+)
 
 
 def certificates_verdict(found: Fields, *, sees_all: bool) -> Verdict:
@@ -239,20 +250,20 @@ def certificates_verdict(found: Fields, *, sees_all: bool) -> Verdict:
     if rows := found["rows"][:MAX_NAMES]:
         texts = [f"{row['node']}: the certificate for {row['use']} {_expiry_text(row)}." for row in rows]
         if more := found["count"] - len(rows):
-            texts.append(f"Further nodes: {more:,}.")
+            texts.append(f"Other affected nodes: {more:,}.")
         advice = dict.fromkeys(_RENEWED_AUTOMATICALLY if row.get("renews") else _RENEW_MANUALLY for row in rows)
         return Verdict(State(rows[0]["state"]), " ".join(texts), " ".join(advice))
     if not sees_all:
         return forbidden("node:read on all nodes")
     if found["unreported"]:
-        text = f"Nodes whose version does not report certificates: {found['unreported']:,}."
-        return Verdict(State.UNKNOWN, text, "Upgrade these nodes, or check their files manually.")
+        text = f"Nodes of an older version, which do not report certificate expiry: {found['unreported']:,}."
+        return Verdict(State.UNKNOWN, text, "Upgrade these nodes, or check their certificate files manually.")
     return Verdict(State.PASSING, "No node has a certificate that expires soon.")
 
 
 def _expiry_text(row: Fields) -> str:
     when = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(row["ends_ms"] // 1000))
-    return f"ended on {when}" if row["state"] == State.CRITICAL else f"ends on {when}"
+    return f"expired on {when}" if row["state"] == State.CRITICAL else f"expires on {when}"
 
 
 class OwnToken(Struct, frozen=True):
@@ -264,15 +275,15 @@ class OwnToken(Struct, frozen=True):
 
     def describe_problem(self, name: str, permits: str) -> str:
         if not self.is_set:
-            return f"There is no {name} token"
-        return f"The {name} token does not exist any more" if self.permissions is None else f"The {name} token may not {permits}"
+            return f"No {name} token is set"
+        return f"The {name} token no longer exists" if self.permissions is None else f"The {name} token lacks permission to {permits}"
 
 
-ACCESS_OFF: Final = Verdict(State.PASSING, "Off: every client has full access.")
+ACCESS_OFF: Final = Verdict(State.PASSING, "Disabled: every client has full access.")
 ACCESS_WITHOUT_BLOCK: Final = Verdict(
     State.WARNING,
-    "The servers enforce it, but this gateway lacks the acl block, and so has no tokens of its own.",
-    "Give every process of the node the same acl block, and restart it.",
+    "The servers enforce ACLs, but this gateway's configuration has no acl block, so it has no tokens of its own.",
+    "Configure the same acl block for every process of the node, and restart them.",
 )
 
 
@@ -285,16 +296,16 @@ def access_verdict(node: str, datacenter: str, agent: OwnToken | None, dns: OwnT
         texts.append(f"{agent.describe_problem('agent', 'write this node')}, so the node cannot update its own entries.")
         steps.append(_new_token_advice(f"-node-identity {node}:{datacenter}", "agent"))
     if dns is not None and not _finds_instances(dns.permissions):
-        texts.append(f"{dns.describe_problem('DNS', 'read nodes and services')}, so DNS finds no service.")
+        texts.append(f"{dns.describe_problem('DNS', 'read nodes and services')}, so DNS cannot resolve any service.")
         steps.append(_new_token_advice("-templated-policy builtin/dns", "dns", is_replica=agent is None))
     if report_only:
-        text = "Report mode: requests without permission are only logged." + (f" Once it is enforced: {' '.join(texts)}" if texts else "")
-        return Verdict(State.WARNING, text, " ".join([*steps, 'When no log has "would be refused" any more, remove report_only.']))
+        text = "Report-only mode: requests without permission are logged, but not denied." + (
+            f" Once ACLs are enforced: {' '.join(texts)}" if texts else ""
+        )
+        return Verdict(State.WARNING, text, " ".join([*steps, 'When "would be refused" no longer appears in any log, remove report_only.']))
     if texts:
         return Verdict(State.CRITICAL, " ".join(texts), " ".join(steps))
-    return Verdict(
-        State.PASSING, f"On, and the default policy is {'deny' if denies else 'allow'}. The node has the permissions that it needs."
-    )
+    return Verdict(State.PASSING, f"Enabled, with default policy {'deny' if denies else 'allow'}. The node has the required permissions.")
 
 
 def _finds_instances(permissions: Permissions | None) -> bool:
@@ -311,18 +322,20 @@ def disk_verdict(disk: Mapping[str, Any] | None) -> Verdict:
     """Returns the verdict on free disk space. ``disk`` comes from ``/v1/agent/host``. Its path is the data directory, or ``/`` if there is
     none."""
     if not disk:
-        return Verdict(State.UNKNOWN, "The disk of the data directory cannot be read.", "Check that the directory exists.")
+        return Verdict(State.UNKNOWN, "Cannot read the disk usage of the data directory.", "Check that the directory exists.")
     path, free, total = disk["path"], disk["free"], disk["total"]
     if path == "/":
-        return Verdict(State.PASSING, "Nothing is stored: there is no data directory.")
+        return Verdict(State.PASSING, "No data directory is configured, so nothing is stored on disk.")
     if not total:
-        return Verdict(State.UNKNOWN, f"The file system of {path} does not report its size.", "Keep the data directory on a local disk.")
+        return Verdict(State.UNKNOWN, f"The file system of {path} does not report its size.", "Put the data directory on a local disk.")
     text, advice = f"{_size(free)} of {_size(total)} are free for {path}.", "Free up disk space, or expand the volume."
     space = Verdict(State.PASSING, text)
     if free < max(DISK_WARNING_BYTES, min(total * DISK_LOW_SHARE, DISK_PLENTY_BYTES)):
         space = Verdict(State.CRITICAL if free < DISK_CRITICAL_BYTES else State.WARNING, f"Only {text}", advice)
     if disk["inodesTotal"] and disk["inodesFree"] < MIN_FREE_INODES:
-        files = Verdict(State.CRITICAL, f"The file system of {path} has room for {disk['inodesFree']} more files.", "Remove files there.")
+        files = Verdict(
+            State.CRITICAL, f"The file system of {path} has only {disk['inodesFree']} free inodes.", "Delete files from that file system."
+        )
         return merged(files, space)
     return space
 

@@ -120,7 +120,7 @@ class Watches:
     def _check_limit(self) -> None:
         if self._open >= MAX_STREAMS:
             metrics.REFUSED.labels("console_streams").inc()
-            raise Busy(f"Too many streams of the console (limit: {MAX_STREAMS})", retry_after_s=10.0)
+            raise Busy(f"Too many console streams (limit: {MAX_STREAMS})", retry_after_s=10.0)
 
     async def _events(self, watched: WatchedList, fetch: FetchList, permissions: TokenPermissions) -> AsyncGenerator[StreamEvent, None]:
         """Yields events until the token's permissions change or no server responds. The client then opens a new stream, and learns the
@@ -141,7 +141,7 @@ class Watches:
                     yield event
                     newer = asyncio.ensure_future(watched.wait_for_newer(seen, fetch))
         except RostraError as error:
-            log.info("console stream ended", extra={"error": str(error)})
+            log.info("console stream closed", extra={"error": str(error)})
         finally:
             stop_listening()
             if not newer.cancel() and not newer.cancelled():

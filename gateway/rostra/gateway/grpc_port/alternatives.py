@@ -50,7 +50,7 @@ def explain_missing(path: str) -> str:
     if (row := ROWS.get(path)) is None:
         return METHOD_NOT_FOUND
     if row.grpc_port is not None:
-        return f"{METHOD_NOT_FOUND} This gateway has no address for the role that serves it: send this request to an agent"
+        return f"{METHOD_NOT_FOUND} This gateway has no address for the role that serves this method: send this request to an agent"
     if alternative := ALTERNATIVES.get(path.removeprefix("/rostra.v1.")):
-        return f"{METHOD_NOT_FOUND} It is internal: use {alternative}"
-    return f"{METHOD_NOT_FOUND} It is internal, and has no public equivalent"
+        return f"{METHOD_NOT_FOUND} This method is internal: use {alternative}"
+    return f"{METHOD_NOT_FOUND} This method is internal, and has no public equivalent"

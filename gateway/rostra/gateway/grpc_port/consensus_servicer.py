@@ -54,7 +54,7 @@ class PublicConsensus:
         self, request: consensus_pb2.ConsensusServiceGetStatusRequest, context: Any
     ) -> consensus_pb2.ConsensusServiceGetStatusResponse:
         if request.ticket_for:
-            raise BadRequest("ticket_for is only for servers, at the server port", field="ticket_for")
+            raise BadRequest("ticket_for can be used only by servers, on the server port", field="ticket_for")
         self._check_rate_limit()
         peers = await self._raft.peers()
         await self._refresh()

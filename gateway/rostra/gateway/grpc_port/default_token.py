@@ -16,7 +16,7 @@ from rostra.common.rpc.wrapping import behaviour_of, until_refused, with_behavio
 from rostra.errors import RostraError, Unavailable
 from rostra.gateway.api.base.upstreams import OwnTokens
 
-CHANGED: Final = "the default token of the agent has changed: call again"
+CHANGED: Final = "the agent's default token has changed: retry the call"
 
 
 def with_default_token(handlers: Handlers, tokens: OwnTokens) -> Handlers:

@@ -19,7 +19,7 @@ Counterparts: TypeAlias = str | Callable[[Any], Iterable[str]]
 """Either counterparts separated by commas, or a function that returns those of a request. The function is called for each message of a
 stream, and raises ``PermissionDenied`` if it knows none."""
 
-UNKNOWN: Final = "Permission denied: the HTTP API has no counterpart of this request"
+UNKNOWN: Final = "Permission denied: this request has no equivalent in the HTTP API"
 
 _TOPICS: Final[Mapping[int, tuple[str, ...]]] = {
     catalog_stream_pb2.TOPIC_KIND_NODES: ("GET /v1/catalog/nodes",),

@@ -21,7 +21,7 @@ from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.gateway.grpc_port.http_counterparts import COUNTERPARTS, UNKNOWN
 from rostra.gateway.settings import GrpcSettings
 
-EXPLANATION: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
+EXPLANATION: Final = "the gRPC port uses the access rules of the HTTP API unless ports.grpc is set"
 
 
 def with_http_rules(handlers: Handlers, settings: GrpcSettings) -> Handlers:
@@ -48,7 +48,7 @@ class _Rules:
             method, _, path = counterpart.partition(" ")
             for blocked in self._blocked:
                 if path.startswith(blocked) or (path.endswith("*") and blocked.startswith(path[:-1])):
-                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints covers {blocked}; {EXPLANATION}")
+                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints blocks {blocked}; {EXPLANATION}")
             if method != "GET" and not may_write:
                 raise PermissionDenied(f"Permission denied: {client} is not in http_config.allow_write_http_from; {EXPLANATION}")
 
@@ -74,7 +74,7 @@ def _with_rules(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler
             await rules.check(counterparts(data), peer_address(context))
             return None if data is None else decode(data)
         except DecodeError as error:
-            raise BadRequest(f"the request cannot be read: {error}") from None
+            raise BadRequest(f"cannot decode the request: {error}") from None
 
     async def check_or_abort(data: bytes | None, context: Any) -> Any:
         try:

@@ -41,8 +41,7 @@ CREATE_SESSION: Final = "/rostra.v1.SessionService/CreateSession"
 WARN_EVERY_S: Final = 60.0
 NO_AGENT: Final = "this gateway is a replica, and has no node of its own: send this request to an agent"
 OLD_SERVERS: Final = (
-    "a gateway replica handles services and checks only when all servers have version 0.7 or later: "
-    "send this request to an agent, or use /v1/catalog/register"
+    "not all servers support services and checks through a gateway replica: send this request to an agent, or use /v1/catalog/register"
 )
 _HTTP_CLIENT: Final[ContextVar[tuple[str, str]]] = ContextVar("addresses of the HTTP client", default=("", ""))
 
@@ -87,7 +86,7 @@ class ReplicaAgent:
         except Unsupported as error:
             if (now := asyncio.get_running_loop().time()) - self._warned_at >= WARN_EVERY_S:
                 self._warned_at = now
-                log.warning("a session cannot use a virtual node, and would end if its server fails", extra={"reason": str(error)})
+                log.warning("session cannot use a virtual node, and will be invalidated if its server fails", extra={"reason": str(error)})
         return response
 
     async def RegisterService(self, request: agent_pb2.RegisterServiceRequest, context: Any) -> Any:
@@ -99,7 +98,7 @@ class ReplicaAgent:
 
     async def RegisterCheck(self, request: agent_pb2.RegisterCheckRequest, context: Any) -> Any:
         if not request.check.service_id:
-            raise Unsupported(f"a check needs a ServiceID here, because {NO_AGENT}")
+            raise Unsupported(f"a check requires a ServiceID, because {NO_AGENT}")
         return await self._forward("register_check", request, context)
 
     async def DeregisterCheck(self, request: agent_pb2.DeregisterCheckRequest, context: Any) -> Any:

@@ -44,7 +44,7 @@ class ServerChannel:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._calls = _CallSlots(MAX_CALLS, "calls")
-        self._renewals = _CallSlots(MAX_RENEWALS, "further renewals")
+        self._renewals = _CallSlots(MAX_RENEWALS, "additional session renewals")
         self._streams = _CallSlots(MAX_STREAMS, "streams and blocking reads")
 
     def unary_unary(self, path: str) -> Any:
@@ -96,7 +96,7 @@ class ServerChannel:
 class _CallSlots:
     def __init__(self, limit: int, what: str) -> None:
         self.free = limit
-        self._refusal = f"this agent passes on at most {limit} {what} at a time: use another agent, or a server"
+        self._refusal = f"this agent forwards at most {limit} {what} concurrently: use another agent, or a server"
 
     @property
     def is_full(self) -> bool:

@@ -156,7 +156,7 @@ class _ViewReads:
     @contextmanager
     def _counted(self) -> Iterator[None]:
         if self._waiting >= MAX_WAITING:
-            raise Busy(f"this agent serves at most {MAX_WAITING} watches and blocking reads at a time", retry_after_s=1.0)
+            raise Busy(f"this agent serves at most {MAX_WAITING} concurrent watches and blocking reads", retry_after_s=1.0)
         self._waiting += 1
         try:
             yield

@@ -147,7 +147,7 @@ def _refuse_replaced(value: object, path: str) -> None:
     """Raises if a replacement character occurs outside free text, because two different names could become the same."""
     if isinstance(value, str):
         if REPLACEMENT in value:
-            raise _BadBodyError(f"not UTF-8, or half of a surrogate pair, at `{path.removeprefix('.')}`")
+            raise _BadBodyError(f"invalid UTF-8 or unpaired surrogate at `{path.removeprefix('.')}`")
     elif isinstance(value, msgspec.Struct):
         for attribute, name in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
             if _normalized(name) not in getattr(value, "free_text", ()):
@@ -230,14 +230,16 @@ def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
     for key in others if kind.__struct_config__.forbid_unknown_fields else ():
         name, item = _normalized(key), value[key]
         if name in kind.wrappers and type(item) in _CONTAINERS and not found.get("Name"):
-            raise _BadBodyError(f'json: unknown field "{key}": only configuration files have this wrapper; send one definition without it')
+            raise _BadBodyError(
+                f'json: unknown field "{key}": this wrapper is valid only in configuration files; send a single definition without it'
+            )
         if name in kind.aliases:
             own_name, own_type = fields[kind.aliases[name]]
             if item is not None and not found.get(own_name):
                 found[own_name] = _canonical(item, own_type)
         elif name in kind.unsupported:
             if not _has_no_effect(item):
-                raise _BadBodyError(f'"{key}" is not served: {kind.unsupported[name]}')
+                raise _BadBodyError(f'"{key}" is not supported: {kind.unsupported[name]}')
         elif name not in kind.ignored:
             raise _BadBodyError(f'json: unknown field "{key}"')
     return found

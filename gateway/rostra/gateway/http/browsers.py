@@ -30,7 +30,7 @@ from typing import Final
 
 SETTING: Final = "http_config.web_origins"
 READ_ONLY: Final = "ui_config.read_only"
-NON_BROWSER_ADVICE: Final = ". A client that is not a browser can omit the header Accept-Language"
+NON_BROWSER_ADVICE: Final = ". A client that is not a browser can omit the Accept-Language header"
 _WITHOUT_ORIGIN: Final = frozenset({"GET", "HEAD"})
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 
@@ -69,10 +69,13 @@ class BrowserPolicy:
         if _host(host) in self._hosts if origin is None else _normalized(origin) in self._origins:
             return ""
         if site is None and not is_tls and not self._is_trusted_host(_host(host)):
-            return f'Web pages of "{_host(host)}" are refused: if it is a name of this agent, add its origin to {SETTING}{advice}'
+            return (
+                f'Requests from web pages on "{_host(host)}" are refused: '
+                f"if this is a host name of this agent, add its origin to {SETTING}{advice}"
+            )
         if not writes or (origin != "null" and (site in ("same-origin", "none") if site is not None else _is_same_origin(origin, host))):
             return ""
-        return f"Writes from web pages of another origin are refused; {SETTING} lists the allowed origins"
+        return f"Cross-origin writes from web pages are refused; {SETTING} lists the allowed origins"
 
     def _is_trusted_host(self, host: str) -> bool:
         """Whether no attacker's DNS can serve the name: it is an address, has no dot, or belongs to this node."""

@@ -65,7 +65,7 @@ def check_head(version: str, headers: Headers, by_name: Mapping[str, str]) -> No
 def _check_transfer_encoding(version: str, headers: Headers) -> None:
     """Accepts only ``chunked``, and only in HTTP/1.1: in 1.0 its meaning is not defined (RFC 9112 section 6.1)."""
     if version == "1.0":
-        raise bad_request("Transfer-Encoding in HTTP/1.0")
+        raise bad_request("Transfer-Encoding is not allowed in HTTP/1.0")
     if any(name == "transfer-encoding" and value.lower() != "chunked" for name, value in headers):
         raise RequestRefused("not_http", 501, "Unsupported transfer encoding")
 
@@ -75,7 +75,7 @@ def awaits_continue(version: str, headers: Headers, by_name: Mapping[str, str]) 
     HTTP/1.0 does not wait. Raises ``RequestRefused`` for any other expectation."""
     for name, value in headers:
         if name == "expect" and any(each.strip(" \t").lower() not in ("100-continue", "") for each in value.split(",")):
-            raise RequestRefused("expectation", 417, "Expectation failed: only 100-continue is known")
+            raise RequestRefused("expectation", 417, "Expectation failed: only 100-continue is supported")
     return version == "1.1" and (by_name.get("content-length", "0") != "0" or "transfer-encoding" in by_name)
 
 
@@ -98,7 +98,7 @@ def split_target(target: bytes) -> tuple[bytes, bytes]:
         url = httptools.parse_url(target)
         path, query = url.path or b"/", url.query or b""
         if not path.startswith(b"/"):
-            raise bad_request("a request target is a path or a URL")
+            raise bad_request("request target must be a path or a URL")
     if b"%" in path and (found := BAD_ESCAPE.search(path)):
         raise bad_request(f'invalid URL escape "{found[0].decode("latin-1")}"')
     return path, query

@@ -229,7 +229,7 @@ def check_partition(request: Request) -> None:
         if request.parameters.get(name):
             raise HttpError(400, f'Bad request: Invalid query parameter: "{name}" - Sameness groups are a Consul Enterprise feature')
     if request.parameters.get("peer"):
-        raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - rostra does not have cluster peering')
+        raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - rostra does not support cluster peering')
 
 
 def check_namespace(request: Request) -> None:

@@ -14,8 +14,8 @@ from rostra.gateway.settings import Limits
 
 BLOCKING_PARAMETERS: Final = ("index", "wait", "hash")
 """Parameters of a blocking query."""
-TOO_MANY: Final = "Too many connections of this address (limits.http_max_conns_per_client)"
-TOO_MANY_WATCHES: Final = "Too many blocking queries of this address (limits.http_max_watch_conns_per_client)"
+TOO_MANY: Final = "Too many connections from this address (limits.http_max_conns_per_client)"
+TOO_MANY_WATCHES: Final = "Too many blocking queries from this address (limits.http_max_watch_conns_per_client)"
 
 
 class ConnectionUse(IntEnum):

@@ -330,7 +330,7 @@ class HttpProtocol(asyncio.Protocol):
         header_bytes = self.listener.limits.header_bytes
         if self._receiving is None or self._body_limit is None:
             if self._message_bytes > header_bytes:
-                raise RequestRefused("header_bytes", 431, f"Request head too large, max size: {header_bytes} bytes")
+                raise RequestRefused("header_bytes", 431, f"Request headers too large, max size: {header_bytes} bytes")
         elif self._message_bytes > header_bytes + 2 * self._body_limit.max_bytes + MESSAGE_SLACK_BYTES:
             raise self._body_limit.refusal(self._message_bytes)
 
@@ -608,9 +608,9 @@ class HttpProtocol(asyncio.Protocol):
             self._timeout_start = 0.0
             return
         if self._in_message and self._receiving is None:
-            limit_s, timeout_error = limits.header_timeout_s, ("header_timeout", 408, "The head of the request took too long")
+            limit_s, timeout_error = limits.header_timeout_s, ("header_timeout", 408, "Timed out reading the request headers")
         elif self._in_message:
-            limit_s, timeout_error = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
+            limit_s, timeout_error = limits.body_timeout_s, ("body_timeout", 408, "Timed out reading the request body")
         elif self._current is None:
             limit_s, timeout_error = limits.idle_timeout_s, ("idle_timeout", 0, "")
             # A connection over the client's limit may stay open only if it soon sends a blocking query.

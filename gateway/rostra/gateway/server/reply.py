@@ -178,7 +178,7 @@ class ResponseWriter(Struct, eq=False):
                     protocol.write(chunk if self.is_http10 else b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     await protocol.drain()
         except RostraError as error:
-            log.info("stream ended", extra={"error": str(error)})
+            log.info("stream closed", extra={"error": str(error)})
             if response.is_finite:
                 raise
         if not self.is_http10:

@@ -251,7 +251,7 @@ def _to_clean_path(head: Head) -> HttpResponse:
     clients follow a redirect without the body, and would write an empty value."""
     clean = clean_path(head.raw_path)
     if clean.startswith(KV_PATH) and head.method not in READING_METHODS:
-        return text_response(400, f"The path must begin with {KV_PATH.decode()}")
+        return text_response(400, f"The path must start with {KV_PATH.decode()}")
     return _redirect(head, quote(clean, safe="/:@!$&'()*+,;=~-._%"))
 
 

@@ -24,10 +24,10 @@ UNSERVED: Final = {
     "/v1/partition": "admin partitions",
     "/v1/partitions": "admin partitions",
     "/v1/internal/service-virtual-ip": "the service mesh",
-    "/v1/internal": "the console's private API",
-    "/v1/agent/metrics/certificates": "this summary of certificates, whose expiry is in /v1/agent/metrics",
-    "/v1/agent/metrics": "metrics as a stream",
-    "/v1/operator": "this operator command",
+    "/v1/internal": "Consul's internal UI API",
+    "/v1/agent/metrics/certificates": "this certificate summary (expiry times are in /v1/agent/metrics)",
+    "/v1/agent/metrics": "metrics streaming",
+    "/v1/operator": "this operator endpoint",
     "/debug/pprof": "Go's runtime profiles",
 }
 """The missing feature for each path. An entry also covers the paths below it, unless they have a route."""
@@ -44,9 +44,11 @@ def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | 
     parts = path.split("/")
     if path.startswith("/v1/acl/") and parts[3] in LEGACY:
         # The rest of the path is a secret.
-        return text_response(410, f"/v1/acl/{parts[3]} belongs to the tokens of Consul before 1.4: use /v1/acl/token and /v1/acl/policy")
+        return text_response(
+            410, f"/v1/acl/{parts[3]} is part of the legacy ACL system (before Consul 1.4): use /v1/acl/token and /v1/acl/policy"
+        )
     for length in (5, 4, 3):
         feature = UNSERVED.get("/".join(parts[:length]))
         if feature is not None:
-            return text_response(501, f"{path} is not served: rostra does not have {feature}; see docs/reference/differences.md")
+            return text_response(501, f"{path} is not available: rostra does not support {feature}; see docs/reference/differences.md")
     return None

@@ -77,7 +77,7 @@ def check_set_access(command: SetAccess) -> None:
 def check_remove_access(command: RemoveAccess) -> None:
     """Checks that the record is named."""
     if not command.id:
-        raise BadRequest("the ID of the record is missing", field="ID")
+        raise BadRequest("the record ID is required", field="ID")
 
 
 def check_begin_access(command: BeginAccess) -> None:
@@ -153,7 +153,7 @@ def _check_token(token: Token) -> None:
     if not token.accessor_id:
         raise BadRequest("Invalid Token: the AccessorID is missing", field="AccessorID")
     if len(token.name) > MAX_ROLE_NAME_LENGTH:
-        raise BadRequest(f"Invalid Token: Name has more than {MAX_ROLE_NAME_LENGTH} characters", field="Name")
+        raise BadRequest(f"Invalid Token: Name exceeds the limit of {MAX_ROLE_NAME_LENGTH} characters", field="Name")
     _check_identities(token, "token")
 
 
@@ -202,7 +202,9 @@ def _check_auth_method(method: AuthMethod) -> None:
         raise BadRequest("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'", field="TokenLocality")
     _check_config(method.type, config_of(method))
     if len(method.token_name_format) > MAX_ROLE_NAME_LENGTH:
-        raise BadRequest(f"Invalid Auth Method: TokenNameFormat has more than {MAX_ROLE_NAME_LENGTH} characters", field="TokenNameFormat")
+        raise BadRequest(
+            f"Invalid Auth Method: TokenNameFormat exceeds the limit of {MAX_ROLE_NAME_LENGTH} characters", field="TokenNameFormat"
+        )
 
 
 def config_of(method: AuthMethod) -> Mapping[str, object]:

@@ -48,7 +48,7 @@ HEARTBEAT_S: Final = 15.0
 """Between its reports, a replica sends a heartbeat this often."""
 HEARTBEAT_TIMEOUT_S: Final = 35.0
 """A replica counts as silent after this time without a heartbeat. This leaves time to try several servers that hang."""
-AWAITS_RESTORE: Final = "the cluster is empty and awaits the restore of a backup: run rostra status on a server"
+AWAITS_RESTORE: Final = "the cluster is empty and is waiting for a backup to be restored: run rostra status on a server"
 
 
 class Issuer(NamedTuple):

@@ -70,14 +70,14 @@ CHECK_KINDS: Final = (
     CheckKind("ttl_s", "ttl", is_run=False),
     CheckKind("http", "http", is_run=True, api_name="HTTP", summary="URL of an HTTP check."),
     CheckKind("grpc", "grpc", is_run=True, api_name="GRPC", summary="host:port[/service] of a gRPC check."),
-    CheckKind("h2ping", "h2ping", is_run=True, api_name="H2PING", summary="host:port of an HTTP/2 ping."),
+    CheckKind("h2ping", "h2ping", is_run=True, api_name="H2PING", summary="host:port of an HTTP/2 ping check."),
     CheckKind("tcp", "tcp", is_run=True, api_name="TCP", summary="host:port of a TCP check."),
     CheckKind("udp", "udp", is_run=True, api_name="UDP", summary="host:port of a UDP check."),
     CheckKind("docker_container_id", "docker", is_run=True, api_name="DockerContainerID", summary="Container that a script runs in."),
     CheckKind("args", "script", is_run=True),
-    CheckKind("alias_service", "alias", is_run=False, api_name="AliasService", summary="Service that an alias check follows."),
-    CheckKind("alias_node", "alias", is_run=False, api_name="AliasNode", summary="Node that an alias check follows."),
-    CheckKind("os_service", "os_service", is_run=True, api_name="OSService", summary="Service of the operating system."),
+    CheckKind("alias_service", "alias", is_run=False, api_name="AliasService", summary="Service whose health an alias check mirrors."),
+    CheckKind("alias_node", "alias", is_run=False, api_name="AliasNode", summary="Node whose health an alias check mirrors."),
+    CheckKind("os_service", "os_service", is_run=True, api_name="OSService", summary="Operating system service to check."),
 )
 """A definition of several kinds has the type of the first. Commands in the log are applied by this rule, so the order must not change.
 

@@ -213,7 +213,7 @@ def check_size(encoded: EncodedCommand) -> None:
             else min(MAX_COMMAND_BYTES, SMALL_COMMAND_BYTES + sum(value_sizes(command)))
         )
         if size > limit:
-            raise BadRequest(f"the write takes {size} bytes; at most {limit} are allowed", field="body")
+            raise BadRequest(f"the write of {size} bytes exceeds the limit of {limit} bytes", field="body")
 
 
 def command_to_proto(command: Command, request_id: bytes = b"") -> command_pb2.Command:
@@ -227,7 +227,7 @@ def command_from_proto(message: command_pb2.Command) -> Command:
     """Decodes a command. Raises ``BadRequest`` for an unknown type, and for a group with commands that may not be in one."""
     field = message.WhichOneof("kind")
     if field is None:
-        raise BadRequest("command.kind is not one that this version knows", field="command.kind")
+        raise BadRequest("command.kind is not supported by this version", field="command.kind")
     command: Command = _BY_FIELD[field].from_proto(getattr(message, field))
     return command
 
@@ -255,7 +255,7 @@ def check_proposal(data: bytes) -> None:
     except DecodeError:
         field = None
     if field is None:
-        raise BadRequest("a proposal is no command that this version knows", field="data")
+        raise BadRequest("the proposal is not a command that this version supports", field="data")
 
 
 def level_of(message: command_pb2.Command) -> int:
@@ -310,14 +310,14 @@ def _group_from_proto(message: command_pb2.CommandGroup) -> CommandGroup:
     parts: list[Registration | Deregistration | CreateSession] = []
     for part in map(command_from_proto, message.commands):
         if not isinstance(part, Registration | Deregistration | CreateSession):
-            raise BadRequest("command.group holds what is neither a registration nor a deregistration", field="command.group")
+            raise BadRequest("command.group contains a command that is not allowed in a group", field="command.group")
         parts.append(part)
     return CommandGroup(tuple(parts), aligns_indexes=message.aligns_indexes)
 
 
 def _check_group(group: CommandGroup) -> None:
     if len(group.commands) > MAX_GROUP:
-        raise BadRequest(f"A group holds at most {MAX_GROUP} commands", field="group")
+        raise BadRequest(f"the group exceeds the limit of {MAX_GROUP} commands", field="group")
     for part in group.commands:
         check_command(part)
 

@@ -70,7 +70,7 @@ def decode_event(payload: bytes, ltime: int) -> Event:
     try:
         fields = msgpack.unpackb(payload, raw=True, strict_map_key=False)
     except (ValueError, TypeError, RecursionError, msgpack.UnpackException) as error:
-        raise ValueError(f"not msgpack: {type(error).__name__}") from None
+        raise ValueError(f"invalid msgpack: {type(error).__name__}") from None
     if not isinstance(fields, dict):
         raise ValueError("not a map")
     found: dict[str, Any] = {field: fields[key.encode()] for key, field in _KEYS.items() if key.encode() in fields}
@@ -79,5 +79,5 @@ def decode_event(payload: bytes, ltime: int) -> Event:
         raise ValueError("a field has the wrong type")
     texts = {field: value.decode(errors="replace") for field, value in found.items()}
     if not is_event_id(texts.get("id", "")) or not texts.get("name"):
-        raise ValueError("no UUID or no name")
+        raise ValueError("missing UUID or name")
     return Event(**texts, payload=data, version=version, ltime=ltime)

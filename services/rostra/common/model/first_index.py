@@ -78,11 +78,12 @@ def recovery_warnings(backup: BackupPoint, wall_s: float, index: int) -> list[st
     if backup.time_s > wall_s + CLOCK_SKEW_S or backup.last_index >= max(UNSIGNED_32_BITS, clock_index(wall_s)):
         ahead = "time" if backup.last_index < UNSIGNED_32_BITS else "index"
         warnings.append(
-            f"Check the clock of the server: the {ahead} of the backup is ahead of the clock. Fencing tokens may be below those of an "
-            "earlier recovery from this backup"
+            f"Check the server's clock: the {ahead} of the backup is ahead of it. "
+            "Fencing tokens may be lower than those issued after an earlier recovery from this backup"
         )
     if backup.last_index < SIGNED_32_BITS <= index:
         warnings.append(
-            f"Indexes continue at {index}, which is above 2^31, so that fencing tokens rise. Clients with 32-bit indexes will fail"
+            f"Indexes continue at {index}, which is above 2^31, so that fencing tokens keep increasing. "
+            "Clients with 32-bit indexes will fail"
         )
     return warnings

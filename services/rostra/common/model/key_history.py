@@ -90,9 +90,9 @@ def number_at(sort_key: bytes) -> int:
 def check_history_change(change: HistoryChange) -> None:
     if change.verb == keys_pb2.HISTORY_VERB_ENABLE:
         if not 1 <= change.keep <= MAX_KEEP:
-            raise BadRequest(f"keep must be from 1 to {MAX_KEEP}", field="keep")
+            raise BadRequest(f"keep must be between 1 and {MAX_KEEP}", field="keep")
         if len(change.key) > MAX_PREFIX_BYTES:
-            raise BadRequest(f"a prefix with a history has at most {MAX_PREFIX_BYTES} bytes", field="key")
+            raise BadRequest(f"the key history prefix exceeds the limit of {MAX_PREFIX_BYTES} bytes", field="key")
     elif change.verb not in (keys_pb2.HISTORY_VERB_DISABLE, keys_pb2.HISTORY_VERB_PURGE):
         raise BadRequest("verb must be enable, disable or purge", field="verb")
     elif change.verb == keys_pb2.HISTORY_VERB_PURGE and not change.key:

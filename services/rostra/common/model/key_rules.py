@@ -77,7 +77,7 @@ def check_value_sizes(command: object, limit: int, server: str) -> None:
     size = max(value_sizes(command), default=0)
     if size > limit:
         raise BadRequest(
-            f"the value has {size} bytes; at most {limit} are allowed by limits.kv_max_value_size of server {server}", field="value"
+            f"the value of {size} bytes exceeds the limit of {limit} bytes (limits.kv_max_value_size on server {server})", field="value"
         )
 
 
@@ -101,10 +101,10 @@ def check_session(session: Session) -> None:
     check_name(session.node, "Node")
     check_name(session.name, "Name")
     if session.lock_delay_ns < 0:
-        raise BadRequest("LockDelay is negative", field="LockDelay")
+        raise BadRequest("LockDelay must not be negative", field="LockDelay")
     checks = (*session.node_checks, *session.service_checks, *session.checks)
     if len(checks) > MAX_BOUND_CHECKS:
-        raise BadRequest(f"a session is bound to at most {MAX_BOUND_CHECKS} checks", field="Checks")
+        raise BadRequest(f"a session can be bound to at most {MAX_BOUND_CHECKS} checks", field="Checks")
     for check in checks:
         check_name(check, "Checks")
     try:
@@ -153,4 +153,4 @@ def _check_key_operation(operation: KeyOperation) -> None:
 
 def _check_value(value: bytes) -> None:
     if len(value) > MAX_VALUE_BYTES:
-        raise BadRequest(f"the value has {len(value)} bytes; at most {MAX_VALUE_BYTES} are allowed", field="value")
+        raise BadRequest(f"the value of {len(value)} bytes exceeds the limit of {MAX_VALUE_BYTES} bytes", field="value")

@@ -31,7 +31,7 @@ class ItemCounter:
     def add(self, field: str, items: int, limit: int) -> None:
         """Counts one list or map. Raises ``BadRequest`` if it, or the request, has too many items."""
         if items > limit:
-            raise BadRequest(f"{field} has {items} items; at most {limit} are allowed", field=field)
+            raise BadRequest(f"{field} has {items} items, which exceeds the limit of {limit}", field=field)
         self._all += items
         if self._all > MAX_ALL_ITEMS:
-            raise BadRequest(f"the request has more than {MAX_ALL_ITEMS} items in all; the limit was reached at {field}", field=field)
+            raise BadRequest(f"the request exceeds the limit of {MAX_ALL_ITEMS} items in total, at {field}", field=field)

@@ -24,7 +24,7 @@ ROLES_TAG: Final = "roles"
 role that the node does not run. A server sets it only while it has lost consensus or its catalog, because its server port may then be
 unable to report the roles."""
 LOST_LOCAL: Final = (
-    "Health checks need rostra local, or rostra gateway -full-gateway. To run without them, remove the node's services with rostra "
+    "Health checks require rostra local, or rostra gateway -full-gateway. To run without them, remove the node's services with rostra "
     "services deregister -node, stop gossip, and move roles.json and local* out of its data directory."
 )
 NODE_ROLES: Final = ("gossip", "consensus", "catalog", "dns", "gateway", "local")

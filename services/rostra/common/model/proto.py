@@ -431,7 +431,7 @@ def consistency_from_proto(number: int) -> Consistency:
     try:
         return Consistency(number or Consistency.DEFAULT.value)
     except ValueError:
-        raise BadRequest(f"consistency {number} is not one that this version knows", field="consistency") from None
+        raise BadRequest(f"consistency {number} is not supported by this version", field="consistency") from None
 
 
 def topic_to_proto(topic: Topic) -> catalog_stream_pb2.Topic:
@@ -449,13 +449,13 @@ def topic_from_proto(message: catalog_stream_pb2.Topic) -> Topic:
     try:
         topic = Topic(TopicKind(message.kind), message.name)
     except ValueError:
-        raise BadRequest(f"topic.kind {message.kind} is not one that this version knows", field="topic.kind") from None
+        raise BadRequest(f"topic.kind {message.kind} is not supported by this version", field="topic.kind") from None
     if topic.kind not in KEY_KINDS:
         return topic
     try:
         prefix = topic.name.encode("latin-1")
     except UnicodeEncodeError:
-        raise BadRequest("topic.name must have one character of U+0000 to U+00FF for each byte of a key", field="topic.name") from None
+        raise BadRequest("topic.name must encode each byte of a key as one character from U+0000 to U+00FF", field="topic.name") from None
     return key_names_topic(prefix, message.separator) if topic.kind is TopicKind.KEY_NAMES else topic
 
 

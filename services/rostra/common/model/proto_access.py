@@ -266,7 +266,7 @@ def access_record_from_proto(message: acl_pb2.AclRecord) -> AccessRecord:
         case "binding_rule":
             return binding_rule_from_proto(message.binding_rule)
         case _:
-            raise BadRequest("the record is missing, or of no kind that this version knows", field="record")
+            raise BadRequest("the record is missing, or its kind is not supported by this version", field="record")
 
 
 def access_kind_from_proto(kind: int) -> AccessKind:
@@ -274,7 +274,7 @@ def access_kind_from_proto(kind: int) -> AccessKind:
     try:
         return AccessKind(kind)
     except ValueError:
-        raise BadRequest(f"{kind} is no kind of record that this version knows", field="kind") from None
+        raise BadRequest(f"record kind {kind} is not supported by this version", field="kind") from None
 
 
 def set_access_to_proto(command: SetAccess) -> command_pb2.SetAccess:

@@ -82,7 +82,7 @@ def key_operation_to_proto(operation: KeyOperation) -> keys_pb2.KeyOperation:
 def key_operation_from_proto(message: keys_pb2.KeyOperation) -> KeyOperation:
     verb = _KEY_VERB_OF.get(message.verb)
     if verb is None:
-        raise BadRequest(f"key verb {message.verb} is not one that this version knows", field="verb")
+        raise BadRequest(f"key verb {message.verb} is not supported by this version", field="verb")
     return KeyOperation(verb, message.key, message.value, message.flags, message.index, message.session)
 
 
@@ -121,13 +121,13 @@ def _operation_from_proto(message: keys_pb2.Operation) -> Operation:
         case "check":
             return CheckOperation(_catalog_verb(message.check.verb), check_from_proto(message.check.check))
         case _:
-            raise BadRequest("an operation is of no kind that this version knows", field="operations")
+            raise BadRequest("the operation kind is not supported by this version", field="operations")
 
 
 def _catalog_verb(number: int) -> CatalogVerb:
     verb = _CATALOG_VERB_OF.get(keys_pb2.CatalogVerb.ValueType(number))
     if verb is None:
-        raise BadRequest(f"catalog verb {number} is not one that this version knows", field="verb")
+        raise BadRequest(f"catalog verb {number} is not supported by this version", field="verb")
     return verb
 
 
@@ -168,7 +168,7 @@ def _record_from_proto(message: keys_pb2.OperationResult) -> KeyValue | Node | S
         case "check":
             return check_from_proto(message.check)
         case _:
-            raise BadRequest("a result is of no kind that this version knows", field="results")
+            raise BadRequest("the result kind is not supported by this version", field="results")
 
 
 def session_to_proto(session: Session) -> sessions_pb2.Session:

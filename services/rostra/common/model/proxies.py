@@ -20,7 +20,7 @@ from rostra.common.model.catalog import Service
 from rostra.errors import BadRequest
 
 CONNECT_PROXY: Final = "connect-proxy"
-NO_SIDECAR: Final = "there is no service mesh, so no sidecar would be run: remove it, and let clients connect to the service itself"
+NO_SIDECAR: Final = "rostra has no service mesh, so no sidecar would run: remove it, and let clients connect directly to the service"
 MAX_DEPTH: Final = 32
 
 _MESH_GATEWAY: Final = {"Mode": str}

@@ -71,7 +71,7 @@ def _check_service(service: ServiceQuery) -> None:
     lists |= {"Failover.Targets": service.failover.targets, "WrittenEmpty": service.written_empty}
     for name, texts in lists.items():
         if len(texts) > MAX_ENTRIES:
-            raise _invalid(f"Service.{name} has more than {MAX_ENTRIES} entries", f"Service.{name}")
+            raise _invalid(f"Service.{name} exceeds the limit of {MAX_ENTRIES} entries", f"Service.{name}")
         for text in texts:
             check_name(text, f"Service.{name}")
 

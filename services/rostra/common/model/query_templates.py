@@ -54,7 +54,7 @@ class _RequestedName:
             offset = expression.end()
         result = "".join((*filled, text[offset:]))
         if len(result) > MAX_NAME_LENGTH:
-            raise _error(f"{field} becomes too long for this name (limit: {MAX_NAME_LENGTH} characters)")
+            raise _error(f"{field} is too long after expansion for this name (limit: {MAX_NAME_LENGTH} characters)")
         return result
 
     def _value(self, expression: re.Match[str], text: str, field: str) -> str:

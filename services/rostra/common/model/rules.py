@@ -111,9 +111,9 @@ def check_coordinate_update(update: CoordinateUpdate) -> None:
     check_name(update.node, "Node")
     coordinate = update.coordinate
     if len(coordinate.vector) != DIMENSIONS:
-        raise BadRequest(f"incompatible coordinate: Vec has {len(coordinate.vector)} numbers, not {DIMENSIONS}", field="Coord.Vec")
+        raise BadRequest(f"incompatible coordinate: Vec has {len(coordinate.vector)} dimensions, expected {DIMENSIONS}", field="Coord.Vec")
     if not all(map(math.isfinite, (*coordinate.vector, coordinate.error, coordinate.adjustment, coordinate.height))):
-        raise BadRequest("incompatible coordinate: a number is not finite", field="Coord")
+        raise BadRequest("incompatible coordinate: all values must be finite", field="Coord")
 
 
 def check_node_id(node: Node) -> None:
@@ -167,17 +167,17 @@ def _check_service(node: str, service: Service) -> None:
 def _check_ports(service: Service) -> None:
     ports, field = service.ports, "Service.Ports"
     if len(ports) > MAX_PORTS:
-        raise BadRequest(f"{field} has more than {MAX_PORTS} entries", field=field)
+        raise BadRequest(f"{field} exceeds the limit of {MAX_PORTS} entries", field=field)
     for number, each in enumerate(ports):
         check_name(each.name, f"{field}[{number}].Name")
         if not each.name or not 0 < each.port <= MAX_PORT:
-            raise BadRequest(f"{field}[{number}] needs a Name, and a Port from 1 to {MAX_PORT}", field=field)
+            raise BadRequest(f"{field}[{number}] requires a Name, and a Port from 1 to {MAX_PORT}", field=field)
     if len({each.name.lower() for each in ports}) < len(ports):
         raise BadRequest(f"{field} has two ports with the same name", field=field)
     if sum(each.default for each in ports) > 1:
         raise BadRequest(f"{field} has more than one default port", field=field)
     if service.port not in (0, default_port(ports)):  # reads show the default port there, and a client may send back what it read
-        raise BadRequest(f"Service.Port and {field} exclude each other: mark one of the ports as the default", field="Service.Port")
+        raise BadRequest(f"Service.Port and {field} are mutually exclusive: mark one of the ports as the default", field="Service.Port")
 
 
 def check_locality(locality: Locality | None, field: str) -> None:
@@ -229,7 +229,7 @@ def _check_port(port: int, field: str) -> None:
 
 def _check_duration(seconds: float, field: str) -> None:
     if not 0 <= seconds <= MAX_DURATION_S:
-        raise BadRequest(f"{field} is negative or longer than ten years", field=field)
+        raise BadRequest(f"{field} must not be negative or longer than ten years", field=field)
 
 
 def _check_meta(meta: Mapping[str, str], error_prefix: str, field: str, *, reserved: str = "") -> None:

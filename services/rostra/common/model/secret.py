@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 LENGTH_MAX: Final = 1024
-SECRET_REQUIREMENT: Final = f"secret of at most {LENGTH_MAX} printable ASCII characters, without blanks at its ends"
+SECRET_REQUIREMENT: Final = f"secret of at most {LENGTH_MAX} printable ASCII characters, without leading or trailing spaces"
 
 
 def is_secret(text: str) -> bool:

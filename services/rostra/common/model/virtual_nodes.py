@@ -93,6 +93,6 @@ def virtual_node(client_address: str) -> Node:
     if isinstance(address, IPv6Address):
         address = address.ipv4_mapped or IPv6Address(address.packed)  # drops the zone
     if address.is_unspecified:
-        raise ValueError(f"{address} is the address of no host")
+        raise ValueError(f"{address} is not a valid host address")
     label = address.exploded.replace(".", "-").replace(":", "-")  # a compressed IPv6 address could end a DNS label with a hyphen
     return Node(f"{VIRTUAL_PREFIX}-{label}", str(address), meta=dict(VIRTUAL_META))

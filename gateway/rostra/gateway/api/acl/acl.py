@@ -88,8 +88,8 @@ class AclEndpoints(AclEndpointGroup):
             route("PUT", path, f"Creates {one}.", write, ACL_WRITE, ("dc",), body=body),
             route("GET", with_id, f"Shows {one}.", partial(self.get, kind), ACL_READ, ("dc", *expanded, "index", "wait"),
                   permissions_if=(partial(_is_own_token, kind), NO_PERMISSIONS)),
-            route("PUT", with_id, f"Changes {one}.", write, ACL_WRITE, ("dc",), body=body),
-            route("DELETE", with_id, f"Removes {one}.", partial(self.delete, kind), ACL_WRITE, ("dc",)),
+            route("PUT", with_id, f"Updates {one}.", write, ACL_WRITE, ("dc",), body=body),
+            route("DELETE", with_id, f"Deletes {one}.", partial(self.delete, kind), ACL_WRITE, ("dc",)),
             route("GET", f"/v1/acl/{several.replace(' ', '-')}", f"Lists the {several}.", partial(self.list, kind), ACL_READ,
                   ("dc", *filters, "filter", "index", "wait")),
         ]  # fmt: skip

@@ -131,7 +131,7 @@ def permissions_of(table: Table, method: str, target: str, node: str, names: Map
     path, parameters = decode_path(raw_path), Parameters(query.decode("latin-1"))
     route = table.route(method, path)
     if route is None:
-        raise HttpError(400, f"Bad request: there is no endpoint {method} {path}")
+        raise HttpError(400, f"Bad request: unknown endpoint {method} {path}")
     tail = path.removeprefix(route.prefix)
     return list(_permission_checks(route.permissions_for(Request(tail=tail, parameters=parameters)), tail, node, names))
 

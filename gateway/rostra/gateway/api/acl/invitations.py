@@ -86,7 +86,7 @@ class InvitationEndpoints(AclEndpointGroup):
         acl = self._acl_client(request)
         tokens = (await acl.list(AccessKind.TOKEN, invitations=True)).value if is_uuid(request.tail) else ()
         if not any(isinstance(each, Token) and each.invitation is not None and each.accessor_id == request.tail.lower() for each in tokens):
-            raise NotFound("no invitation has this ID")
+            raise NotFound("invitation not found")
         await acl.delete(AccessKind.TOKEN, request.tail)
         return self._json(request, True)
 

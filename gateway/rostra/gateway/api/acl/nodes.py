@@ -71,7 +71,7 @@ class NodeEndpoints(AclEndpointGroup):
     async def set_policies(self, request: Request) -> HttpResponse:
         wanted = decode_body(request.body, NodePoliciesBody).policies
         if wanted is None:
-            raise BadRequest("Policies: the list is missing; use an empty list to remove all policies", field="Policies")
+            raise BadRequest("Policies is required; use an empty list to remove all policies", field="Policies")
         node = await self._acl_client(request).set_node_policies(request.tail, [Link(each.id, each.name) for each in wanted])
         return self._json(request, _record(node))
 

@@ -249,7 +249,7 @@ def _time(text: str) -> int:
     try:
         time_ns = parse_time(text)
     except (ValueError, OverflowError):
-        raise HttpError(400, f'{_error_prefix("Token")}parsing time "{text}": it is not in the format of RFC 3339') from None
+        raise HttpError(400, f'{_error_prefix("Token")}parsing time "{text}": must be in RFC 3339 format') from None
     return 0 if time_ns == _NO_TIME_NS else max(1, min(time_ns, MAX_NS))
 
 

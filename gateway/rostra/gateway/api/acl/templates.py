@@ -67,7 +67,7 @@ class TemplateEndpoints(AclEndpointGroup):
             rules = render(template, name)
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        policy = Policy("", f"{template} {name}".rstrip(), f"made from the templated policy {template}", rules)
+        policy = Policy("", f"{template} {name}".rstrip(), f"generated from the templated policy {template}", rules)
         return self._json(request, acl_record(policy))
 
     async def _require_acl_read(self, request: Request) -> None:

@@ -54,16 +54,16 @@ class AgentEndpoints(EndpointGroup):
         route = partial(Route, rated=RateLimiting.NEVER)
         routes = [
             route("GET", "/v1/agent/self", "Describes the agent.", self.self, AGENT_READ),
-            route("GET", "/v1/agent/host", "Describes the agent's machine.", self.host, OPERATOR_READ),
+            route("GET", "/v1/agent/host", "Describes the agent's host.", self.host, OPERATOR_READ),
             route("GET", "/v1/agent/processes", "Lists the processes of this node.", self.processes, AGENT_READ),
             route("GET", "/v1/agent/members", "Lists the members.", self.members, (SEE_NODES,), ("wan", "filter"),
                   version=self._backends.members_version),
-            route("PUT", "/v1/agent/join/{address}", "Joins another member.", self.join, AGENT_WRITE, ("wan",)),
-            route("PUT", "/v1/agent/leave", "Leaves the cluster and stops.", self.leave, AGENT_WRITE),
+            route("PUT", "/v1/agent/join/{address}", "Joins the cluster through another member.", self.join, AGENT_WRITE, ("wan",)),
+            route("PUT", "/v1/agent/leave", "Leaves the cluster and shuts down the agent.", self.leave, AGENT_WRITE),
             route("PUT", "/v1/agent/force-leave/{node}", "Marks a failed member as left.", self.force_leave, OPERATOR_WRITE,
                   ("prune", "wan")),
             route("PUT", "/v1/agent/reload", "Reloads the configuration.", self.reload, AGENT_WRITE),
-            route("PUT", "/v1/agent/maintenance", "Puts the node into maintenance.", self.maintenance,
+            route("PUT", "/v1/agent/maintenance", "Enables or disables maintenance mode for the node.", self.maintenance,
                   (Requirement(Resource.NODE, WRITE, On.AGENT),), ("enable", "reason"), needs_one_of=("enable",)),
             route("GET", "/v1/agent/version", "Shows the version.", self.version, ()),
             route("GET", "/v1/agent/monitor", "Streams agent logs.", self.monitor, AGENT_READ, ("loglevel", "logjson"),
@@ -194,7 +194,7 @@ class AgentEndpoints(EndpointGroup):
         missed this one, and the other processes cannot report that."""
         for each in self._backends.processes():
             if "gossip" in each.roles and each.state is ProcessState.UNKNOWN:
-                raise HttpError(500, f"the command has not reached this gateway: {each.reason}")
+                raise HttpError(500, f"the command did not reach this gateway: {each.reason}")
 
 
 class AgentTokenBody(Body):

@@ -43,7 +43,7 @@ class CaRootEndpoints(EndpointGroup):
 
     async def roots(self, read: Callable[[], Awaitable[Authorities]], request: Request) -> HttpResponse:
         if other := self._remote_datacenter(request):
-            raise HttpError(400, f"dc: an agent knows only the authorities of its own datacenter: query an agent in {other}")
+            raise HttpError(400, f"dc: an agent serves only the CA certificates of its own datacenter: query an agent in {other}")
         as_pem = bool(request.parameters.get("pem")) and required_flag(request.parameters, "pem")
         options = self._options(request)
         if options.index == (await read()).index:

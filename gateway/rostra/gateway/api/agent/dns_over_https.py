@@ -35,15 +35,15 @@ class DnsOverHttps(EndpointGroup):
     async def get(self, request: Request) -> HttpResponse:
         """The parameter ``dns`` is the message in base64url, without padding."""
         if "dns" not in request.parameters:
-            raise HttpError(400, "Missing the parameter dns, a DNS message in base64url")
+            raise HttpError(400, "Missing parameter dns: expected a base64url-encoded DNS message")
         return await self._resolve(_decode(request.parameters.get("dns")), request)
 
     async def post(self, request: Request) -> HttpResponse:
         """The body is the message."""
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != MEDIA_TYPE:
-            raise HttpError(415, f"Content-Type is not {MEDIA_TYPE}")
+            raise HttpError(415, f"Content-Type must be {MEDIA_TYPE}")
         if len(request.body) > MAX_MESSAGE_BYTES:
-            raise HttpError(413, f"A DNS message has at most {MAX_MESSAGE_BYTES} bytes")
+            raise HttpError(413, f"DNS message exceeds the limit of {MAX_MESSAGE_BYTES} bytes")
         return await self._resolve(request.body, request)
 
     async def _resolve(self, message: bytes, request: Request) -> HttpResponse:
@@ -56,4 +56,4 @@ def _decode(text: str) -> bytes:
     try:
         return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
-        raise HttpError(400, "The parameter dns is not base64url") from None
+        raise HttpError(400, "Invalid parameter dns: must be base64url-encoded") from None

@@ -54,8 +54,8 @@ class EventEndpoints(EndpointGroup):
             Route("PUT", "/v1/event/fire/{name}", "Sends a user event to every agent. The body is its payload.", self.fire,
                   (Requirement(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=TENANCY_CHECKS,
                   body_type=PAYLOAD_TYPE, responses=JSON_ONLY,
-                  descriptions={name: f"Regular expression: only agents with a matching {name} keep the event." for name in FILTERS}),
-            Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
+                  descriptions={name: f"Regular expression: only agents with a matching {name} store the event." for name in FILTERS}),
+            Route("GET", "/v1/event/list", "Lists the most recent user events that this agent received.", self.list,
                   (Requirement(Resource.EVENT, READ, hides=True),), ("name", *FILTERS, "index", "wait"), checks=TENANCY_CHECKS,
                   rated=RateLimiting.NEVER, descriptions={name: _LIST_FILTER_DESCRIPTION.format(name) for name in FILTERS}),
         ]  # fmt: skip

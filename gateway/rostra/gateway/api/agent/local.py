@@ -40,12 +40,12 @@ from rostra.gateway.reads.reads import JITTER_FRACTION
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 """The HTTP status for each aggregated health status, from best to worst."""
 HEALTH_STATUSES: Final = {
-    404: "There is no such service.",
-    429: "The service has a warning, or a limit is reached.",
+    404: "The service does not exist.",
+    429: "The service is in the warning state, or a limit was reached.",
     503: "The service is critical or in maintenance.",
 }
 """The statuses of ``/v1/agent/health/service/…`` that report a result rather than an error."""
-REPLICA_ERRORS: Final = {409: "The ID belongs to another instance, or a node has the name of the virtual node.", **OLD_SERVERS}
+REPLICA_ERRORS: Final = {409: "The ID belongs to another instance, or the name of the virtual node is already in use.", **OLD_SERVERS}
 
 
 class HealthRecord(msgspec.Struct, rename="pascal"):
@@ -107,20 +107,21 @@ class LocalEndpoints(EndpointGroup):
                    (Requirement(Resource.SERVICE, READ, On.PATH),)),
             route("PUT", "/v1/agent/service/register", "Registers a service of this node.", self.register_service, (WRITE_SERVICE,),
                   ("replace-existing-checks",), body=AgentServiceBody),
-            route("PUT", "/v1/agent/service/deregister/{service}", "Removes a service of this node.", self.deregister_service,
+            route("PUT", "/v1/agent/service/deregister/{service}", "Deregisters a service of this node.", self.deregister_service,
                   (WRITE_SERVICE,)),
-            route("PUT", "/v1/agent/service/maintenance/{service}", "Puts a service into maintenance.", self.service_maintenance,
-                  (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), errors=UNKNOWN_NAME),
+            route("PUT", "/v1/agent/service/maintenance/{service}", "Enables or disables maintenance mode for a service.",
+                  self.service_maintenance, (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), errors=UNKNOWN_NAME),
             route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
                   (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
             route("GET", "/v1/agent/refused", "Lists what this node could not register, and why.", self.refused,
                   (Requirement(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("service",)),
             check("PUT", "/v1/agent/check/register", "Registers a check of this node.", self.register_check, body=AgentCheckBody),
-            check("PUT", "/v1/agent/check/deregister/{check}", "Removes a check of this node.", self.deregister_check),
+            check("PUT", "/v1/agent/check/deregister/{check}", "Deregisters a check of this node.", self.deregister_check),
             heartbeat("PUT", "/v1/agent/check/pass/{check}", "Sets a TTL check to passing.", self.check_pass, parameters=("note",)),
             heartbeat("PUT", "/v1/agent/check/warn/{check}", "Sets a TTL check to warning.", self.check_warn, parameters=("note",)),
             heartbeat("PUT", "/v1/agent/check/fail/{check}", "Sets a TTL check to critical.", self.check_fail, parameters=("note",)),
-            heartbeat("PUT", "/v1/agent/check/update/{check}", "Sets a TTL check and its output.", self.check_update, body=TtlBody),
+            heartbeat("PUT", "/v1/agent/check/update/{check}", "Sets the status and output of a TTL check.", self.check_update,
+                      body=TtlBody),
         ]  # fmt: skip
 
     async def services(self, request: Request) -> HttpResponse:

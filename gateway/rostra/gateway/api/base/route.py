@@ -39,8 +39,8 @@ PAYLOAD_TYPE: Final = "application/octet-stream"
 JSON_ONLY: Final = (JSON_TYPE,)
 TENANCY_CHECKS: Final = (check_partition, check_namespace)
 """The checks that refuse a partition or a namespace other than the default."""
-UNKNOWN_NAME: Final = {404: "The name in the path is unknown."}
-OLD_SERVERS: Final = {501: "The servers have an older version."}
+UNKNOWN_NAME: Final = {404: "The name in the path was not found."}
+OLD_SERVERS: Final = {501: "Not all servers support this request."}
 LARGE_BODY: Final = {413: "The body is too large, or has too many items."}
 
 
@@ -181,7 +181,7 @@ class Table:
 
     def _load(self, paths: str) -> None:
         group, load = self._lazy_groups[paths]
-        with first_use("this part of the API"):
+        with first_use("this API endpoint"):
             self._fill(group, load())
         del self._lazy_groups[paths]
 

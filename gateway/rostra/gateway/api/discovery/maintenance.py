@@ -21,14 +21,15 @@ class MaintenanceEndpoints(EndpointGroup):
 
     def routes(self) -> Sequence[Route]:
         errors = {
-            404: "The node or the service is unknown.",
-            409: "The agent of the node made no change; the response body gives the reason.",
+            404: "The node or the service was not found.",
+            409: "The node's agent did not apply the change; the response body gives the reason.",
         }
         return [
-            Route("PUT", "/v1/catalog/maintenance/{node}", "Puts any node, or a service on it, into maintenance.", self.set_maintenance,
-                  (WRITE_NODE,), ("dc", "enable", "reason", "service"), checks=TENANCY_CHECKS, needs_one_of=("enable",),
+            Route("PUT", "/v1/catalog/maintenance/{node}", "Enables or disables maintenance mode for any node, or for a service on it.",
+                  self.set_maintenance, (WRITE_NODE,), ("dc", "enable", "reason", "service"), checks=TENANCY_CHECKS,
+                  needs_one_of=("enable",),
                   permissions_if=(lambda request: "service" in request.parameters, (WRITE_SERVICE,)), errors={**errors, **OLD_SERVERS},
-                  descriptions={"service": "The ID of one service. It needs service:write instead of node:write."}),
+                  descriptions={"service": "ID of one service. Requires service:write instead of node:write."}),
         ]  # fmt: skip
 
     async def set_maintenance(self, request: Request) -> HttpResponse:
@@ -43,7 +44,9 @@ class MaintenanceEndpoints(EndpointGroup):
         except Conflict as error:
             raise HttpError(409, str(error)) from None
         except Unsupported as error:
-            raise Unsupported(f"nothing was changed: maintenance of another node needs version 0.3 on all servers ({error})") from None
+            raise Unsupported(
+                f"nothing was changed: not all servers support maintenance of another node yet; upgrade them ({error})"
+            ) from None
         except (Unavailable, Timeout) as error:
             raise error if isinstance(error, (*NOT_APPLIED, UnknownOutcome)) else UnknownOutcome(MAY_BE_APPLIED) from None
         return DONE

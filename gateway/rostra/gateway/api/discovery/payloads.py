@@ -25,11 +25,11 @@ Duration: TypeAlias = str | int | float
 """Text with units, or a number of nanoseconds."""
 
 TENANCY_FIELDS: Final = {
-    "namespace": 'there is one namespace, "default"',
-    "partition": 'there is one partition, "default"',
-    "peername": "clusters are not peered",
+    "namespace": 'only the "default" namespace exists',
+    "partition": 'only the "default" partition exists',
+    "peername": "rostra has no cluster peering",
 }
-_NO_EXPOSED_PORT: Final = {"exposedport": "no proxy exposes checks"}
+_NO_EXPOSED_PORT: Final = {"exposedport": "rostra has no proxy that could expose checks"}
 _INDEX_FIELDS: Final = frozenset({"createindex", "modifyindex"})
 _REQUEST_FIELDS: Final = frozenset({"writerequest"})
 
@@ -185,7 +185,7 @@ class DeregisterBody(Body):
 class AgentCheckBody(Body):
     """A check for this agent to run: ``PUT /v1/agent/check/register``, and the checks of a service."""
 
-    unsupported: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
+    unsupported: ClassVar = TENANCY_FIELDS | _NO_EXPOSED_PORT | {"script": 'specify the command as a list in "Args"'}
     ignored: ClassVar = _INDEX_FIELDS | {"node", "output", "servicename", "servicetags", "type"}
     free_text: ClassVar = {"notes"}
     wrappers: ClassVar = {"check", "checks"}

@@ -51,7 +51,7 @@ _FIRST_BAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*
 _NO_DEFINITION_BODY: Final = DefinitionBody()
 BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
 """Consul's error for an invalid status in a check that is registered with its service."""
-NO_SESSION_CHECKS: Final = "a check cannot follow a session; use a TTL check"
+NO_SESSION_CHECKS: Final = "a check cannot be tied to a session; use a TTL check"
 
 _from_agent_check = copier(AgentCheckBody, CheckDefinition)
 """Yields the name and value of each field that both classes have and that is set. So does ``_from_definition``."""
@@ -79,7 +79,7 @@ def catalog_service(body: CatalogServiceBody) -> Service:
 
 def _service(body: CatalogServiceBody | AgentServiceBody, name: str, weights: Weights) -> Service:
     if body.connect is not None and body.connect.sidecar_service is not None:
-        raise HttpError(400, f'"Connect.SidecarService" is not served: {NO_SIDECAR}')
+        raise HttpError(400, f'"Connect.SidecarService" is not supported: {NO_SIDECAR}')
     ports = tuple(ServicePort(each.name, each.port, each.default) for each in body.ports)
     return Service(
         id=body.id or name,
@@ -202,12 +202,12 @@ def refuse_session_type(check: Check) -> None:
     """Raises 400 for a check of the type "session". In Consul, such a check fails when its session is invalidated. Here it would never
     fail, and would show a dead instance as healthy."""
     if check.type == "session":
-        raise HttpError(400, f'The check "Type" "session" is not served: {NO_SESSION_CHECKS}')
+        raise HttpError(400, f'Check type "session" is not supported: {NO_SESSION_CHECKS}')
 
 
 def _refuse_session_name(body: DefinitionBody) -> None:
     if body.session_name:
-        raise HttpError(400, f'"Definition.SessionName" is not served: {NO_SESSION_CHECKS}')
+        raise HttpError(400, f'"Definition.SessionName" is not supported: {NO_SESSION_CHECKS}')
 
 
 def _header(header: dict[str, list[str]]) -> dict[str, tuple[str, ...]]:

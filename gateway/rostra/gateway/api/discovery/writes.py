@@ -37,7 +37,7 @@ class CatalogWrites(EndpointGroup):
             # The permissions are needed for the node if it is new or changed, and for each service in the body.
             route("PUT", "/v1/catalog/register", "Registers a node, a service or checks.", register.handle, (WRITE_NODE, WRITE_SERVICE),
                   body=RegisterBody),
-            route("PUT", "/v1/catalog/deregister", "Removes a node, a service or a check.", deregister.handle, either,
+            route("PUT", "/v1/catalog/deregister", "Deregisters a node, a service or a check.", deregister.handle, either,
                   body=DeregisterBody),
         ]  # fmt: skip
 

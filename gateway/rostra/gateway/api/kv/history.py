@@ -27,9 +27,9 @@ KEYS_PATH: Final = "/v1/kv-history/"
 PREFIXES_PATH: Final = "/v1/operator/kv-history/"
 _KINDS: Final = {kind.value: kind.name.lower() for kind in AuthorKind}
 _DESCRIPTIONS: Final = {
-    "at": "A log index, or a time in RFC 3339. Returns the version of each key that existed then.",
-    "version": "Only the versions with this Index.",
-    "deleted": "Returns the deletion of each key that no longer exists.",
+    "at": "Raft index, or a time in RFC 3339 format. Returns the version of each key that existed at that point.",
+    "version": "Return only the versions with this Index.",
+    "deleted": "Return the deletion record of each key that no longer exists.",
     "no-values": "Omit the values.",
     "limit": "Maximum number of versions; at most 1000.",
     "page": "The Next value of the previous response.",
@@ -51,11 +51,11 @@ class HistoryEndpoints(EndpointGroup):
             operator("GET", PREFIXES_PATH[:-1], "Lists the prefixes with key history enabled.", self.prefixes, OPERATOR_READ, reads),
             operator("PUT", f"{PREFIXES_PATH}{{prefix}}", "Enables key history for a prefix.",
                      partial(self.change, keys_pb2.HISTORY_VERB_ENABLE, PREFIXES_PATH), OPERATOR_WRITE, ("dc", "keep"),
-                     descriptions={"keep": f"Versions to keep of each key, from 1 to {MAX_KEEP}. Default: {DEFAULT_KEEP}."},
-                     errors={**OLD_SERVERS, 409: "The prefix overlaps an enabled one."}),
+                     descriptions={"keep": f"Number of versions to keep per key, from 1 to {MAX_KEEP}. Default: {DEFAULT_KEEP}."},
+                     errors={**OLD_SERVERS, 409: "The prefix overlaps another prefix that has key history enabled."}),
             operator("DELETE", f"{PREFIXES_PATH}{{prefix}}", "Disables key history for a prefix, and deletes its versions.",
                      partial(self.change, keys_pb2.HISTORY_VERB_DISABLE, PREFIXES_PATH), OPERATOR_WRITE, ("dc",),
-                     errors={**OLD_SERVERS, 409: "The prefix is not enabled."}),
+                     errors={**OLD_SERVERS, 409: "Key history is not enabled for the prefix."}),
         ]  # fmt: skip
 
     async def versions(self, request: Request) -> HttpResponse:
@@ -67,7 +67,7 @@ class HistoryEndpoints(EndpointGroup):
             page=parameters.get("page"),
         )
         if sum(name in parameters for name in ("at", "version", "deleted")) > 1:
-            raise BadRequest("give only one of at, version and deleted", field="at")
+            raise BadRequest("at, version and deleted are mutually exclusive", field="at")
         if "limit" in parameters:
             query.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_VERSIONS)
         if "deleted" in parameters:
@@ -98,7 +98,7 @@ class HistoryEndpoints(EndpointGroup):
 
     async def change(self, verb: keys_pb2.HistoryVerb.ValueType, path: str, request: Request) -> HttpResponse:
         if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # if it were ignored, secrets would seem to be purged
-            raise BadRequest("recurse is not possible: purge each key", field="recurse")
+            raise BadRequest("recurse is not supported: purge each key separately", field="recurse")
         keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0
         change = keys_pb2.HistoryChange(verb=verb, key=_key_in_path(request, path), keep=keep)
         index = await _with_http_errors(self._backends.keys.of(self._remote_datacenter(request)).change_history(change))
@@ -111,7 +111,7 @@ async def _with_http_errors(call: Awaitable[T]) -> T:
     except Conflict as error:
         raise HttpError(409, str(error)) from error
     except Unsupported as error:
-        raise HttpError(501, f"the history of keys needs version 0.4 on all servers: {error}") from error
+        raise HttpError(501, f"not all servers support key history yet; upgrade them, or check that all are running: {error}") from error
 
 
 def _key_in_path(request: Request, path: str) -> bytes:

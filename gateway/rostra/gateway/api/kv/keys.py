@@ -53,7 +53,7 @@ class KeyEndpoints(EndpointGroup):
             write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
                   ("dc", "flags", "cas", "acquire", "release"), body_type=PAYLOAD_TYPE,
                   body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),
-            write("DELETE", "/v1/kv/{key}", "Removes a key, or all keys with a prefix.", delete.handle, write_key, ("dc", "recurse", "cas"),
+            write("DELETE", "/v1/kv/{key}", "Deletes a key, or all keys with a prefix.", delete.handle, write_key, ("dc", "recurse", "cas"),
                   permissions_if=(lambda request: "recurse" in request.parameters, (Requirement(Resource.KEY, WRITE, On.PATH_PREFIX),))),
         ]  # fmt: skip
 
@@ -94,7 +94,7 @@ class KeyEndpoints(EndpointGroup):
         key = required_key(request)
         found = await self._backends.keys.of(datacenter).find((key,), options.consistency)
         result = found.keys[0]
-        assert result is not None, "only a request with tokens leaves keys out"
+        assert result is not None, "only a request with tokens omits keys"
         if result.record is not None and len(result.record.value) > SMALL_VALUE_BYTES:
             await start_request()  # it takes up to 50 ms to encode
         return self._template(request, options).render(key, result, found.contact)

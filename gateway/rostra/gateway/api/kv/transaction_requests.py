@@ -197,5 +197,5 @@ def _bytes(value: str | list[int], number: int) -> bytes:
 
 def _in_range(number: int, name: str = "ModifyIndex") -> int:
     if number > MAX_INDEX:
-        raise HttpError(400, f"Failed to parse body: {name} is larger than {MAX_INDEX}")
+        raise HttpError(400, f"Failed to parse body: {name} exceeds the limit of {MAX_INDEX}")
     return number

@@ -38,7 +38,7 @@ def keys(catalog: CatalogReads, request: Request) -> Read:
     """Prepares the read of a key, a prefix, or key names. Serves blocking queries, and repeated reads of one key."""
     options, parameters = catalog.options(request), request.parameters
     if options.index and ("limit" in parameters or "start-after" in parameters):
-        raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')
+        raise HttpError(400, '"limit" and "start-after" cannot be used with "index"')
     lookup, clean = _key_lookup(request), with_clean_key(request)
     if not is_list(parameters):  # the views would show a hidden key as a missing one
         caller = request.permissions.caller

@@ -108,11 +108,11 @@ class AutopilotEndpoints(EndpointGroup):
         read = partial(route, permissions=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
         return [
             read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
-            route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
+            route("PUT", f"{path}/configuration", "Updates the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
                   ("dc", "cas"), body=ConfigurationBody, responses=JSON_ONLY),
             read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
-                 result_statuses={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
-            read("GET", f"{path}/state", "Shows the state of the servers in autopilot.", self.state),
+                 result_statuses={UNHEALTHY: "A server is unhealthy, or a limit was reached."}),
+            read("GET", f"{path}/state", "Shows the autopilot state of the servers.", self.state),
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> HttpResponse:
@@ -179,7 +179,7 @@ def _duration(name: str, text: str | int) -> float:
     try:
         duration_s = parse_duration(f"{text}ns" if isinstance(text, int) else text)
     except ValueError:
-        raise HttpError(400, f"{BAD_CONFIGURATION}{name}: {text!r} is not a duration") from None
+        raise HttpError(400, f"{BAD_CONFIGURATION}{name}: invalid duration {text!r}") from None
     if duration_s < 0:
         raise HttpError(400, f"{BAD_CONFIGURATION}{name} must not be negative")
     return duration_s

@@ -150,7 +150,7 @@ class CoordinateEndpoints(EndpointGroup):
         if body.segment:
             raise HttpError(400, "Network segments are not supported in this version of Consul")
         if body.partition not in ("", "default"):
-            raise HttpError(400, "Partition: there are no partitions here")
+            raise HttpError(400, "Partition: admin partitions are not supported")
         if body.coord is None:
             raise HttpError(400, "Missing Coord")
         coordinate = Coordinate(tuple(body.coord.vec), body.coord.error, body.coord.adjustment, body.coord.height)

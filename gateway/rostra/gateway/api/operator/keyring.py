@@ -74,7 +74,7 @@ class KeyringEndpoints(EndpointGroup):
                 ("relay-factor", "local-only"),
             ),
             change("POST", path, "Installs a gossip key.", partial(self.change, KeyAction.INSTALL)),
-            change("PUT", path, "Selects the key that encrypts gossip.", partial(self.change, KeyAction.USE)),
+            change("PUT", path, "Changes the primary gossip encryption key.", partial(self.change, KeyAction.USE)),
             change("DELETE", path, "Removes a gossip key.", partial(self.change, KeyAction.REMOVE)),
         ]
 
@@ -116,7 +116,7 @@ class KeyringEndpoints(EndpointGroup):
         try:
             wan_size = (await catalog.mirror_key_change(None)).members
         except Unsupported:
-            raise Unsupported("the servers are too old to change keys for a client agent: ask a server") from None
+            raise Unsupported("the servers do not support key changes through a client agent: send this request to a server") from None
         datacenters = (await catalog.describe_wan_pool())[0] if wan_size > 1 else ()
         lan = await self._run_in_pool(LAN, lambda _: gossip.change_key(action, key, LAN, relay_factor=factor))
         wan = await self._run_in_pool(WAN, lambda _: catalog.mirror_key_change(action, key, relay_factor=factor))
@@ -141,7 +141,10 @@ class KeyringEndpoints(EndpointGroup):
         _raise_if_failed([*local_results, *remote_results])
         if not older:
             return DONE
-        warning = f"the LAN keys of {', '.join(sorted(older))} are unchanged, because a server is older than 0.7: repeat the command there"
+        warning = (
+            f"the LAN keys of {', '.join(sorted(older))} are unchanged, because a server there does not support forwarded key changes: "
+            "repeat the command there"
+        )
         return HttpResponse(headers=(*DONE.headers, (b"X-Rostra-Warning", warning.encode())))
 
     async def _require(self, operation: GossipOperation, error_text: str) -> None:
@@ -198,9 +201,9 @@ def _key(body: bytes) -> bytes:
     try:
         key = base64.b64decode(text, validate=True)
     except ValueError:
-        raise HttpError(400, "Bad request: Key is not base64") from None
+        raise HttpError(400, "Bad request: Key is not valid base64") from None
     if len(key) not in KEY_SIZES:
-        raise HttpError(400, f"Bad request: Key has {len(key)} bytes: key size must be 16, 24 or 32 bytes")
+        raise HttpError(400, f"Bad request: Key is {len(key)} bytes long: key size must be 16, 24 or 32 bytes")
     return key
 
 
@@ -209,7 +212,7 @@ def _relay_factor(parameters: Parameters) -> int:
     if not text:
         return 0
     if not (text.isascii() and text.isdecimal() and len(text) < 10):
-        raise HttpError(400, f'Bad request: Error parsing relay factor: "{text}" is not a whole number')
+        raise HttpError(400, f'Bad request: Error parsing relay factor: "{text}" is not a non-negative integer')
     if int(text) > RELAY_FACTOR_MAX:
         raise HttpError(400, f"Bad request: Invalid relay-factor: Relay factor must be in range: [0, {RELAY_FACTOR_MAX}]")
     return int(text)
@@ -218,5 +221,5 @@ def _relay_factor(parameters: Parameters) -> int:
 def _local_only(parameters: Parameters) -> bool:
     text = parameters.get("local-only")
     if text not in _TRUE | _FALSE:
-        raise HttpError(400, f'Bad request: Error parsing local-only: "{text}" is neither true nor false')
+        raise HttpError(400, f'Bad request: Error parsing local-only: "{text}" must be true or false')
     return text in _TRUE

@@ -72,9 +72,16 @@ class LinkEndpoints(EndpointGroup):
         delete = partial(route, "DELETE", errors=OLD_SERVERS | UNKNOWN_NAME)
         return [
             route("GET", "/v1/links", "Lists the links to and from other clusters.", self.list, ACL_READ),
-            route("PUT", "/v1/links/inbound/{link}", "Invites a cluster to read this one.", self.invite, ACL_WRITE, body=InviteLinkBody),
+            route(
+                "PUT",
+                "/v1/links/inbound/{link}",
+                "Invites another cluster to read from this one.",
+                self.invite,
+                ACL_WRITE,
+                body=InviteLinkBody,
+            ),
             delete("/v1/links/inbound/{link}", "Revokes a link and its invitation.", self.revoke, ACL_WRITE),
-            route("PUT", "/v1/links/outbound", "Adds a link with an invitation.", self.add, ACL_WRITE, body=AddLinkBody),
+            route("PUT", "/v1/links/outbound", "Adds a link using an invitation.", self.add, ACL_WRITE, body=AddLinkBody),
             delete("/v1/links/outbound/{link}", "Removes a link to another cluster.", self.remove, ACL_WRITE),
         ]
 

@@ -106,5 +106,5 @@ def _find_member(found: Configuration, name: str, text: str, matches: Callable[[
         raise HttpError(500, f'{name} "{text}" was not found in the Raft configuration')
     if len(members) > 1:
         stores = ", ".join(f"{member.node_id}/{member.store_id}" for member in members)
-        raise BadRequest(f'{name} "{text}" matches several stores: name one of {stores} as ?id', field=name)
+        raise BadRequest(f'{name} "{text}" matches several Raft log stores: specify one of {stores} as ?id', field=name)
     return members[0]

@@ -197,7 +197,7 @@ class SecretsEndpoints(EndpointGroup):
         try:
             status = await self._backends.secrets.change_backup_key(decode_body(request.body, BackupKeyBody).key)
         except Unsupported:
-            raise Conflict("the backup key can be changed when all servers have version 0.5: upgrade the older ones") from None
+            raise Conflict("cannot change the backup key: not all servers support this yet; upgrade them") from None
         return self._render(request, status)
 
     async def _status_response(self, request: Request, call: Awaitable[SecretsStatus]) -> HttpResponse:
@@ -229,7 +229,7 @@ class SecretsEndpoints(EndpointGroup):
         caller = await current_caller(self._backends.callers)
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))
         names = ", ".join(name for name in older if caller is None or caller.allows(Resource.NODE, READ, name))
-        return f"the secrets can be changed when all servers have version 0.4: upgrade {names or 'the older ones'}"
+        return f"cannot rotate secrets until all servers run version 0.4 or later: upgrade {names or 'the older ones'}"
 
 
 def _saving_record(server: SavingServer) -> SavingRecord:

@@ -77,7 +77,7 @@ class SnapshotEndpoints(EndpointGroup):
     async def _steps(self, request: Request) -> AsyncGenerator[RestoreProgress | Restored]:
         """Yields the progress of a restore, and finally its result. In this datacenter, the result is held back for up to ``CATCH_UP_S``
         until this agent's views show it."""
-        assert request.stream is not None, "the route takes its body as a stream"
+        assert request.stream is not None, "the route streams its body"
         other = self._remote_datacenter(request)
         revives = request.parameters.get("revive-tokens", "false")
         if revives not in ("", "true", "false"):

@@ -51,11 +51,11 @@ class QueryEndpoints(EndpointGroup):
             route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Requirement(Resource.QUERY, READ, hides=True),), blocking),
             named("GET", "/v1/query/{query}", "Shows a prepared query, by ID.", self.get, read, blocking),
             named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
-            named("DELETE", "/v1/query/{query}", "Removes a prepared query.", self.delete, write, ("dc",)),
-            named("GET", "/v1/query/{query}/execute", "Finds the healthy instances that a query selects, by ID or name.", self.execute,
-                  (replace(SEE_SERVICES, on=On.BODY_OR_RECORD), SEE_NODES), (*fresh, "cached", "near", "limit"),
+            named("DELETE", "/v1/query/{query}", "Deletes a prepared query.", self.delete, write, ("dc",)),
+            named("GET", "/v1/query/{query}/execute", "Executes a prepared query, by ID or name, and returns the healthy instances.",
+                  self.execute, (replace(SEE_SERVICES, on=On.BODY_OR_RECORD), SEE_NODES), (*fresh, "cached", "near", "limit"),
                   descriptions={"limit": "Maximum number of instances."}),
-            named("GET", "/v1/query/{query}/explain", "Shows the query that a name selects, with its template filled in.", self.explain,
+            named("GET", "/v1/query/{query}/explain", "Shows the query that a name resolves to, with its template rendered.", self.explain,
                   read, fresh),
         ]  # fmt: skip
 

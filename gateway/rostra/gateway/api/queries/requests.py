@@ -19,10 +19,10 @@ from rostra.gateway.http.response import HttpError
 MAX_LIMIT: Final = 2**63 - 1
 _INTEGER: Final = re.compile(r"[+-]?[0-9]+")
 _TENANCY_FIELDS: Final = {
-    "namespace": 'there is one namespace, "default"',
-    "partition": 'there is one partition, "default"',
-    "peer": "clusters are not peered",
-    "samenessgroup": "there are no sameness groups",
+    "namespace": 'only the "default" namespace exists',
+    "partition": 'only the "default" partition exists',
+    "peer": "rostra has no cluster peering",
+    "samenessgroup": "rostra has no sameness groups",
 }
 
 Int64: TypeAlias = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
