@@ -74,7 +74,10 @@ def _content_problem(alive: Sequence[Member], reports: Mapping[str, BackupReport
     """Returns a verdict if the newest backups may lack the current members and secrets, and otherwise None."""
     if current_mark is None:
         text = "No server has confirmed that it contains the current members and secrets."
-        return Verdict(State.UNKNOWN, text, "Try again when the cluster has a leader, and all servers run version 0.5 or later.")
+        advice = "Try again when the cluster has a leader."
+        if older := [each.name for each in alive if saves_only_by_clock(each.tags)]:
+            advice += f" Servers older than version 0.5 cannot confirm it: upgrade {_names(older)}."
+        return Verdict(State.UNKNOWN, text, advice)
     if all(each.mark is None for each in reports.values()) and any(map(epoch_of, alive)):
         return Verdict(
             State.UNKNOWN,

@@ -223,13 +223,15 @@ class SecretsEndpoints(EndpointGroup):
         return self._json(request, record)
 
     async def _old_servers_message(self) -> str:
-        """Returns the error that names the servers of version 0.3, which must be upgraded. No server has checked the token, so only this
-        agent's rules decide which names the token may see."""
+        """Returns the error for servers that cannot rotate secrets. It names those that gossip shows with version 0.3. No server has
+        checked the token, so only this agent's rules decide which names the token may see."""
         members, _ = await self._backends.gossip.list_members(status=MemberStatus.ALIVE)
         caller = await current_caller(self._backends.callers)
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))
         names = ", ".join(name for name in older if caller is None or caller.allows(Resource.NODE, READ, name))
-        return f"cannot rotate secrets until all servers run version 0.4 or later: upgrade {names or 'the older ones'}"
+        if not names:
+            return "cannot rotate secrets: not all servers support this yet; upgrade them"
+        return f"cannot rotate secrets until all servers run version 0.4 or later: upgrade {names}"
 
 
 def _saving_record(server: SavingServer) -> SavingRecord:
