@@ -105,7 +105,7 @@ class StatusEndpoint(EndpointGroup):
             "datacenter": settings.datacenter,
             "now_ms": time.time_ns() // 1_000_000,
             "state": verdicts.worst(each.state for each in found.values()),
-            "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
+            "verdicts": [{"subject": subject, **msgspec.structs.asdict(verdicts.without_repeats(each))} for subject, each in found.items()],
             "services": [
                 {key: value for key, value in msgspec.to_builtins(each).items() if key not in _VERDICT_ONLY_FIELDS} for each in processes
             ],

@@ -6,6 +6,7 @@ subject, such as network or clock. Each subject gets one verdict: a state with a
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
@@ -14,7 +15,8 @@ from msgspec import Struct
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Trouble, TroubleKind, reports_troubles, troubles_in
-from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged
+from rostra.common.text.durations import parse_duration
+from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, sentences_of
 
 HEALTHY_TEXTS: Final = {
     "sync": "This node has no uncommitted changes, and its copy of the catalog is up to date.",
@@ -31,6 +33,8 @@ UNKNOWN_KIND: Final = TroubleKind(
 )
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
+_DURATION: Final = re.compile(r"(?<= )(?:[0-9]{1,4}[hms]){1,3}(?=[ .,;]|$)")
+"""A duration in whole seconds, such as ``1m5s``."""
 
 
 class Observations(Struct, frozen=True):
@@ -84,13 +88,23 @@ def _subject_verdict(observed: Observations, subject: str, own: Sequence[Trouble
         return None
     sentences = []
     for name, kind in kinds.items():
-        sentences.append(f"{some_names(node for each, node in reports if each.kind == name)}: {kind.text}")
-        if about := some_names(each.about for each, _ in reports if each.kind == name and each.about and _is_visible(observed, each)):
-            sentences.append(f"It concerns {about}.")
-        sentences += [each.details for each in own if each.kind == name and each.details and _is_visible(observed, each)]
+        nodes = some_names(node for each, node in reports if each.kind == name)
+        about = some_names(each.about for each, _ in reports if each.kind == name and each.about and _is_visible(observed, each))
+        sentences.append(f"{nodes}: {kind.text.removesuffix('.')} (affected: {about})." if about else f"{nodes}: {kind.text}")
+        sentences += _details(each for each in own if each.kind == name and _is_visible(observed, each))
     is_critical = any(kinds[each.kind].is_critical for each in own if each.kind in kinds)
     advice = " ".join(dict.fromkeys(each.advice for each in kinds.values()))
     return Verdict(State.CRITICAL if is_critical else State.WARNING, " ".join(sentences), advice)
+
+
+def _details(troubles: Iterable[Trouble]) -> list[str]:
+    """Returns the sentences in the details of troubles of one kind. Each process measures for itself how long a trouble has lasted, so of
+    sentences that differ only in a duration, the one with the longest is kept."""
+    variants: dict[tuple[str, str], list[str]] = {}
+    for trouble in troubles:
+        for sentence in sentences_of(trouble.details):
+            variants.setdefault((trouble.about, _DURATION.sub("", sentence)), []).append(sentence)
+    return [max(each, key=lambda sentence: sum(map(parse_duration, _DURATION.findall(sentence)))) for each in variants.values()]
 
 
 def _is_visible(observed: Observations, trouble: Trouble) -> bool:

@@ -7,6 +7,7 @@ texts unchanged.
 from __future__ import annotations
 
 import enum
+import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
@@ -43,6 +44,7 @@ BOOTSTRAP: Final = (
     "for an existing one, gossip needs -retry-join."
 )
 SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
+_SENTENCE_BREAK: Final = re.compile(r"(?<=\.) +")
 
 
 class State(enum.StrEnum):
@@ -74,6 +76,19 @@ def merged(first: Verdict, *others: Verdict) -> Verdict:
         return first
     text = " ".join(each.text for each in problems)
     return Verdict(worst(each.state for each in problems), text, " ".join(dict.fromkeys(each.advice for each in problems)))
+
+
+def sentences_of(text: str) -> list[str]:
+    """Splits a text after each period that a space follows. A sentence may start in lower case, as with the name of a node."""
+    return [each for each in _SENTENCE_BREAK.split(text.strip()) if each]
+
+
+def without_repeats(verdict: Verdict) -> Verdict:
+    """Returns the verdict with each sentence only once. Several processes or ports often report the same cause, and several problems share
+    a step of their advice. A sentence that is in both the text and the advice stays in the advice, unless the text has no other."""
+    advice = dict.fromkeys(sentences_of(verdict.advice))
+    text = dict.fromkeys(sentences_of(verdict.text))
+    return Verdict(verdict.state, " ".join([each for each in text if each not in advice] or text), " ".join(advice))
 
 
 def forbidden(permission: str) -> Verdict:
