@@ -52,7 +52,7 @@ FORGOTTEN = "is no longer known"
 """The end of the error for a retried write that was already applied. Older servers send the same text."""
 OVERLOADED = f"{FOR_CLIENTS}too many writes are waiting; this one was not applied, try again later"
 NO_TTL = "does not have associated TTL"
-STILL_RECEIVING = "this agent is still receiving the answer from its server: it is large, or changes too fast"
+STILL_RECEIVING = "this agent is still receiving the response from its server: the result is large, or changes too often"
 
 
 class RostraError(Exception):

@@ -32,15 +32,15 @@ class Compatibility(Struct, frozen=True):
         "As Consul: a service or prepared query without a healthy instance returns NXDOMAIN.")] = True
     """This is on by default, because resolvers and load balancers treat NXDOMAIN and NODATA differently."""
     empty_names_nxdomain: Annotated[bool, _key(
-        "As Consul: names that only have other names below them, the apex and ns return NXDOMAIN.")] = False
+        "As Consul: return NXDOMAIN for the apex, for ns, and for names that have subdomains but no records.")] = False
     node_nodata_without_soa: Annotated[bool, _key(
-        "As Consul: the answer for a node without a record of the requested type has no SOA.")] = False
+        "As Consul: omit the SOA from the response if a node has no record of the requested type.")] = False
     apex_records_everywhere: Annotated[bool, _key("As Consul: SOA and NS queries for any name return the records of the apex.")] = False
     address_of_any_type: Annotated[bool, _key(
-        "As Consul: a name under addr returns its address, and a reverse name its name, for every query type.")] = False
+        "As Consul: addr lookups return the address, and reverse lookups the name, for every query type.")] = False
     txt_gives_addresses: Annotated[bool, _key("As Consul: a TXT query for a service returns its addresses.")] = False
     primary_domain_only: Annotated[bool, _key(
-        "As Consul: names within answers are always in the primary domain, even if the query used the alternative one.")] = False
+        "As Consul: names in responses are always in the primary domain, even if the query used the alternative one.")] = False
     repeated_additional: Annotated[bool, _key(
         "As Consul: the address of a node with several instances is repeated for each of them.")] = False
     unknown_reverse_servfail: Annotated[bool, _key(
@@ -48,7 +48,7 @@ class Compatibility(Struct, frozen=True):
     alias_ttl: Annotated[bool, _key("As Consul: the target records of a service's CNAME have the TTL of the CNAME.")] = False
     alias_addresses: Annotated[bool, _key("As Consul: a CNAME within the domains is followed by A records, for every query type.")] = False
     lenient_questions: Annotated[bool, _key(
-        "As Consul: queries with a class other than IN or an EDNS version other than 0 get a normal answer.")] = False
+        "As Consul: queries with a class other than IN or an EDNS version other than 0 get a normal response.")] = False
 
 
 class DnsConfig(Struct, frozen=True):
@@ -60,10 +60,11 @@ class DnsConfig(Struct, frozen=True):
     allow_stale: Annotated[bool, _key("Allow stale reads: respond without contacting the leader.")] = True
     max_stale_s: Annotated[float, _key("Maximum staleness before the leader is queried.")] = TEN_YEARS_S
     node_ttl_s: Annotated[float, _key("TTL for node lookups.")] = 0.0
-    service_ttl_s: Annotated[dict[str, float], _key("TTL for service lookups, by service: a name, a prefix with *, or *.")] = {}
+    service_ttl_s: Annotated[dict[str, float], _key(
+        "TTL for service lookups, per service; the key is a name, a prefix followed by *, or *.")] = {}
     only_passing: Annotated[bool, _key("Exclude instances in the warning state.")] = False
     enable_truncate: Annotated[bool, _key("Set the TC flag when a UDP response is truncated.",
-        why="without TC, a client does not repeat the query over TCP: RFC 2181, section 9")] = True
+        why="without TC, a client does not retry the query over TCP: RFC 2181, section 9")] = True
     udp_answer_limit: Annotated[int, _key("Maximum records in a UDP response to a client without EDNS; 0 for no limit.", minimum=0)] = 3
     a_record_limit: Annotated[int, _key("Maximum records in A, AAAA and ANY responses, on every transport; 0 for no limit.", minimum=0)] = 0
     disable_compression: Annotated[bool, _key("Disable DNS name compression.")] = False
@@ -80,7 +81,7 @@ class DnsConfig(Struct, frozen=True):
         "Maximum UDP response size in bytes, even if the client allows more.", minimum=512, maximum=65535)] = 65507
     """The default is the largest datagram: HAProxy requests large responses, and drops the servers that are not in them."""
     response_rate_limit: Annotated[int, _key("Maximum UDP responses per second to one /24 or /56; 0 for no limit.", minimum=0)] = 0
-    max_pending: Annotated[int, _key("Maximum concurrent queries waiting for a view or a recursor.", minimum=1)] = 1024
+    max_pending: Annotated[int, _key("Maximum concurrent queries waiting for catalog data or a recursor.", minimum=1)] = 1024
     tcp_idle_s: Annotated[float, _key("Idle timeout for TCP connections.", path="dns_config.tcp_idle_timeout", minimum=0.1)] = 10.0
     max_connections: Annotated[int, _key("Maximum open TCP connections.", minimum=1, reloadable=False)] = 1024
     max_connections_per_client: Annotated[int, _key("Maximum open TCP connections per client address.", minimum=1, reloadable=False)] = 128

@@ -61,7 +61,9 @@ _ID_DIGITS: Final = 7
 """A socket's name is the role's initial and this many digits of the process ID. Its path then fits wherever ``consensus.sock`` does."""
 _UP: Final = frozenset(state.value for state in ProcessState if state.is_up)
 
-SAVED_READS: Final = Counter("rostra_hinted_reads", "Reads that reused the last barrier or response, since nothing had changed", ["reused"])
+SAVED_READS: Final = Counter(
+    "rostra_hinted_reads", "Reads that reused the previous consistency check or response because nothing had changed", ["reused"]
+)
 
 
 class Publishers:
@@ -135,7 +137,9 @@ class Hint(Part):
             listener.listen()
             self._shared = listener, [file, lifeline]
         except (OSError, RostraError) as error:
-            log.info("no shared memory: other processes will call for each read", extra={"part": self.name, "reason": str(error)})
+            log.info(
+                "shared memory unavailable: other processes will use an RPC for each read", extra={"part": self.name, "reason": str(error)}
+            )
 
     async def run(self) -> None:
         loop = asyncio.get_running_loop()

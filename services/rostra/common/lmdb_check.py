@@ -43,7 +43,7 @@ class Extent(NamedTuple):
     page_size: int
 
     def __str__(self) -> str:
-        return f"cut short: {self.size} bytes of {self.declared_size}"
+        return f"truncated: {self.size} of {self.declared_size} bytes"
 
 
 def start_check(module: str, path: Path) -> subprocess.Popen[str]:
@@ -63,7 +63,7 @@ def wait_for_result(child: subprocess.Popen[str]) -> LmdbCheckResult:
     if code == EXIT_CORRUPT:
         return LmdbCheckResult(corruption=reason)
     if -code in SIGNALS_OF_CORRUPTION:
-        return LmdbCheckResult(corruption=f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
+        return LmdbCheckResult(corruption=f"it is corrupt: the integrity check was terminated by {signal.Signals(-code).name}")
     if code:
         return LmdbCheckResult(interruption=signal.Signals(-code).name if code < 0 else reason or f"exit code {code}")
     return LmdbCheckResult()
@@ -96,7 +96,7 @@ def _corruption_of_table(path: Path) -> str:
         with environment.begin() as transaction:
             count = sum(1 for _ in transaction.cursor())
         if count != environment.stat()["entries"]:
-            return f"it has {count} of {environment.stat()['entries']} records"
+            return f"it contains {count} records, expected {environment.stat()['entries']}"
         with open(os.devnull, "wb") as nowhere:  # a copy also reads the list of free pages, which the next write needs
             environment.copyfd(nowhere.fileno(), compact=True)
     return ""

@@ -59,7 +59,9 @@ class TakenPorts:
             await asyncio.wait(waiting)
 
     def _report(self) -> None:
-        advice = f"It opens after it has been free for {FREE_FOR_S:.0f} s. Or set another in the ports block (-1 disables it)."
+        advice = (
+            f"The port opens once it has been free for {FREE_FOR_S:.0f} s. Or set a different port in the ports block (-1 disables it)."
+        )
         for error in self._errors:
             troubles.report(TROUBLE_KIND, f"{_PARTLY_OPEN if self._has_open_port else ''}{error}. {advice}", source=error)
 

@@ -66,7 +66,7 @@ class Caller:
     def require_all(self, resource: Resource, level: Level, prefix: str) -> None:
         """Raises ``PermissionDenied`` if ``level`` is not granted on every name that starts with ``prefix``."""
         if not self.allows_all(resource, level, prefix):
-            raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names that begin with it")
+            raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names with that prefix")
 
     def visible_set(self, *resources: Resource) -> str:
         """Returns an identifier for what this caller may read and list of these resources. Callers with the same identifier may share a

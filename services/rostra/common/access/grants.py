@@ -152,7 +152,7 @@ class Grants:
             self._size += entry.size
             self.policies.update((each.policy.id, each) for each in entry.parsed)
             if entry.problem:
-                self._report(f"token {token.accessor_id} has no rights: {entry.problem}")
+                self._report(f"token {token.accessor_id} has no permissions: {entry.problem}")
         self._entries.move_to_end(sources)
         entry, key = self._entries[sources], self._key_of(token)
         if key not in entry.users:

@@ -51,9 +51,9 @@ def render(template: str, name: str = "") -> str:
     """Returns the text of a templated policy for this name. Any name is allowed, even one with quotes."""
     text = TEMPLATES.get(template)
     if text is None:
-        raise BadRequest(f"no templated policy is called {json.dumps(template)}: there are {', '.join(TEMPLATES)}", field="TemplateName")
+        raise BadRequest(f"unknown templated policy {json.dumps(template)}: must be one of: {', '.join(TEMPLATES)}", field="TemplateName")
     if VARIABLE in text and not name:
-        raise BadRequest(f"{template} needs a name", field="TemplateVariables.Name")
+        raise BadRequest(f"{template} requires a name", field="TemplateVariables.Name")
     return text.replace(VARIABLE, json.dumps(name, ensure_ascii=False)[1:-1])
 
 

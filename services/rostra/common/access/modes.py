@@ -42,4 +42,4 @@ def enforces(tags: Mapping[str, str]) -> bool:
 
 def disagreement(off: str, on: str) -> str:
     """Returns the text about a mismatch, for logs and errors. Each argument describes a process, such as ``catalog of node a``."""
-    return f"the {off} lacks the acl block, but the {on} enforces access control"
+    return f"the {off} has no acl block, but the {on} enforces access control"

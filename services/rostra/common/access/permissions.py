@@ -55,7 +55,9 @@ class Permissions:
         self._listable_set: str | None = None
         valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
         if (count := sum(len(policy.rules) for policy in valid)) > MAX_RULES:
-            raise BadRequest(f"the policies of a token have at most {MAX_RULES} rules together, not {count}", field="Policies")
+            raise BadRequest(
+                f"the policies of the token contain {count} rules in total, which exceeds the limit of {MAX_RULES}", field="Policies"
+            )
         # For each resource, the decisions of all rules with the same name and form (``is_prefix``).
         rules: dict[Resource, dict[tuple[str, bool], list[Decision]]] = {resource: {} for resource in Resource}
         for policy in valid:

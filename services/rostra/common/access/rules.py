@@ -111,7 +111,7 @@ class _Reader:
             elif word in UNNAMED:
                 self._read_whole(Resource(word), node)
             else:
-                self._handle_unknown(node, written, _WORDS, "a resource that rostra knows", "it grants nothing")
+                self._handle_unknown(node, written, _WORDS, "a known resource", "it grants nothing")
         rules = (*self._rules, *(rule for rule in self._whole.values() if rule is not None))
         return Rules(rules, tuple(self._warnings))
 
@@ -122,7 +122,7 @@ class _Reader:
 
     def _read_named(self, form: str, node: Node) -> None:
         """Reads ``key "a" { ... }`` and its forms in JSON: ``{"key": {"a": {...}}}``, with a list around each inner object or without."""
-        for table in _tables(node, f'{form} needs a name and a block: write {form} "name" {{ policy = "read" }}'):
+        for table in _tables(node, f'{form} requires a name and a block: write {form} "name" {{ policy = "read" }}'):
             for name, body in table.entries:
                 if isinstance(body.value, Table | list):
                     for fields in _tables(body, f"expected a block after {form} {_quoted(name)}"):
@@ -180,11 +180,11 @@ def _tables(node: Node, expected: str) -> Iterator[Table]:
 def _level(node: Node, resource: Resource, subject: str) -> Level:
     """Parses an access level, ignoring letter case."""
     if isinstance(node.value, Table | list | bool):
-        _fail_to_parse(node, f'expected a text such as "read" as {subject}')
+        _fail_to_parse(node, f'expected a string such as "read" for {subject}')
     for level in resource.levels:
         if isinstance(node.value, str) and node.value.lower() == level.word:
             return level
-    given = _quoted(node.value) if isinstance(node.value, str) else "no text"
+    given = _quoted(node.value) if isinstance(node.value, str) else "not a string"
     return _refuse(node, subject, f"{given}, expected one of {', '.join(level.word for level in resource.levels)}")
 
 

@@ -23,7 +23,7 @@ class Decision(Struct, frozen=True):
     def __str__(self) -> str:
         if self.rule is None:
             return f"{self.level.word}, by the default policy"
-        return f"{self.level.word}, by {self.rule} in line {self.rule.line} of {self.policy}"
+        return f"{self.level.word}, by {self.rule} on line {self.rule.line} of {self.policy}"
 
 
 class Scope:

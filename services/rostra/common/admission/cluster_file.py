@@ -64,9 +64,9 @@ def read_cluster_file(data: bytes) -> ClusterFile:
         if not isinstance(fields, dict) or not {"Checksum", "Version"} <= fields.keys():
             raise incomplete
         if fields.pop("Checksum") != _checksum(fields):
-            raise BadRequest("the file was changed or damaged after rostra init wrote it: copy it again", field="init_from")
+            raise BadRequest("the file was modified or corrupted after rostra init wrote it: copy it again", field="init_from")
         if fields["Version"] != VERSION:
-            raise BadRequest("a later version of rostra has written this file: upgrade this server", field="init_from")
+            raise BadRequest("this file was written by a later version of rostra: upgrade this server", field="init_from")
         return msgspec.convert(fields, ClusterFile)
     except (ValueError, RecursionError, msgspec.ValidationError):
         raise incomplete from None

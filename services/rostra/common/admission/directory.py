@@ -92,18 +92,18 @@ class AdmissionDirectory:
                 return None
             raise RostraError(f"{self.credentials}: {error.strerror}") from None
         except (ValueError, msgspec.DecodeError):
-            raise RostraError(f"{self.credentials} is damaged: {self.recovery_advice()}") from None
+            raise RostraError(f"{self.credentials} is corrupt: {self.recovery_advice()}") from None
 
     def recovery_advice(self) -> str:
         """Returns the recovery steps for a node that has lost its credentials. They preserve the node's ID, its registrations and its
         backups."""
         log = self.data / "consensus"
         if not (log.exists() or self.authority_key.exists()):
-            return f"move the directory {self.path} away, and start with a new invitation (rostra invite)"
+            return f"move the directory {self.path} elsewhere, and start with a new invitation (rostra invite)"
         directories = f"directories {self.path} and {log}" if log.exists() else f"directory {self.path}"
         return (
-            f"move the {directories} away, and start with cluster.json or a new invitation (rostra invite -server). If no other server "
-            "has the Raft log, restore a backup (docs/guides/operate/recovery.md)"
+            f"move the {directories} elsewhere, and start with cluster.json or a new invitation (rostra invite -server). "
+            "If no other server has the Raft log, restore a backup (docs/guides/operate/recovery.md)"
         )
 
     def write_credentials(self, credentials: NodeCredentials) -> None:

@@ -71,7 +71,7 @@ def read_invitation(text: str) -> Invite:
     if text.startswith(LINK_TEXT_PREFIX):
         raise BadRequest("this invitation is for a link, not a node: use it with rostra link add in the other cluster", field="invite")
     if not text.startswith(PREFIX):
-        raise BadRequest(f"this is no invitation: it must begin with {PREFIX}; rostra invite prints one", field="invite")
+        raise BadRequest(f"invalid invitation: it must start with {PREFIX}; create one with rostra invite", field="invite")
     return _decode(text.removeprefix(PREFIX), Invite, field="invite")
 
 
@@ -81,7 +81,7 @@ def read_link_invitation(text: str) -> LinkInvite:
     if text.startswith(PREFIX):
         raise BadRequest(f"this invitation is for a node, not a link: {advice}", field="Invitation")
     if not text.startswith(LINK_TEXT_PREFIX):
-        raise BadRequest(f"this is not a link invitation, which begins with {LINK_TEXT_PREFIX}: {advice}", field="Invitation")
+        raise BadRequest(f"invalid link invitation: it must start with {LINK_TEXT_PREFIX}; {advice}", field="Invitation")
     return _decode(text.removeprefix(LINK_TEXT_PREFIX), LinkInvite, field="Invitation")
 
 
@@ -97,7 +97,7 @@ def _decode(text: str, kind: type[T], *, field: str) -> T:
             return msgspec.msgpack.decode(data[:-4], type=kind)
     except (ValueError, RecursionError, msgspec.DecodeError):
         pass
-    raise BadRequest("the invitation is damaged or incomplete: copy it again", field=field)
+    raise BadRequest("the invitation is corrupt or incomplete: copy it again", field=field)
 
 
 def _checksum(data: bytes) -> bytes:

@@ -30,7 +30,7 @@ def read_node_key(path: Path) -> bytes:
     except (ValueError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise RostraError(f"{path} holds no private key on the curve P-256, in PEM: rostra node key prints one")
+        raise RostraError(f"{path} does not contain a PEM-encoded P-256 private key: generate one with rostra node key")
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 

@@ -139,10 +139,10 @@ def command_bytes(value: Service | Check) -> int:
 def check_size(service: Service | None, checks: Sequence[Check], output_bytes: int) -> None:
     """Raises ``BadRequest`` if the service, or a check with ``output_bytes`` of output, is too large for a command to the catalog."""
     if service is not None and (size := command_bytes(service)) > MAX_SYNC_BYTES:
-        raise BadRequest(f"the service takes {size} bytes; at most {MAX_SYNC_BYTES} are allowed", field="Service")
+        raise BadRequest(f"the service is {size} bytes, which exceeds the limit of {MAX_SYNC_BYTES}", field="Service")
     for check in checks:
         if (size := command_bytes(check) + output_bytes) > MAX_SYNC_BYTES:
-            raise BadRequest(f"the check with its output takes {size} bytes; at most {MAX_SYNC_BYTES} are allowed", field="Check.Notes")
+            raise BadRequest(f"the check with its output is {size} bytes, which exceeds the limit of {MAX_SYNC_BYTES}", field="Check.Notes")
 
 
 def with_tagged_addresses(service: Service) -> Service:
@@ -181,10 +181,10 @@ def validated(check: Check) -> Check:
     if definition.ttl_s and definition.interval_s:
         raise BadRequest("Interval and TTL cannot both be specified", field="TTL")
     if not kinds:
-        raise BadRequest("TTL must be > 0 for TTL checks; a check of another kind needs HTTP, TCP, GRPC, Args or the like", field="Check")
+        raise BadRequest("TTL must be > 0 for TTL checks; other checks require a field such as HTTP, TCP, GRPC or Args", field="Check")
     if len(kinds) > 1:
         found = " and ".join(kind.field.removesuffix("_s") for kind in kinds)
-        raise BadRequest(f"a check has exactly one kind, but this one has {found}", field="Check")
+        raise BadRequest(f"a check must have exactly one type, but this one has {found}", field="Check")
     # Whether the agent runs this kind at an interval, unlike a TTL check, for example.
     is_run = kinds[0].is_run
     if is_run and definition.interval_s <= 0:
@@ -204,7 +204,7 @@ def refusal_of(definition: CheckDefinition) -> str:
     resolves to. Returns an empty string if it may."""
     kinds = kinds_of(definition)
     if len(kinds) != 1:
-        return f"a check has exactly one kind, but this one has {' and '.join(kind.type for kind in kinds)}"
+        return f"a check must have exactly one type, but this one has {' and '.join(kind.type for kind in kinds)}"
     if kinds[0].field not in RUN_KINDS:
         return f"{kinds[0].type} checks are not allowed on external nodes"
     if _UNIX_SOCKET.match(getattr(definition, kinds[0].field)):

@@ -242,16 +242,16 @@ class ArchiveReader:
         self._head += data[: HEAD_BYTES - len(self._head)]
         while data:
             if self._inflater.eof:
-                raise BadSnapshot("the snapshot has bytes after its end")
+                raise BadSnapshot("the snapshot has unexpected trailing data")
             try:
                 self._buffer += self._inflater.decompress(data, INFLATE_STEP_BYTES)
             except zlib.error:
                 if SEALED_MAGIC.startswith(self._head) or is_sealed(self._head):
                     raise BadSnapshot(
-                        "the snapshot is sealed, and servers cannot open it: use rostra snapshot restore -key-file KEY FILE"
+                        "the snapshot is encrypted, and servers cannot decrypt it: use rostra snapshot restore -key-file KEY FILE"
                     ) from None
                 if self._head.startswith(GZIP_MAGIC):
-                    raise BadSnapshot("the snapshot is damaged: it cannot be decompressed") from None
+                    raise BadSnapshot("the snapshot is corrupt: it cannot be decompressed") from None
                 raise BadSnapshot("the file is no snapshot: it is not compressed by gzip") from None
             data = self._inflater.unconsumed_tail or self._inflater.unused_data
             yield from self._parse()
@@ -261,10 +261,10 @@ class ArchiveReader:
     def finish(self) -> tuple[Meta, int]:
         """Verifies at the end of the file that it is complete and intact. Returns its metadata, and the size of the state."""
         if not self._inflater.eof or self._member is not None or self.meta is None or self._expected_members():
-            raise BadSnapshot("the snapshot is cut off" if self._head else "the snapshot is empty")
+            raise BadSnapshot("the snapshot is truncated" if self._head else "the snapshot is empty")
         self._check_sums()
         if self._declared_size != self._size:
-            raise BadSnapshot(f"the snapshot is damaged: its state has {self._size} bytes, not {self._declared_size}")
+            raise BadSnapshot(f"the snapshot is corrupt: its state is {self._size} bytes, expected {self._declared_size}")
         return self.meta, self._size
 
     def _parse(self) -> Iterator[bytes]:
@@ -292,18 +292,18 @@ class ArchiveReader:
         if not any(block):
             self._empty_bytes += _BLOCK
             if expected := self._expected_members():
-                raise BadSnapshot(f"the snapshot is cut off: it has no {' or '.join(expected)}")
+                raise BadSnapshot(f"the snapshot is truncated: missing {' or '.join(expected)}")
             if self._empty_bytes > SMALL_BYTES:
-                raise BadSnapshot("the snapshot has bytes after its end")
+                raise BadSnapshot("the snapshot has unexpected trailing data")
             return  # the two empty blocks at the end, and padding
         try:
             head = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
         except (tarfile.TarError, UnicodeError):
-            raise BadSnapshot("the file is damaged or no snapshot: its decompressed content is no tar archive") from None
+            raise BadSnapshot("the file is corrupt or not a snapshot: its decompressed content is not a tar archive") from None
         self._check_member_order(head.name)
         limit = MAX_STATE_BYTES if head.name == CONSUL_STATE else MEMBER_BYTES if head.name.startswith(STATE) else SMALL_BYTES
         if not head.isfile() or not 0 <= head.size <= limit:
-            raise BadSnapshot(f"the snapshot is damaged: {head.name} is not a file of at most {limit} bytes")
+            raise BadSnapshot(f"the snapshot is corrupt: {head.name} is not a file of at most {limit} bytes")
         self._member = _Member(head.name, head.size)
 
     def _check_member_order(self, name: str) -> None:
@@ -313,9 +313,9 @@ class ArchiveReader:
         if name in expected:
             return
         if not self._sums:
-            raise BadSnapshot(f"the file is no snapshot: it begins with {name}, not with {META}")
-        problem = f"it has {name} instead of {' or '.join(expected)}" if expected else f"{name} comes after the end"
-        raise BadSnapshot(f"the snapshot is damaged: {problem}")
+            raise BadSnapshot(f"the file is not a snapshot: its first entry is {name}, expected {META}")
+        problem = f"found {name} instead of {' or '.join(expected)}" if expected else f"unexpected trailing entry {name}"
+        raise BadSnapshot(f"the snapshot is corrupt: {problem}")
 
     def _expected_members(self) -> list[str]:
         """Returns the names of the members that may come next, or an empty list at the end."""
@@ -352,9 +352,11 @@ class ArchiveReader:
         """Parses ``meta.json``. Checks format and version first, so that a file of another program gives a clear error."""
         claims = _decoded(data, _FormatAndVersion, META)
         if claims.format and (claims.format != FORMAT or self.is_consul_format):
-            raise BadSnapshot(f"the file is a snapshot of another program: its Format is {claims.format[:80]}")
+            raise BadSnapshot(f"the file is a snapshot from another application: its Format is {claims.format[:80]}")
         if claims.version != VERSION:
-            raise BadSnapshot(f"the snapshot has format version {claims.version!s:.80}; this version of rostra reads {VERSION}")
+            raise BadSnapshot(
+                f"unsupported snapshot format version {claims.version!s:.80}; this version of rostra supports version {VERSION}"
+            )
         if claims.format:
             self.meta = _decoded(data, Meta, META)
         else:
@@ -367,9 +369,9 @@ class ArchiveReader:
         members = [name for name in self._sums if name != SUMS]
         for name in members:
             if written.get(name) != self._sums[name]:
-                raise BadSnapshot(f"the snapshot is damaged: {name} has changed (its SHA-256 differs)")
+                raise BadSnapshot(f"the snapshot is corrupt: SHA-256 checksum mismatch for {name}")
         if len(written) != len(members):
-            raise BadSnapshot(f"the snapshot is damaged: {SUMS} lists other files")
+            raise BadSnapshot(f"the snapshot is corrupt: {SUMS} lists unexpected files")
 
 
 def is_sealed(head: bytes) -> bool:
@@ -407,4 +409,4 @@ def _decoded(data: bytes, kind: type[T], name: str) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise BadSnapshot(f"the snapshot is damaged: {name}: {error}") from None
+        raise BadSnapshot(f"the snapshot is corrupt: {name}: {error}") from None

@@ -82,8 +82,8 @@ _RECORD_CLASSES: Final[Mapping[int, type[Any]]] = {
 _TYPE_OF: Final = {kind: number for number, kind in _RECORD_CLASSES.items()}
 _MESH_INTERNAL_TYPES: Final = {
     13: "root certificate",
-    14: "key of the authority",
-    15: "configuration of the authority",
+    14: "CA key",
+    15: "CA configuration",
     30: "federation state",
 }
 _NO_MESH: Final = "rostra has no service mesh"
@@ -178,10 +178,10 @@ class StateReader:
                 scanner.skip()
             except msgpack.OutOfData:
                 if len(buffer) > MAX_RECORD_BYTES:
-                    raise BadSnapshot(f"the snapshot has a record of more than {MAX_RECORD_BYTES} bytes") from None
+                    raise BadSnapshot(f"a record in the snapshot exceeds the limit of {MAX_RECORD_BYTES} bytes") from None
                 return
             except ValueError:
-                raise BadSnapshot("the snapshot is damaged: its state is no msgpack") from None
+                raise BadSnapshot("the snapshot is corrupt: its state is not valid msgpack") from None
             size = scanner.tell() - self._start
             number, self._type, value = self._type, None, buffer[:size]
             self._drop(size)
@@ -195,14 +195,14 @@ class StateReader:
         value = _unpacked(data)
         if number == _HEADER:
             if not isinstance(value, dict) or b"LastIndex" not in value:
-                raise BadSnapshot("the snapshot is damaged: its state does not begin with LastIndex")
+                raise BadSnapshot("the snapshot is corrupt: its state does not start with LastIndex")
             return []
         if value is None and len(data) > 1:
-            return [Finding(f"record of type {number}", "", "it is too large, or has values that rostra cannot read")]
+            return [Finding(f"record of type {number}", "", "it is too large, or contains values that rostra cannot read")]
         if number not in _MAP_TYPES:
             return _coordinates(value) if number == Type.COORDINATES else _unsupported(number, value)
         if not isinstance(value, dict):
-            raise BadSnapshot(f"the snapshot is damaged: a record of type {number} is no map")
+            raise BadSnapshot(f"the snapshot is corrupt: a record of type {number} is not a map")
         try:
             return _out_of_scope(number, value) or self._converted(number, value)
         except InvalidField as error:
@@ -238,7 +238,7 @@ def _out_of_scope(number: int, fields: dict[bytes, Any]) -> list[Record | Findin
         for scope in (b"Namespace", b"Partition"):
             if (name := text(part.get(scope))) not in ("", "default"):
                 where = f"{' '.join(_kind_and_name(number, fields))} is in the {scope.decode().lower()} {shown(name)}"
-                raise BadSnapshot(f"{where}; rostra has only the default namespace and partition")
+                raise BadSnapshot(f"{where}; rostra supports only the default namespace and partition")
     return []
 
 
@@ -289,7 +289,7 @@ def _check(fields: dict[bytes, Any]) -> list[Record | Finding]:
     check = from_consul(Check, fields)
     if check.definition.h2ping:
         check = replace(check, definition=replace(check.definition, h2ping_plaintext=fields[b"Definition"].get(b"H2PingUseTLS") is False))
-    return [check] if status in _STATUSES else [check, finding(check, f"its status {status} becomes warning", is_kept=True)]
+    return [check] if status in _STATUSES else [check, finding(check, f"its status {status} is changed to warning", is_kept=True)]
 
 
 def _coordinates(value: Any) -> list[Record | Finding]:
@@ -318,19 +318,19 @@ def _token(fields: dict[bytes, Any]) -> list[Record | Finding]:
     if fields.get(b"Type") == b"management" and not token.policies:
         return [replace(token, policies=(Link(MANAGEMENT_POLICY),))]
     if fields.get(b"Rules"):
-        return [token, finding(token, "it loses its legacy rules; give it a policy with them", is_kept=True)]
+        return [token, finding(token, "its legacy rules are dropped; attach a policy with these rules", is_kept=True)]
     return [token]
 
 
 def _query(fields: dict[bytes, Any]) -> list[Record | Finding]:
     query, service_query = from_consul(PreparedQuery, fields), fields.get(b"Service") or {}
     if service_query.get(b"Peer"):
-        return [finding(query, f"it asks the peer {text(service_query[b'Peer'])}")]
+        return [finding(query, f"it queries the peer {text(service_query[b'Peer'])}")]
     failover = query.service.failover
     if all(failover.targets):
         return [query]
     query = replace(query, service=replace(query.service, failover=replace(failover, targets=tuple(filter(None, failover.targets)))))
-    return [query, finding(query, "it loses the failover targets that are no datacenters", is_kept=True)]
+    return [query, finding(query, "failover targets other than datacenters are dropped", is_kept=True)]
 
 
 def _kind_and_name(number: int, fields: dict[bytes, Any]) -> tuple[str, str]:
@@ -363,7 +363,7 @@ def _unsupported(number: int, value: Any) -> list[Record | Finding]:
     if number in _MESH_INTERNAL_TYPES:
         return [Finding(f"mesh's {_MESH_INTERNAL_TYPES[number]}", "", _NO_MESH, is_internal=True)]
     # The ID is not shown, because the ID of a token from before Consul 1.4 is its secret.
-    return [Finding(f"record of type {number}", shown(text(fields.get(b"Name") or fields.get(b"Key"))), "rostra does not know the type")]
+    return [Finding(f"record of type {number}", shown(text(fields.get(b"Name") or fields.get(b"Key"))), "unknown record type")]
 
 
 def _entry_name(value: Any) -> str:

@@ -68,7 +68,7 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
     ]
     if len(not_superseded or clusters) > 1:
         newest = [_newest(cluster_files) for cluster_files in not_superseded or clusters.values()]
-        raise ValueError(f"it has backups of {len(newest)} unrelated clusters. Name one of these files:{_table(newest)}")
+        raise ValueError(f"found backups of {len(newest)} unrelated clusters. Specify one of these files:{_table(newest)}")
     cluster_files = next(iter(not_superseded), unattributed)
     chosen = _newest(cluster_files)
     if chosen.meta is None:
@@ -80,20 +80,19 @@ def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_sec
         if saved_s(rival.meta) > saved_s(chosen.meta) and _index(rival) < _index(chosen):
             if saved_s(rival.meta) <= now_s:
                 raise ValueError(
-                    f"a log or a clock was set back, so the later backup has the lower index. Specify one:{_table([chosen, rival])}"
+                    "the newer backup has the lower index, because a Raft log or a clock was set back. "
+                    f"Specify one:{_table([chosen, rival])}"
                 )
-            notes.append(f"{rival.source} is passed over: its time is in the future, and its index is lower")
+            notes.append(f"skipped {rival.source}: its timestamp is in the future, and its index is lower")
     if (
         needs_secrets
         and not chosen.meta.cluster_secrets
         and (usable := [each for each in cluster_files if each.meta and each.meta.cluster_secrets])
     ):
-        notes.insert(
-            0, f"{chosen.source} is newer, but is passed over: it lacks the key of the CA, so a cluster cannot be restored from it"
-        )
+        notes.insert(0, f"skipped {chosen.source}: it is newer, but does not contain the CA key, so a cluster cannot be restored from it")
         chosen = _newest(usable)
-    notes += [f"{each.source} is passed over: it is not a backup" for each in files if each.is_other]
-    further = [f"{len(notes) - MAX_NOTES} further files are passed over"] if len(notes) > MAX_NOTES else []
+    notes += [f"skipped {each.source}: not a backup" for each in files if each.is_other]
+    further = [f"skipped {len(notes) - MAX_NOTES} more files"] if len(notes) > MAX_NOTES else []
     return Choice(chosen, [*notes[:MAX_NOTES], *further])
 
 
@@ -153,11 +152,9 @@ def _check_unreadable(
     for each in sorted(unreadable, key=lambda file: -file.time_s):
         is_ambiguous = not each.cluster and (each.time_s == known_s or (each.is_sealed and not has_key))
         if each.time_s > known_s or is_ambiguous:
-            raise ValueError(
-                f"{_may_be_newest(each)}. The newest one that can be read is shown below; specify it to use it:{_table([chosen])}"
-            )
+            raise ValueError(f"{_may_be_newest(each)}. To use the newest readable backup, specify it explicitly:{_table([chosen])}")
         if not each.cluster or each.time_s >= known_s:
-            notes.append(f"{each.source} is passed over: it is not newer, and cannot be read: {each.problem}")
+            notes.append(f"skipped {each.source}: it is not newer, and cannot be read: {each.problem}")
     return notes
 
 

@@ -121,13 +121,13 @@ class SnapshotReader:
         try:
             read_rules(policy.rules)
         except BadRequest as error:
-            self.report(finding(policy, f"its tokens have no rights until it is corrected: {error}", is_kept=True))
+            self.report(finding(policy, f"its tokens have no permissions until it is fixed: {error}", is_kept=True))
 
     def finish(self) -> None:
         """Checks that the file is complete and intact."""
         meta, size = self._archive.finish()
         if not (self._consul.is_at_record_boundary if self._archive.is_consul_format else self._frames.is_empty):
-            raise BadSnapshot("the snapshot is damaged: its state ends within a record")
+            raise BadSnapshot("the snapshot is corrupt: its state ends in the middle of a record")
         for name in self._validator.missing_auth_methods() if meta.is_from_consul else ():
             self.report(Finding("auth method", shown(name), "it is not in the file; some versions of Consul save only the first one"))
         self.meta, self.summary = replace(meta, datacenter=meta.datacenter or self._consul.datacenter), self._tally.summary(size)
@@ -170,7 +170,7 @@ class SnapshotReader:
 
     def _if_valid(self, record: Record, size: int) -> Record | None:
         if isinstance(record, KeyValue) and record.session and not self._validator.has_session(record.session):
-            self.report(finding(record, "it loses its lock, because the session is missing", is_kept=True))
+            self.report(finding(record, "its lock is released, because the session is missing", is_kept=True))
             record = replace(record, session="")
         if type(record) is Session and self.is_from_consul:  # Consul also binds a session to the checks in its old field
             record = replace(record, node_checks=tuple(dict.fromkeys((*record.node_checks, *record.checks))))
@@ -207,7 +207,7 @@ class SnapshotReader:
         frame = decode_frame(data)
         kind = frame.WhichOneof("content")
         if kind is None or kind not in FRAME_KINDS[self._kind_position :]:
-            raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
+            raise Conflict(f"the catalog's snapshot contains an unexpected frame: {kind or 'unknown type'}")
         self._kind_position = FRAME_KINDS.index(kind)
         record = from_frame(frame, kind)
         if len(data) <= SMALL_FRAME_BYTES:
@@ -215,15 +215,15 @@ class SnapshotReader:
         try:
             self._validator.check(record)
         except BadRequest as error:
-            raise Conflict(f"the snapshot is damaged: {' '.join(identify(record))}: {error}") from None
+            raise Conflict(f"the snapshot is corrupt: {' '.join(identify(record))}: {error}") from None
         return self._accept(record, LENGTH.size + len(data))
 
     def _count(self, records: int = 1) -> None:
         self._records += records
         if self._records > MAX_RECORDS:
-            raise BadSnapshot(f"the snapshot has more than {MAX_RECORDS} records")
+            raise BadSnapshot(f"the snapshot exceeds the limit of {MAX_RECORDS} records")
         if self.unlisted > MAX_UNLISTED:
-            raise BadSnapshot(f"the snapshot has more than {MAX_UNLISTED} records that rostra cannot restore. {self.findings[-1]}")
+            raise BadSnapshot(f"the snapshot contains more than {MAX_UNLISTED} records that rostra cannot restore. {self.findings[-1]}")
 
     def _accept(self, record: Record, size: int) -> Record:
         # An ACL record may be restorable, but rely on a feature of Consul that rostra lacks.

@@ -77,7 +77,7 @@ class RecordValidator:
         elif isinstance(record, PastChange):
             # An earlier version of a key. Its ``key`` field joins the key's name and the sequence number of the change.
             key, number = key_at(record.key), number_at(record.key)
-            _require(0 < number < 1 << 62 and record.key == sort_key_of(key, number), "its place is invalid")
+            _require(0 < number < 1 << 62 and record.key == sort_key_of(key, number), "its sequence number is invalid")
             self.check(KeyValue(key, b"" if record.before is None else record.before.value))
         elif isinstance(record, CoordinateUpdate):
             check_coordinate_update(record)
@@ -86,8 +86,8 @@ class RecordValidator:
             try:
                 size = self.frame_of(record).ByteSize()
             except (ValueError, OverflowError):
-                raise BadRequest("a number in it is negative or too large") from None
-            _require(size <= MAX_OTHER_BYTES, f"it has more than {MAX_OTHER_BYTES} bytes")
+                raise BadRequest("it contains a number that is negative or too large") from None
+            _require(size <= MAX_OTHER_BYTES, f"it exceeds the limit of {MAX_OTHER_BYTES} bytes")
             self._check_names(record)
 
     def check_keys(self, keys: Iterable[KeyValue]) -> None:
@@ -97,7 +97,7 @@ class RecordValidator:
             if len(record.key) + len(record.value) > MAX_KEY_BYTES:
                 raise BadRequest("its name is too long")
             if record.flags < 0 or record.lock_index < 0 or record.create_index < 0 or record.modify_index < 0:
-                raise BadRequest("a number is negative")
+                raise BadRequest("it contains a negative number")
             if record.session and not self.has_session(record.session):
                 raise BadRequest("its session is missing")
 
@@ -105,7 +105,7 @@ class RecordValidator:
         match record:
             case Node():
                 _require_names(record.name)
-                _require(record.name.lower() not in self._nodes, "it is there twice")
+                _require(record.name.lower() not in self._nodes, "it is a duplicate")
                 self._nodes.add(record.name.lower())
             case ServiceOnNode(node, service):
                 _require_names(service.id, service.name)
@@ -118,7 +118,7 @@ class RecordValidator:
                 _require(not record.service_id or owner in self._services, "its service is missing")
             case Session():
                 check_session(Session(record.id, "any", ttl=record.ttl))
-                _require(record.id == record.id.lower(), "its ID has capital letters")
+                _require(record.id == record.id.lower(), "its ID contains uppercase letters")
                 self._require_node(record.node)
                 self._sessions.add(record.id)
             case Policy() | Role():
@@ -133,9 +133,9 @@ class RecordValidator:
                 _require_names(record.name, record.id)
                 _require(bool(record.authorities) and all(record.authorities), "it has no CA certificate")
             case HistoryPrefix():
-                _require(1 <= record.keep <= MAX_KEEP, "the number of its versions is invalid")
+                _require(1 <= record.keep <= MAX_KEEP, "its number of versions is invalid")
             case Token():
-                _require(bool(record.accessor_id and record.secret_id), "it has no accessor ID or no secret")
+                _require(bool(record.accessor_id and record.secret_id), "its accessor ID or secret is missing")
             case PreparedQuery():
                 _require_names(record.id)
                 _require(not record.session or self.has_session(record.session.lower()), "its session is missing")
@@ -154,21 +154,21 @@ def lost_effects(record: Record) -> Iterator[str]:
         case Token() | Role():
             for templated in record.templated_policies:
                 if templated.template not in TEMPLATES:
-                    yield f"it has no rights, because rostra has no template {templated.template}"
+                    yield f"it has no permissions, because rostra does not support the template {templated.template}"
         case AuthMethod() if record.type not in CONFIG_KEYS:
-            yield f"nobody can log in with it, because rostra has no type {record.type}"
+            yield f"it cannot be used to log in, because rostra does not support the type {record.type}"
         case AuthMethod() | BindingRule():
             try:
                 check_access_record(record)
             except BadRequest as error:
-                yield f"a login with it may fail: {error}"
+                yield f"logins with it may fail: {error}"
         case _:
             pass
 
 
 def _require_names(*names: str) -> None:
-    _require(all(names), "it has no name or no ID")
-    _require(SEPARATOR not in "".join(names), "its name has a NUL character")
+    _require(all(names), "its name or ID is missing")
+    _require(SEPARATOR not in "".join(names), "its name contains a NUL character")
 
 
 def _require(condition: bool, problem: str) -> None:

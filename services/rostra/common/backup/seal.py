@@ -38,7 +38,7 @@ _STANZA: Final = re.compile(rb"->((?: [!-~]+)+)\n((?:[A-Za-z0-9+/]{64}\n)*[A-Za-
 _HEADER_END: Final = re.compile(rb"\n--- ([A-Za-z0-9+/]{43})\n.{%d}" % NONCE_BYTES, re.DOTALL)
 _ARMOR_END: Final = b"-----ENDAGEENCRYPTEDFILE-----"
 _OTHER_KEY: Final = re.compile(r"AGE-(SECRET-KEY-PQ|PLUGIN-[A-Z0-9._+-]+)-1", re.IGNORECASE)
-_CORRUPT_HEADER: Final = "the sealed snapshot is damaged or cut off: its header cannot be read"
+_CORRUPT_HEADER: Final = "the encrypted snapshot is damaged or truncated: cannot read its header"
 
 
 class WrongKey(BadRequest):
@@ -63,7 +63,7 @@ def public_key(recipient: str) -> X25519PublicKey:
         with suppress(ValueError):  # a point of low order
             X25519PrivateKey.generate().exchange(key)
             return key
-    raise ValueError("expected the public half of a backup key, which begins with age1")
+    raise ValueError("expected the public half of a backup key, which starts with age1")
 
 
 def private_keys(text: str) -> list[X25519PrivateKey]:
@@ -73,15 +73,11 @@ def private_keys(text: str) -> list[X25519PrivateKey]:
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if line and not line.startswith("#") and not _OTHER_KEY.match(line):
             if (data := bech32.decode(_PRIVATE, line, KEY_BYTES)) is None:
-                raise ValueError(f"line {number} is damaged, or is no key that begins with AGE-SECRET-KEY-1")
+                raise ValueError(f"line {number} is corrupt, or is not a key that starts with AGE-SECRET-KEY-1")
             keys.append(X25519PrivateKey.from_private_bytes(data))
     if not keys:
-        hint = (
-            " that rostra can use, only post-quantum ones or those of a plugin: decrypt the backup with age -d"
-            if _OTHER_KEY.search(text)
-            else ""
-        )
-        raise ValueError(f"it has no key{hint}")
+        hint = " that rostra supports, only post-quantum or plugin keys: decrypt the backup with age -d" if _OTHER_KEY.search(text) else ""
+        raise ValueError(f"the file contains no key{hint}")
     return keys
 
 
@@ -99,7 +95,7 @@ class Encryptor:
 
     def seal(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
         """Yields the encrypted file, in one step for each input piece. A step may yield no bytes."""
-        assert not self._is_used, "a key seals only one file"
+        assert not self._is_used, "a key encrypts only one file"
         self._is_used = True
         yield self._head
         chunks = _Chunks(CHUNK_BYTES)
@@ -134,14 +130,14 @@ class Decryptor:
         """Decrypts and returns the last chunk."""
         data = self._decrypt(*self._chunks.last())
         if not data and self._chunks.count:
-            raise BadSnapshot("the sealed snapshot is damaged: its last chunk is empty")
+            raise BadSnapshot("the encrypted snapshot is corrupt: its last chunk is empty")
         return data
 
     def _decrypt(self, nonce: bytes, chunk: bytes) -> bytes:
         try:
             return self._cipher.decrypt(nonce, chunk, None)
         except InvalidTag:
-            raise BadSnapshot("the sealed snapshot is damaged or cut off") from None
+            raise BadSnapshot("the encrypted snapshot is damaged or truncated") from None
 
 
 def seal(pieces: Iterable[bytes], recipient: str) -> Iterator[bytes]:
@@ -194,7 +190,7 @@ def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
         if len(buffer) > len(ARMOR_BEGIN):
             break
     if not is_in_armor or buffer != _ARMOR_END:
-        raise BadSnapshot("the sealed snapshot is damaged or cut off: its ASCII armor cannot be read")
+        raise BadSnapshot("the encrypted snapshot is corrupt or truncated: invalid ASCII armor")
 
 
 class _Chunks:
@@ -233,7 +229,7 @@ def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
 def _x25519_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
     """Returns the ephemeral share and the wrapped file key of each X25519 stanza. Stanzas of other types are only checked for syntax."""
     if not header.startswith(_VERSION + b"\n"):
-        raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
+        raise BadSnapshot("the encrypted snapshot is corrupt, or its format is not age v1")
     found, offset = [], len(_VERSION) + 1
     while offset < len(header):
         if (stanza := _STANZA.match(header, offset)) is None:

@@ -66,7 +66,7 @@ def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator
     keys = BackupKeys(key_file)
     with open_stored(source, keys, needs_secrets=True) as stored:
         for note in stored.notes:
-            log.warning("a backup is passed over", extra={"reason": note})
+            log.warning("backup skipped", extra={"reason": note})
         parts, is_sealed = peek_seal(stored.parts)
         yield stored.name, keys.decrypt(stored.name, parts) if is_sealed else parts
 
@@ -142,11 +142,11 @@ class BackupKeys:
         from rostra.common.backup.seal import WrongKey, recipient_of, unseal
 
         if not (keys := self.load()):
-            raise WrongKey(f"{name} is sealed: name the file with its key by -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
+            raise WrongKey(f"{name} is encrypted: specify the key file with -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
         try:
             return unseal(parts, keys)
         except WrongKey:
-            raise WrongKey(f"{name} was sealed to another key: {self.path} has only {', '.join(map(recipient_of, keys))}") from None
+            raise WrongKey(f"{name} was sealed to another key: {self.path} contains only {', '.join(map(recipient_of, keys))}") from None
 
 
 def list_backups(source: str, key_file: str = "") -> list[Candidate]:
@@ -187,7 +187,7 @@ def _open(source: str, keys: BackupKeys, *, needs_secrets: bool) -> tuple[str, S
         return source, (), file, size_of(file)
     candidates = _inspect_all(destination, _worth_opening(files), keys)
     if all(each.is_other for each in candidates):
-        raise ValueError("it has no file that is a backup")
+        raise ValueError("no backups found")
     try:
         chosen, notes = choose(candidates, time.time(), has_key=bool(keys.path), needs_secrets=needs_secrets)
     except ValueError:
@@ -202,7 +202,7 @@ def _bucket(source: str) -> Bucket | None:
     if not source.startswith("s3://") or (parts := bucket_and_prefix(source)) is None:
         return None
     if find_spec("botocore") is None:
-        raise ValueError("S3 needs botocore: pip install 'rostra[aws]'")
+        raise ValueError("S3 requires botocore: pip install 'rostra[aws]'")
     return Bucket(*parts)
 
 

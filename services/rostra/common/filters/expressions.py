@@ -116,7 +116,7 @@ class _Parser:
     def parse(self) -> Predicate:
         predicate = self._or()
         if self._peek.kind != "end":
-            raise self._error('expected "and", "or" or the end')
+            raise self._error('expected "and", "or" or the end of the expression')
         return predicate
 
     def _or(self) -> Predicate:
@@ -134,7 +134,7 @@ class _Parser:
     def _not(self) -> Predicate:
         self._depth += 1
         if self._depth > MAX_DEPTH:
-            raise self._error(f"nested deeper than {MAX_DEPTH}")
+            raise self._error(f"nesting exceeds the limit of {MAX_DEPTH} levels")
         try:
             if self._take("not"):
                 self._negations += 1
@@ -231,7 +231,7 @@ class _Parser:
                 return _BOOLEANS[text]
             case FieldKind.NUMBER | FieldKind.TRUTH:
                 word = "a whole number" if selected.kind is FieldKind.NUMBER else "true or false"
-                raise _error(self._text, token.offset, f'"{text}" is not {word}, which "{selected.name}" is')
+                raise _error(self._text, token.offset, f'invalid value "{text}" for selector "{selected.name}": expected {word}')
             case _:
                 raise self._mismatch(selected, operator, operator.text)
 
@@ -307,7 +307,7 @@ class _Parser:
         body = token.text[1:-1]
         rest = _ESCAPE.sub("", body)
         if "\\" in rest:
-            raise _error(self._text, token.offset, "unknown escape in the string")
+            raise _error(self._text, token.offset, "unknown escape sequence in the string")
         return _ESCAPE.sub(_unescape, decode_byte_escapes(body))
 
     def _error(self, problem: str) -> BadRequest:

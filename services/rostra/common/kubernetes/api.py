@@ -102,14 +102,14 @@ class Api:
         # Files are read for each request, because their tokens are rotated. A plugin's credentials are cached until a request fails.
         cached, self._cached_access = self._cached_access, None
         access = cached or await on_disk(read_access, self._kubeconfig)
-        route = HttpRoute(http_url(access.server, "the server of the cluster"), access.proxy)
+        route = HttpRoute(http_url(access.server, "the cluster's server address"), access.proxy)
         try:
             async with asyncio.timeout(timeout_s):
                 response = await _request(route, access, f"{path}?{urlencode(query)}", lines)
         except TimeoutError:
-            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s{route.proxy_phrase}") from None
+            raise Unavailable(f"Kubernetes did not respond within {timeout_s:g} s{route.proxy_phrase}") from None
         except ExchangeError as error:
-            raise Unavailable(f"Kubernetes gave no answer: {error}") from None
+            raise Unavailable(f"no response from Kubernetes: {error}") from None
         # The cached credentials may have expired, so try once more with new ones.
         if response.status == 401 and cached is not None:
             return await self._get(path, query, timeout_s, lines)
@@ -121,7 +121,7 @@ class Api:
         if lines is not None and lines.error is not None:
             raise lines.error
         if lines is None and not response.is_complete:  # a load balancer may close an idle watch, which then resumes
-            raise Unavailable(f"the answer of Kubernetes was cut off after {response.tail.total} bytes")
+            raise Unavailable(f"the response from Kubernetes was truncated after {response.tail.total} bytes")
         self._cached_access = access if access.is_from_plugin else None
         return response.tail.data
 
@@ -145,7 +145,7 @@ class _Lines(Tail):
                 self._partial_line.clear()
             self._partial_line += rest
             if len(self._partial_line) > MAX_BYTES:
-                raise Unavailable(f"an event of Kubernetes has more than {MAX_BYTES} bytes")
+                raise Unavailable(f"a Kubernetes event exceeds the limit of {MAX_BYTES} bytes")
         except Exception as error:
             self.error = error
             raise
@@ -155,11 +155,11 @@ def _decoded(data: bytes | Raw, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (ValueError, RecursionError, msgspec.DecodeError) as error:
-        raise Unavailable(f"the answer is not one of Kubernetes: {error}") from None
+        raise Unavailable(f"invalid response from Kubernetes: {error}") from None
 
 
 def _refusal(status: _Status) -> Unavailable:
-    return (Expired if status.code == 410 else Unavailable)(f"Kubernetes answered {status.code}: {status.message[:500]}")
+    return (Expired if status.code == 410 else Unavailable)(f"Kubernetes returned status {status.code}: {status.message[:500]}")
 
 
 async def _request(route: HttpRoute, access: ApiAccess, target: str, lines: _Lines | None) -> Response:

@@ -44,13 +44,13 @@ def read_access(kubeconfig: str) -> ApiAccess:
     try:
         return _from_file(kubeconfig) if kubeconfig else _in_pod()
     except (AttributeError, LookupError, TypeError, ValueError, RuntimeError) as error:
-        raise Unavailable(f"{kubeconfig or SERVICE_ACCOUNT} has a value of a wrong form ({type(error).__name__})") from None
+        raise Unavailable(f"{kubeconfig or SERVICE_ACCOUNT} contains a malformed value ({type(error).__name__})") from None
 
 
 def _in_pod() -> ApiAccess:
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT")
     if not host or not port:
-        raise Unavailable("this is not a pod, and there is no ~/.kube/config: specify a kubeconfig")
+        raise Unavailable("not running in a pod, and ~/.kube/config does not exist: specify a kubeconfig")
     token = _token((SERVICE_ACCOUNT / "token").read_text())
     return ApiAccess(f"https://{host_port(host, int(port))}", client_context(ca_file=str(SERVICE_ACCOUNT / "ca.crt")), token)
 
@@ -95,13 +95,13 @@ def _entry(document: Mapping[str, Any], kind: str, name: object) -> Mapping[str,
     for entry in document.get(f"{kind}s") or ():
         if entry.get("name") == name:
             return entry.get(kind) or {}
-    raise Unavailable(f"the kubeconfig lacks the current {kind}")
+    raise Unavailable(f"the current {kind} is missing from the kubeconfig")
 
 
 def _token(text: str) -> str:
     token = text.strip()
     if not (token.isascii() and token.isprintable()):
-        raise Unavailable("the token has a character that a header cannot have")
+        raise Unavailable("the token contains a character that is not allowed in an HTTP header")
     return token
 
 
@@ -139,7 +139,7 @@ def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any]
             timeout=PLUGIN_TIMEOUT_S,
         )
     except subprocess.TimeoutExpired:
-        raise Unavailable(f"the credential plugin {program} did not end within {PLUGIN_TIMEOUT_S:g} s") from None
+        raise Unavailable(f"the credential plugin {program} timed out after {PLUGIN_TIMEOUT_S:g} s") from None
     if done.returncode:
-        raise Unavailable(f"the credential plugin {program} ended with {done.returncode}")
+        raise Unavailable(f"the credential plugin {program} exited with code {done.returncode}")
     return dict(json.loads(done.stdout)["status"])

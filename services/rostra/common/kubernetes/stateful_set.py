@@ -42,7 +42,7 @@ async def is_scaled_away(kubeconfig: str, stateful_set: str, pod: str) -> bool:
         api = Api(kubeconfig)
         scale = await api.read(f"{path}/scale", _Scale, TIMEOUT_S)
     except (Unavailable, OSError) as error:
-        log.warning("the replicas of the StatefulSet are unknown, so this server keeps its vote", extra={"reason": error})
+        log.warning("failed to read the StatefulSet's replica count; this server remains a voter", extra={"reason": error})
         return False
     with suppress(Unavailable, OSError):  # the Helm chart counts from 0, so its Role may read only the scale
         scale = await api.read(path, _Scale, TIMEOUT_S)

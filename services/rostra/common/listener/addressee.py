@@ -66,7 +66,7 @@ class Recipient(msgspec.Struct, frozen=True):
     def refusal(self, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """Returns a handler that refuses the call as not applied. ``handler`` is None for a method that the listener does not have."""
         reached = f"{', '.join(self.roles)} of {describe_node(self.identity, self.cluster())}"
-        error = NotServed(f"a call between roles reached the wrong process: {reached}")
+        error = NotServed(f"an internal RPC reached the wrong process: {reached}")
         trailers = ((DETAIL_KEY, detail_from_error(error).SerializeToString()), (REACHED_KEY, reached.encode()))
 
         async def unary(request: Any, context: Any) -> None:

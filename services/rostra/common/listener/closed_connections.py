@@ -71,7 +71,7 @@ def _find(port: int, host: str, states: int) -> set[ClosedConnection]:
 def _netlink() -> int:
     family: int | None = getattr(socket, "AF_NETLINK", None)
     if family is None:
-        raise OSError("this system has no netlink")
+        raise OSError("netlink is not available on this system")
     return family
 
 

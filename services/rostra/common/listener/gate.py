@@ -105,7 +105,7 @@ class Refusals:
             if link:
                 log.warning("refused a call from a linked cluster", extra={**fields, "link": link})
             else:
-                log.warning("refused a call: the caller has not proved who it is", extra=fields)
+                log.warning("refused a call from an unauthenticated caller", extra=fields)
 
 
 class _Gate:
@@ -118,7 +118,7 @@ class _Gate:
         """Returns a handler that checks the caller, and then calls the method."""
         authorizers = self._authorizers
         for_token: Any = authorizers.for_tokens.methods.get(path) if authorizers.for_tokens is not None else None
-        assert who.or_token is None or not handler.stream_stream, "its requests would outlive the rights of its token"
+        assert who.or_token is None or not handler.stream_stream, "its requests would outlive the permissions of its token"
 
         async def unary(request: Any, context: Any) -> Any:
             if await authorizers.peer_status(who.peer, context) is not PeerStatus.NO:

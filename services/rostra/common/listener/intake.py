@@ -140,5 +140,5 @@ class Intake(grpc.GenericRpcHandler):
         finally:
             timer.cancel()
         if not isinstance(data, bytes):
-            await refuse(path, BadRequest("the call has no request"), context)
+            await refuse(path, BadRequest("the call contains no request message"), context)
         return data

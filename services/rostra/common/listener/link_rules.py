@@ -121,7 +121,7 @@ def _filter(message: Any, member: str) -> None:
         elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
             items = value if is_repeated(field) else (value,)
             if len(items) > MAX_ITEMS:
-                raise BadRequest(f"{field.name} has more than {MAX_ITEMS} items", field=field.name)
+                raise BadRequest(f"{field.name} exceeds the limit of {MAX_ITEMS} items", field=field.name)
             for item in items:
                 _filter(item, member)
     if name == "Hello":

@@ -44,7 +44,7 @@ QUEUED: Final = frozenset(
 _ONLY_HEADER: Final = catalog_pb2.GetAutopilotRequest
 """A message with only a header field, which is used to decode just the header of any other request."""
 
-_LISTENER: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
+_LISTENER: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the listener", default=None)
 """While a Write stream is served: the limits of its listener, and whether applications use that listener."""
 
 

@@ -14,7 +14,7 @@ from rostra.common.part import Part
 
 _log = logging.getLogger("rostra.rpc")
 
-_REFUSED = Counter("rostra_server_port_refused", "Connections to the server port that did not speak gRPC, or whose TLS failed")
+_REFUSED = Counter("rostra_server_port_refused", "Connections to the server port that did not use gRPC, or whose TLS handshake failed")
 
 _INTERVAL_S: Final = 5.0
 """The polling interval. It is much shorter than the minute for which the kernel remembers closed connections."""
@@ -76,6 +76,6 @@ class RefusedPeers(Part):
             return
         self._logged_hosts.add(connection.host)
         _log.warning(
-            "refused a connection to the server port: it was not gRPC, or TLS failed (Consul's agents cannot use this port)",
+            "refused a connection to the server port: not gRPC, or TLS failed (Consul agents cannot use this port)",
             extra={"peer": connection.host},
         )

@@ -158,7 +158,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "ConfirmFailures": Row(None, None, SERVER),
         "GetStatus": Row(
             _AS_STATUS,
-            Anybody("servers ask before they know each other"),
+            Anybody("servers call it before they have discovered each other"),
             Anybody("as on the server port"),
             "GET /v1/status/leader, GET /v1/status/peers",
         ),
@@ -216,7 +216,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.CatalogStreamService": {
         "Write": _everywhere(Token("the permissions for each command"), BY_REQUEST),
         "Watch": _everywhere(Token("permission to read each topic"), BY_REQUEST),
-        "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
+        "GetBarrier": _everywhere(Anybody("it returns only a Raft log index"), "GET /v1/status/leader"),
         "ListTopic": Row(None, Token("node:read, service:read"), Token("node:read, service:read"), operation=READ),
         "TrackReplicas": Row(None, SERVER, SERVER),
         # The role listener of a client agent calls this. It only confirms a node name and key that the caller already knows.
@@ -269,7 +269,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.SecretsService": {
         "GetSecrets": _everywhere(Token("keyring:read"), "GET /v1/operator/secrets, GET /v1/operator/keyring", OPERATOR),
         "BeginSecretChange": _everywhere(
-            Token("keyring:write; acl:write for the authority"),
+            Token("keyring:write; acl:write for the CA"),
             "PUT /v1/operator/secrets/gossip-key, PUT /v1/operator/secrets/authority",
             OPERATOR,
         ),
@@ -310,13 +310,15 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "Find": _everywhere(Token("permission to read each record"), "GET /v1/console/find", READ),
     },
     "rostra.v1.AclService": {
-        "BootstrapAcl": _everywhere(Anybody("it makes the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
-        "BootstrapAclWithSecret": _everywhere(Anybody("it makes the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
+        "BootstrapAcl": _everywhere(Anybody("it creates the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
+        "BootstrapAclWithSecret": _everywhere(Anybody("it creates the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
         "ResolveAclToken": _everywhere(Anybody("the holder of a secret may know what it allows"), "GET /v1/acl/token/self"),
-        "LoginAcl": _everywhere(Anybody("the credentials of another system are the right"), "POST /v1/acl/login", WRITE),
-        "ListOidcMethods": _everywhere(Anybody("a person chooses one before the login"), "GET /v1/acl/oidc/methods", READ),
+        "LoginAcl": _everywhere(Anybody("the credentials of another system authorize the call"), "POST /v1/acl/login", WRITE),
+        "ListOidcMethods": _everywhere(Anybody("a user chooses one before logging in"), "GET /v1/acl/oidc/methods", READ),
         "BeginOidcLogin": _everywhere(Anybody("it stores nothing, and grants nothing"), "POST /v1/acl/oidc/auth-url", READ),
-        "FinishOidcLogin": _everywhere(Anybody("the code of the provider is the right"), "POST /v1/acl/oidc/callback", WRITE),
+        "FinishOidcLogin": _everywhere(
+            Anybody("the provider's authorization code authorizes the call"), "POST /v1/acl/oidc/callback", WRITE
+        ),
         "LogoutAcl": _everywhere(Anybody("it removes the token that calls it"), "POST /v1/acl/logout", WRITE),
         "ExplainAcl": _everywhere(
             Anybody("returns the caller's own permissions; those of other tokens require acl:read"), "PUT /v1/acl/explain", READ
@@ -375,13 +377,13 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "grpc.health.v1.Health": {
         "Check": _everywhere(Anybody("load balancers have no token")),
         "Watch": _everywhere(Anybody("load balancers have no token")),
-        "List": _everywhere(Anybody("it tells no more than Check")),
+        "List": _everywhere(Anybody("it reveals no more than Check")),
     },
     "grpc.reflection.v1.ServerReflection": {
-        "ServerReflectionInfo": _everywhere(Anybody("the contracts are published")),
+        "ServerReflectionInfo": _everywhere(Anybody("the API definitions are public")),
     },
     "grpc.reflection.v1alpha.ServerReflection": {
-        "ServerReflectionInfo": _everywhere(Anybody("the contracts are published")),
+        "ServerReflectionInfo": _everywhere(Anybody("the API definitions are public")),
     },
 }
 

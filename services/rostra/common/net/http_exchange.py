@@ -157,7 +157,7 @@ async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
             if response.head_done:
                 return bytes(received)
         if total > MAX_HEAD:
-            raise ExchangeError(f"the head of the response is longer than {MAX_HEAD} bytes")
+            raise ExchangeError(f"the response headers exceed the limit of {MAX_HEAD} bytes")
 
 
 async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None, gunzip: _Gunzip | None) -> None:

@@ -82,7 +82,7 @@ def http_url(text: str, what: str) -> SplitResult:
         url = urlsplit(text)
         if url.scheme in PORTS and url.hostname and url.port != 0 and url.hostname.encode("idna"):
             return url
-    raise Unavailable(f"{what} must be a URL that begins with https:// or http://")
+    raise Unavailable(f"{what} must be a URL that starts with https:// or http://")
 
 
 def endpoint(url: SplitResult) -> tuple[str, int]:
@@ -110,12 +110,12 @@ async def _tunnel(streams: Streams, proxy: SplitResult, server: str) -> None:
         with suppress(OSError):
             data = await reader.read(MAX_HEAD + 1)
         if not data or len(received) > MAX_HEAD:
-            raise ProxyError(f"the proxy {proxy.hostname} gave no answer in HTTP")
+            raise ProxyError(f"the proxy {proxy.hostname} did not send an HTTP response")
         received += data
     status = int(head[1])
     if not 200 <= status < 300:
         phrase = f" {HTTPStatus(status).phrase}" if status in set(HTTPStatus) else ""
-        raise ProxyError(f"the proxy {proxy.hostname} answered {status}{phrase}")
+        raise ProxyError(f"the proxy {proxy.hostname} returned status {status}{phrase}")
     if head.end() < len(received):
         raise ProxyError(f"the proxy {proxy.hostname} sent data before the TLS handshake")
 

@@ -56,7 +56,7 @@ class Ownership(NamedTuple):
         try:
             return cls(user_id, group_id, int(mode, 8) if mode else None)
         except ValueError:
-            raise ValueError(f'mode: "{mode}" is not an octal number, as in 0660') from None
+            raise ValueError(f'mode: "{mode}" is not an octal number such as 0660') from None
 
     def apply(self, path: str) -> None:
         """Sets owner and permissions of a path. Raises ``OSError``."""
@@ -99,7 +99,7 @@ class Ports:
         try:
             return self.port(listener, ALL_IPV6, port, kind, reuse_port=reuse_port)
         except RostraError as error:
-            log.warning("%s; it serves IPv4 only", error)
+            log.warning("%s; serving IPv4 only", error)
             return None
 
     def path(self, listener: str, path: str, ownership: Ownership) -> socket.socket:
@@ -213,7 +213,7 @@ def remove_stale_socket(listener: str, path: str) -> None:
     """Removes the socket of a killed process. Raises ``AddressTaken`` if a living process listens on it, and ``Unavailable`` if the path is
     another kind of file."""
     if len(path.encode()) > PATH_MAX:
-        raise Unavailable(f"{listener} {path}: the path of a unix socket has at most {PATH_MAX} bytes")
+        raise Unavailable(f"{listener} {path}: the unix socket path exceeds the limit of {PATH_MAX} bytes")
     try:
         if not stat.S_ISSOCK(os.lstat(path).st_mode):
             raise Unavailable(f"{listener} {path}: the path exists and is not a socket")
@@ -231,7 +231,7 @@ def remove_stale_socket(listener: str, path: str) -> None:
             return
         except OSError:
             pass  # a process listens, but its queue is full, or this user may not connect
-    raise AddressTaken(f"{listener} {path}: another process listens on it")
+    raise AddressTaken(f"{listener} {path}: another process is listening on it")
 
 
 def remove_closed_socket(path: str) -> None:
@@ -245,7 +245,7 @@ def listen_error(listener: str, address: str, error: OSError) -> RostraError:
     reason = os.strerror(error.errno) if error.errno else str(error)
     kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
     flag = _PORT_FLAGS.get(listener) if kind is AddressTaken and "/" not in address else None
-    return kind(f"{listener}: cannot listen on {address}: {reason}" + (f" ({flag} selects the port)" if flag else ""))
+    return kind(f"{listener}: cannot listen on {address}: {reason}" + (f" (set the port with {flag})" if flag else ""))
 
 
 def _numeric_id(what: str, name: str, look_up: Callable[[str], Any]) -> int:
@@ -256,4 +256,4 @@ def _numeric_id(what: str, name: str, look_up: Callable[[str], Any]) -> int:
     try:
         return int(look_up(name))
     except KeyError:
-        raise ValueError(f'{what}: this machine has no {what} "{name}"') from None
+        raise ValueError(f'{what}: unknown {what} "{name}" on this host') from None

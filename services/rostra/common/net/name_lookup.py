@@ -44,7 +44,7 @@ class NameLookup:
         try:
             threading.Thread(target=run, name="name lookup", daemon=True).start()
         except RuntimeError:
-            raise OSError("the system allows the agent no further thread") from None
+            raise OSError("cannot start a new thread: system limit reached") from None
         self._running[key] = loop.create_future()
 
 

@@ -90,17 +90,22 @@ def is_look_up(text: str) -> bool:
 def read_look_up(text: str) -> LookUp:
     """Parses a lookup entry. Raises ``ValueError`` if it is invalid, or if the provider's library is not installed."""
     if "\0" in text:
-        raise ValueError("an entry cannot have the character NUL")
+        raise ValueError("an entry must not contain a NUL character")
     name, _, command = text.partition("=")
     if name.strip() == EXEC:
         return _command(command)
     pairs = _pairs(text.strip())
     provider = pairs.pop("provider", "")
     if not re.fullmatch(r"[a-z0-9]{1,16}", provider):
-        raise ValueError("an entry with = must begin with exec=, or name a provider, as in provider=aws tag_key=role tag_value=server")
+        raise ValueError(
+            "an entry with = must start with exec=, or specify a provider, for example provider=aws tag_key=role tag_value=server"
+        )
     if provider not in KEYS:
         instead = _EXEC_ALTERNATIVES.get(provider, "exec=/usr/local/bin/find-servers")
-        raise ValueError(f'provider={provider} is not built in, only aws and k8s. Specify a command that prints the addresses: "{instead}"')
+        raise ValueError(
+            f"provider={provider} is not supported; the built-in providers are aws and k8s. Specify a command that prints the addresses: "
+            f'"{instead}"'
+        )
     _check(provider, pairs)
     return LookUp(provider, pairs=pairs)
 
@@ -109,7 +114,7 @@ def _command(text: str) -> LookUp:
     try:
         args = tuple(shlex.split(text))
     except ValueError:
-        raise ValueError("exec=: a quote is not closed") from None
+        raise ValueError("exec=: unterminated quote") from None
     if not args or "=" in args[0]:
         raise ValueError("exec= must be followed by a program that prints addresses; it runs without a shell")
     return LookUp(EXEC, args)
@@ -123,7 +128,7 @@ def _pairs(text: str) -> dict[str, str]:
         if found is None:
             raise ValueError(f"pair {len(pairs) + 1} is not key=value; a value with spaces needs double quotes")
         if found[1] in pairs:
-            raise ValueError(f"pair {len(pairs) + 1} repeats a key")
+            raise ValueError(f"pair {len(pairs) + 1} has a duplicate key")
         try:
             pairs[found[1]] = json.loads(found[2]) if found[2].startswith('"') else found[2]
         except ValueError:
@@ -138,9 +143,9 @@ def _check(provider: str, pairs: Mapping[str, str]) -> None:
             raise ValueError(f"provider={provider}: {key} must be one of {', '.join(choices[: 2 if key == 'host_network' else None])}")
     if provider == "aws":
         if not (pairs.get("tag_key") and pairs.get("tag_value")):
-            raise ValueError("provider=aws needs tag_key and tag_value")
+            raise ValueError("provider=aws requires tag_key and tag_value")
         if bool(pairs.get("access_key_id")) != bool(pairs.get("secret_access_key")):
-            raise ValueError("provider=aws needs both access_key_id and secret_access_key, or neither")
+            raise ValueError("provider=aws requires both access_key_id and secret_access_key, or neither")
         if pairs.get("service") == "ecs" and pairs.get("addr_type") not in (None, "", "private_v4"):
             raise ValueError("provider=aws: with service=ecs, addr_type must be private_v4")
         require_extra("botocore", "aws", "provider=aws")
@@ -156,4 +161,4 @@ def kubeconfig_of(pairs: Mapping[str, str]) -> str:
 
 def require_extra(module: str, extra: str, what: str) -> None:
     if importlib.util.find_spec(module) is None:
-        raise ValueError(f"{what} needs the extra rostra[{extra}], which is not installed: pip install 'rostra[{extra}]'")
+        raise ValueError(f"{what} requires the extra rostra[{extra}], which is not installed: pip install 'rostra[{extra}]'")

@@ -68,7 +68,7 @@ class AccessClient(ServerClient):
             return token_from_proto((await self._call("BootstrapAclWithSecret", request, RetryPolicy.NEVER)).token)
         except Unsupported as error:
             raise Unsupported(
-                f"BootstrapSecret needs servers of version 0.3 or later with access control; nothing was changed: {error}"
+                f"BootstrapSecret requires servers that support it and have access control enabled; nothing was changed: {error}"
             ) from None
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
@@ -91,7 +91,7 @@ class AccessClient(ServerClient):
         request = acl_pb2.GetAclRecordRequest(options=options_to_proto(options), kind=acl_pb2.ACL_KIND_TOKEN, id=accessor_id, expanded=True)
         response = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
         if not response.HasField("expansion"):
-            raise Unsupported("an expanded token needs a server of version 0.3 or later")
+            raise Unsupported("the server does not support expanded tokens: upgrade it")
         return result_from((token_from_proto(response.record.token), expansion_from_proto(response.expansion)), response.meta)
 
     async def set(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> tuple[AccessRecord, Sequence[str]]:
@@ -102,7 +102,10 @@ class AccessClient(ServerClient):
         stored = access_record_from_proto(response.record)
         await self._catch_up(stored.modify_index)
         if _field_dropped_by_0_2(stored) != _field_dropped_by_0_2(record):
-            return stored, [*response.warnings, "Name or TokenNameFormat was not stored: the server is older than version 0.3"]
+            return stored, [
+                *response.warnings,
+                "Name or TokenNameFormat was not stored, because the server does not support it: upgrade the server",
+            ]
         return stored, response.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
@@ -124,10 +127,10 @@ class AccessClient(ServerClient):
         response = await self._call("CreateInvitation", request, RetryPolicy.NEVER)
         if terms.for_edges and not response.token.invitation.for_edges:
             await self.delete(AccessKind.TOKEN, response.token.accessor_id)
-            raise Unsupported("an invitation for replicas needs version 0.6 on all servers")
+            raise Unsupported("not all servers support invitations for replicas yet: upgrade them")
         if terms.policies and not response.token.invitation.policies:
             await self.delete(AccessKind.TOKEN, response.token.accessor_id)
-            raise Unsupported("an invitation with a policy needs version 0.5 on all servers")
+            raise Unsupported("not all servers support invitations with a policy yet: upgrade them")
         return token_from_proto(response.token), response.text
 
     async def admitted_nodes(self, *, only_edges: bool = False) -> Sequence[AdmittedNode]:

@@ -167,7 +167,7 @@ class AgentClient:
         async with aclosing(messages_of(self._stub.StreamLogs, request)) as messages:
             async for message in messages:
                 if message.lost:
-                    yield f"[{message.lost} lines lost: this reader was too slow]"
+                    yield f"[{message.lost} log lines dropped: the client was too slow]"
                 yield message.line
 
 

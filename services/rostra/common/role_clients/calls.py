@@ -168,7 +168,7 @@ class ServerClient:
             else:
                 messages = messages_of(self._method(channel, method), request)
             if (first := await anext(messages, None)) is None:
-                raise Unavailable("the server ended the call without an answer")
+                raise Unavailable("the server closed the call without a response")
             return first, messages
 
         return await self._servers.call_with_retries(attempt, RetryPolicy.FREELY)

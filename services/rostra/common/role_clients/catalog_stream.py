@@ -160,7 +160,7 @@ class _CatalogStream(BidiStream[Request, Response]):
         node = message.hello.node
         self.server = Identity(node.name, node.id, node.datacenter)
         if not self.cluster_id:
-            raise Unavailable(f"{self.peer} does not know its cluster yet")
+            raise Unavailable(f"{self.peer} has no cluster ID yet")
 
 
 class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream_pb2.WatchResponse]):
@@ -296,7 +296,9 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
         """Returns an error if the write is too large for this catalog, or else None. A catalog of version 0.2, whose Hello has no access
         mode, would close the stream and so fail all other writes too."""
         if self.access is AccessMode.UNKNOWN and len(write.data) > SMALL_VALUE_BYTES and write.level >= LARGE_LEVEL:
-            return Unsupported(f"a write of {len(write.data)} bytes needs servers of version 0.3 or later: the {self.peer} is older")
+            return Unsupported(
+                f"a write of {len(write.data)} bytes requires servers of version 0.3 or later: the {self.peer} runs an older version"
+            )
         return None
 
     async def send(self, writes: Iterable[NumberedWrite]) -> None:

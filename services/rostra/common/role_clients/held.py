@@ -113,7 +113,7 @@ class HeldChannel:
         return now - self._unavailable_since < self._hold_s
 
     def _unknown_outcome(self) -> aio.AioRpcError:
-        return rpc_from_error(UnknownOutcome(f"the {self._role} role ended during the request; it may or may not have been applied"))
+        return rpc_from_error(UnknownOutcome(f"the {self._role} role stopped during the request; it may or may not have been applied"))
 
 
 def _is_lost(error: aio.AioRpcError) -> bool:

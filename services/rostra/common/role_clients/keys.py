@@ -86,7 +86,7 @@ class KeyValueClient(ServerClient):
         if request.prefixes and not response.by_own_tokens:
             return FoundKeys([None] * len(wanted), Contact())  # an older server has ignored the prefixes
         if not response.results:
-            raise Unavailable("the catalog answered without a key")
+            raise Unavailable("the catalog's response contains no key")
         found = [_found(each) for each in response.results]
         if not tokens and None in found:
             raise PermissionDenied(response.results[found.index(None)].refusal)
@@ -128,7 +128,7 @@ class KeyValueClient(ServerClient):
         first, others = await self._stream("ListKeyValues", request, is_often_short=True)
         if not first.HasField("meta"):
             await others.aclose()
-            raise Unavailable("the catalog did not say how fresh its answer is")
+            raise Unavailable("the catalog's response contains no query metadata")
         return ListedKeys(first.meta.index, _contact(first.meta), converted(_records, others, first))
 
     async def write(self, operation: KeyOperation, *, request_id: bytes = b"") -> Outcome:

@@ -53,7 +53,7 @@ class SnapshotClient(ServerClient):
         first, others = await self._stream("SaveSnapshot", request)
         if first.WhichOneof("content") != "description":
             await others.aclose()
-            raise Unavailable("the server did not send the description of the snapshot")
+            raise Unavailable("the server did not send the snapshot metadata")
         description = first.description
         return SavedSnapshot(
             description.index,
@@ -99,7 +99,7 @@ class SnapshotClient(ServerClient):
                     )
                     return
                 yield RestoreProgress(response.progress.done_bytes, response.progress.total_bytes)
-            raise Unavailable("the server ended the restore without an answer")
+            raise Unavailable("the server closed the restore request without a response")
         finally:
             call.cancel()
 
@@ -116,7 +116,8 @@ class SnapshotClient(ServerClient):
             response = await _next(call)
             if first.HasField("revived") and response is not None and not response.accepted.knows_revived:
                 raise Unsupported(
-                    "nothing was restored: to name policies, roles, auth methods or binding rules, every server needs version 0.5"
+                    "nothing was restored: not all servers support restoring policies, roles, auth methods or binding rules by name yet; "
+                    "upgrade them"
                 )
         except BaseException:
             call.cancel()

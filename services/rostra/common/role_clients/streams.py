@@ -56,7 +56,7 @@ class BidiStream(Generic[Request, Response]):
         try:
             self._call = self._method()
         except aio.UsageError:
-            raise Unavailable("the channel to the server was closed") from None
+            raise Unavailable("the connection to the server was closed") from None
         try:
             async with timeout_in_steps(repeat(HELLO_TIMEOUT_S / HELLO_STEPS, HELLO_STEPS)) if self.limits_hello else nullcontext():
                 for message in self._opening:
@@ -64,7 +64,7 @@ class BidiStream(Generic[Request, Response]):
                 self._accept(await self.read())
         except TimeoutError:
             self._call.cancel()
-            raise Unavailable(f"no Hello within {HELLO_TIMEOUT_S:g} s") from None
+            raise Unavailable(f"stream handshake timed out after {HELLO_TIMEOUT_S:g} s") from None
         except BaseException:
             self._call.cancel()
             raise
@@ -89,7 +89,7 @@ class BidiStream(Generic[Request, Response]):
         call = self._call
         if isinstance(call, aio.Call) and call.done() and (code := await call.code()) is not grpc.StatusCode.OK:
             return error_from_rpc(aio.AioRpcError(code, aio.Metadata(), await call.trailing_metadata(), await call.details()))
-        return Unavailable("the server ended the stream")
+        return Unavailable("the server closed the stream")
 
     async def read(self) -> Response:
         """Returns the next message. Raises ``Unavailable`` if the server closes the stream."""
@@ -100,13 +100,13 @@ class BidiStream(Generic[Request, Response]):
         except asyncio.CancelledError as error:
             raise _translate_cancellation(error) from None
         if message is aio.EOF:
-            raise Unavailable("the server ended the stream")
+            raise Unavailable("the server closed the stream")
         response: Response = require_decoded(message)
         return response
 
     def _accept(self, message: Any) -> None:
         if not message.HasField("hello"):
-            raise Unavailable("the first message of the server was not Hello")
+            raise Unavailable("the server did not start the stream with a handshake (Hello)")
         hello: common_pb2.Hello = message.hello
         check_hello(hello)
         self.cluster_id, self.peer = hello.cluster_id, describe(hello)

@@ -96,4 +96,4 @@ def read_grants(data: bytes) -> TokenGrants:
     try:
         return token_grants_from_proto(acl_pb2.AclGrants.FromString(data))
     except DecodeError:
-        raise Unavailable("the server sent rights that cannot be decoded") from None
+        raise Unavailable("the server sent permissions that cannot be decoded") from None

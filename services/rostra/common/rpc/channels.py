@@ -71,7 +71,7 @@ def connect(target: str, credentials: grpc.ChannelCredentials | None = None, nam
     """Returns a channel like ``Connector.connect``: in plaintext, or with TLS if there are ``credentials``. ``name`` is the name that the
     server's certificate must have."""
     if not target.startswith("unix:") and ":" not in target:
-        raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
+        raise BadRequest(f"invalid address {target!r}: expected HOST:PORT or unix:PATH", field="address")
     options = [*(dict(_OWN_OPTIONS) | (_HOST_NAME_OPTIONS if host_name(target) else {})).items()]
     if credentials is None:
         return TokenChannel(aio.insecure_channel(to_target(target), options=options))

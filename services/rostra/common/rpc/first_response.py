@@ -21,7 +21,7 @@ async def first_response(calls: Sequence[Callable[[], Coroutine[Any, Any, T]]], 
     deadline = clock() + within_s
     not_started = list(calls)
     running: set[asyncio.Task[T]] = set()
-    error: RostraError = Timeout("no server answered in time")
+    error: RostraError = Timeout("no server responded in time")
     try:
         while (not_started or running) and clock() < deadline:
             if not_started:

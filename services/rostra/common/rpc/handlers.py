@@ -54,7 +54,7 @@ _LATENCY = Histogram(
     buckets=(0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10),
 )
 _LATENCY.labels("grpc.health.v1.Health", "Check")  # every process has this method, so the metric's names exist from the start
-_FAILURES = Counter("rostra_rpc_failures", "Calls that ended with an error", ["service", "method", "code"])
+_FAILURES = Counter("rostra_rpc_failures", "Calls that failed", ["service", "method", "code"])
 _REFUSED = Counter(
     "rostra_access_refused", "Calls that were refused because the token is unknown or lacks a permission", ["service", "method"]
 )
@@ -126,7 +126,7 @@ def _unless_encoded(serialize: Any) -> Callable[[Any], bytes]:
 def _with_size_limit(deserialize: Any) -> Callable[[bytes], Any]:
     def read(data: bytes) -> Any:
         if len(data) > SMALL_REQUEST_BYTES:
-            raise BadRequest(f"the request has {len(data)} bytes; at most {SMALL_REQUEST_BYTES} are allowed")
+            raise BadRequest(f"the request is {len(data)} bytes, which exceeds the limit of {SMALL_REQUEST_BYTES}")
         return deserialize(data)
 
     return read
@@ -272,7 +272,7 @@ async def abort(service: str, method: str, error: Exception, context: Any, reque
     collection, so its frames must not keep the request."""
     trailing: tuple[tuple[str, bytes], ...] = ()
     if isinstance(error, DecodeError):
-        error = BadRequest(f"the request cannot be read: {error}")
+        error = BadRequest(f"cannot decode the request: {error}")
     if isinstance(error, PermissionDenied):
         count_refusal(service, method)
     if isinstance(error, RostraError):

@@ -34,9 +34,12 @@ def make_hello(
 def check_hello(hello: common_pb2.Hello, cluster_id: str = "") -> None:
     """Raises ``Conflict`` if the peer has no common protocol version, or belongs to another cluster. An empty cluster ID matches any."""
     if hello.protocol_min > PROTOCOL_MAX or hello.protocol_max < PROTOCOL_MIN:
-        raise Conflict(f"{describe(hello)} speaks protocols {hello.protocol_min} to {hello.protocol_max}, this node speaks {PROTOCOL_MAX}")
+        raise Conflict(
+            f"{describe(hello)} supports protocol versions {hello.protocol_min} to {hello.protocol_max}, but this node uses version "
+            f"{PROTOCOL_MAX}"
+        )
     if cluster_id and hello.cluster_id and hello.cluster_id != cluster_id:
-        raise Conflict(f"{describe(hello)} is of cluster {hello.cluster_id}, this node is of cluster {cluster_id}")
+        raise Conflict(f"{describe(hello)} belongs to cluster {hello.cluster_id}, but this node belongs to cluster {cluster_id}")
 
 
 def describe(hello: common_pb2.Hello) -> str:

@@ -78,7 +78,7 @@ class Channel(aio.Channel):
     """The base class of all of rostra's channels."""
 
     def stream_unary(self, method: str, *_: Any, **__: Any) -> Any:
-        raise Unsupported(f"{method}: rostra has no methods that take a stream and answer once")
+        raise Unsupported(f"{method}: client-streaming methods are not supported")
 
     async def __aenter__(self) -> Self:
         return self
@@ -172,7 +172,7 @@ class InProcessChannel(Channel):
 
     def _prepare(self, message: Any, limit: int) -> Any:
         if message.ByteSize() > limit:
-            text = f"message of {message.ByteSize()} bytes is over the limit of {limit}"
+            text = f"message of {message.ByteSize()} bytes exceeds the limit of {limit}"
             raise _rpc_error(grpc.StatusCode.RESOURCE_EXHAUSTED, text)
         return (message, message.SerializeToString(deterministic=True)) if self._verify else message
 

@@ -71,7 +71,7 @@ class LongCalls:
         """Counts a request of this size during the block. Raises ``Busy`` if it is large and there is no room for it."""
         size = size if size > USUAL_BYTES else 0
         if self.size + size > MAX_BYTES:
-            raise Busy(f"too many calls with requests of over {USUAL_BYTES} bytes are waiting", retry_after_s=1.0)
+            raise Busy(f"too many pending calls with requests larger than {USUAL_BYTES} bytes", retry_after_s=1.0)
         self.size += size
         try:
             yield

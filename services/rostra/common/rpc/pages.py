@@ -30,7 +30,7 @@ OTHER_FIELDS_BYTES: Final = 1024
 CHUNK: Final = 16
 """How many entries are fetched from a table in one batch."""
 
-USE_PAGES_ADVICE: Final = 'set "paged", and request each further page with "after"'
+USE_PAGES_ADVICE: Final = 'set "paged", and request each following page with "after"'
 
 PageKey: TypeAlias = str | tuple[str, ...]
 K = TypeVar("K")
@@ -84,10 +84,10 @@ class Page:
             self.next = self._cursor(self._last)
             return False
         if self._size > self._max_bytes - OTHER_FIELDS_BYTES:
-            size = f"takes more than {self._max_bytes >> 20} MiB"
+            size = f"exceeds the limit of {self._max_bytes >> 20} MiB"
             if self._paged or self._last is None:
-                raise Unsupported(f'one entry {size}: set "without_check_outputs" if it has checks, or exclude it with a filter')
-            raise Unsupported(f"the answer {size}: {self._advice}")
+                raise Unsupported(f'a single entry {size}: set "without_check_outputs" if it has checks, or exclude it with a filter')
+            raise Unsupported(f"the response {size}: {self._advice}")
         self._last = key
         return True
 
@@ -133,7 +133,7 @@ class NamedPage(Page):
     ) -> None:
         super().__init__(paged=request.paged, max_bytes=max_bytes, advice=advice)
         if request.after and not request.paged:
-            raise BadRequest('after needs "paged"', field="after")
+            raise BadRequest('after requires "paged"', field="after")
         self._name = name
         self.is_whole = not request.paged
         """Whether the response must hold the whole list, because the request is not paged."""
@@ -145,7 +145,7 @@ class NamedPage(Page):
             name, key = msgspec.json.decode(after, type=tuple[str, tuple[str, ...]])
             if name == self._name and len(key) == parts:
                 return key
-        raise BadRequest('after must be "next" of a page of the same list', field="after")
+        raise BadRequest('after must be the "next" value from a page of the same list', field="after")
 
     def _cursor(self, key: PageKey) -> str:
         return msgspec.json.encode((self._name, (key,) if isinstance(key, str) else key)).decode()

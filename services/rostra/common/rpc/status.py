@@ -218,17 +218,17 @@ def error_from_failure(failure: BaseException) -> BaseException:
     if isinstance(failure, aio.AioRpcError):
         return error_from_rpc(failure)
     if isinstance(failure, aio.UsageError):
-        return errors.Unavailable("the channel to the server was closed")
+        return errors.Unavailable("the connection to the server was closed")
     task = asyncio.current_task()
     if task is None or task.cancelling():
         return failure
-    return errors.Unavailable("the channel to the server was closed during the call: connection reset")
+    return errors.Unavailable("the connection to the server was closed during the call: connection reset")
 
 
 def require_decoded(response: T | None) -> T:
     """Returns the response of a call. Raises ``Unavailable`` for None, which gRPC returns if it cannot decode the bytes."""
     if response is None:
-        raise errors.Unavailable("the answer cannot be read: the program at that address is not rostra, or is defective")
+        raise errors.Unavailable("cannot decode the response: the process at that address is not rostra, or is faulty")
     return response
 
 
@@ -289,14 +289,14 @@ def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraErro
     kind = _FROM_STATUS.get(code, errors.Unavailable)
     match code:
         case grpc.StatusCode.RESOURCE_EXHAUSTED if (large := _TOO_LARGE.search(details)) is not None:
-            return errors.Unsupported(f"a message of {large[1]} bytes is too large for the other process, which has version 0.2")
+            return errors.Unsupported(f"a message of {large[1]} bytes exceeds the other process's size limit, which is that of version 0.2")
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return kind(NO_RESPONSE)
         case grpc.StatusCode.UNAVAILABLE if "resol" in details:
-            return errors.NotConnected("the server", f"its name cannot be resolved (gRPC says: {details})")
+            return errors.NotConnected("the server", f"its name cannot be resolved (gRPC: {details})")
         case grpc.StatusCode.UNAVAILABLE | grpc.StatusCode.CANCELLED:
-            return kind(f"the server was lost during the call: connection reset (gRPC says: {details})")
+            return kind(f"lost contact with the server during the call: connection reset (gRPC: {details})")
         case grpc.StatusCode.UNIMPLEMENTED:
-            return kind(f"the server does not offer this call; it may be of an older version (gRPC says: {details})")
+            return kind(f"the server does not support this call; it may need an upgrade (gRPC: {details})")
         case _:
             return kind(f"the call to the server failed: {details}")

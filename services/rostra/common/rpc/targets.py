@@ -29,7 +29,7 @@ def to_grpc(address: str) -> str:
     directory, name = os.path.split(address.removeprefix(UNIX))
     if "," in directory:
         if IS_MACOS:
-            raise RostraError(f"{directory}: a comma in the path of a unix socket requires Linux; use another directory")
+            raise RostraError(f"{directory}: a comma in a unix socket path is supported only on Linux; use another directory")
         with contextlib.suppress(FileNotFoundError):
             directory = f"/proc/self/fd/{_descriptor(directory)}"
     return UNIX + os.path.join(directory, name).translate(_ESCAPES)

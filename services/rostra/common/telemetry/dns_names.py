@@ -24,18 +24,22 @@ _logged: set[tuple[str, str]] = set()
 def dns_problem(name: str) -> str:
     """Returns why a service with this name cannot be found over DNS, or by most DNS clients. Empty if it can."""
     if "." in name:
-        return "it has a dot, which separates the parts of a DNS name"
+        return "it contains a dot, which separates DNS labels"
     if len(name.encode(errors="replace")) > MAX_LABEL_BYTES:
         return f"it is longer than {MAX_LABEL_BYTES} bytes"
-    return "" if _LABEL.fullmatch(name) else "it has characters other than letters, digits, '-' and '_'"
+    return "" if _LABEL.fullmatch(name) else "it contains characters other than letters, digits, '-' and '_'"
 
 
 def tag_problem(tag: str) -> str:
     """Returns why this tag cannot be used in DNS. Empty if it can. A tag may consist of several labels."""
     labels = tag.split(".")
     if not all(labels):
-        return "it has an empty part"
-    return f"a part of it is longer than {MAX_LABEL_BYTES} bytes" if any(len(each.encode()) > MAX_LABEL_BYTES for each in labels) else ""
+        return "it contains an empty DNS label"
+    return (
+        f"one of its DNS labels is longer than {MAX_LABEL_BYTES} bytes"
+        if any(len(each.encode()) > MAX_LABEL_BYTES for each in labels)
+        else ""
+    )
 
 
 def warn_about_dns_names(service: Service | None) -> None:
@@ -43,7 +47,7 @@ def warn_about_dns_names(service: Service | None) -> None:
     if service is None:
         return
     if problem := dns_problem(service.name):
-        _log_once(logging.WARNING, "service cannot be found by DNS", "service", service.name, problem)
+        _log_once(logging.WARNING, "service is not discoverable via DNS", "service", service.name, problem)
     if log.isEnabledFor(logging.DEBUG):
         for tag in service.tags:
             if problem := tag_problem(tag):

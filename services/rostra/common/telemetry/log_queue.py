@@ -28,7 +28,7 @@ FLUSH_S: Final = 2.0
 """The longest time that the outputs delay the exit."""
 _HAS_NOWAIT: Final = hasattr(os, "pwritev") and hasattr(os, "RWF_NOWAIT")
 
-DROPPED: Final = Counter("rostra_log_lines_dropped", "Log lines that an output did not accept", ["output"])
+DROPPED: Final = Counter("rostra_log_lines_dropped", "Log lines dropped because an output did not accept them", ["output"])
 
 
 class LogQueue:
@@ -236,4 +236,4 @@ def encoded(line: str) -> bytes:
 
 
 def plain_notice(lost: int) -> bytes:
-    return encoded(f"rostra: {lost} lines were dropped, because this output did not take them")
+    return encoded(f"rostra: {lost} lines were dropped, because this output did not accept them")

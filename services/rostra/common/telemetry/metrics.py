@@ -37,7 +37,7 @@ class StatsCollector(Collector):
                 if not _NUMBER.fullmatch(value):
                     continue
                 family = families.setdefault(
-                    name, GaugeMetricFamily(f"rostra_{self._role}_{name}", f"{name} of the role {self._role}", labels=["group"])
+                    name, GaugeMetricFamily(f"rostra_{self._role}_{name}", f"{name} of the {self._role} role", labels=["group"])
                 )
                 family.add_metric([group], float(value.removesuffix("ms")))
         return families.values()

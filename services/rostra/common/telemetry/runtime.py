@@ -23,16 +23,16 @@ _STATM: Final = Path("/proc/self/statm")
 
 RUNTIME: Final = ConsulMetrics(
     {
-        "runtime.alloc_bytes": (MetricKind.GAUGE, "Memory that the process uses for itself, in bytes"),
-        "runtime.heap_objects": (MetricKind.GAUGE, "Blocks of memory that Python has allocated"),
+        "runtime.alloc_bytes": (MetricKind.GAUGE, "Private memory of the process, in bytes"),
+        "runtime.heap_objects": (MetricKind.GAUGE, "Memory blocks allocated by Python"),
         "runtime.num_goroutines": (MetricKind.GAUGE, "asyncio tasks of the process"),
         "runtime.num_threads": (MetricKind.GAUGE, "Python threads; Consul has no such gauge"),
         "runtime.sys_bytes": (MetricKind.GAUGE, "Memory that the process has obtained from the operating system, used or not, in bytes"),
-        "runtime.total_gc_pause_ns": (MetricKind.GAUGE, "Nanoseconds that garbage collections took since the start"),
-        "runtime.total_gc_runs": (MetricKind.GAUGE, "Garbage collections since the start, of every generation"),
+        "runtime.total_gc_pause_ns": (MetricKind.GAUGE, "Total garbage collection time since the process started, in nanoseconds"),
+        "runtime.total_gc_runs": (MetricKind.GAUGE, "Garbage collections of all generations since the process started"),
         "raft.thread.main.saturation": (MetricKind.SAMPLE, "Fraction of time that the consensus event loop is busy, from 0 to 1"),
         "raft.thread.fsm.saturation": (MetricKind.SAMPLE, "Fraction of time that the catalog event loop is busy, from 0 to 1"),
-        "version": (MetricKind.GAUGE, "Always 1; the label has the version of rostra"),
+        "version": (MetricKind.GAUGE, "Always 1; the label contains the rostra version"),
     },
     labels={"raft.thread.main.saturation": (), "raft.thread.fsm.saturation": (), "version": ("version",)},
 )

@@ -31,7 +31,7 @@ SAMPLES_SENT: Final = 64
 right."""
 _RESERVED: Final = re.compile(r"[\s:|@#,]")
 
-FAILURES: Final = Counter("rostra_statsd_failures", "Periods whose metrics could not all be sent", ["server"])
+FAILURES: Final = Counter("rostra_statsd_failures", "Intervals in which some metrics could not be sent", ["server"])
 
 
 class StatsdSettings(Struct, frozen=True, kw_only=True):
@@ -123,7 +123,7 @@ class Statsd(Part):
         except (OSError, UnicodeError) as error:
             FAILURES.labels(server).inc()
             if server not in self._failing:
-                log.warning("metrics cannot be sent", extra={"server": address, "reason": str(error) or "timeout"})
+                log.warning("failed to send metrics", extra={"server": address, "reason": str(error) or "timeout"})
             self._failing.add(server)
         else:
             self._failing.discard(server)

@@ -35,8 +35,8 @@ _ESCAPE = re.compile(r"\\(?:u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|x([0-9a-fA-F]{2}
 _ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "\\": "\\", '"': '"', "/": "/"}
 _WORDS = {"true": True, "false": False, "null": None}
 _LOOKALIKES = {
-    **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u2018\u2019", 'a typographic quote: write "'),
-    **dict.fromkeys("\u00a0\u2007\u202f\u3000\u200b\ufeff", "a character that only looks like a space: write a space"),
+    **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u2018\u2019", 'typographic quote: use a plain " instead'),
+    **dict.fromkeys("\u00a0\u2007\u202f\u3000\u200b\ufeff", "non-ASCII or zero-width space: use a plain space instead"),
 }
 """Characters that word processors and web pages use instead of quotes and spaces."""
 
@@ -86,7 +86,7 @@ class SyntaxProblem(Exception):
         self.column = column
 
 
-def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name the file .hcl") -> Table:
+def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}: to use comments, write HCL and name the file .hcl") -> Table:
     """Parses ``text``, which must be a JSON object. An empty text or ``null`` gives an empty table."""
     if text.strip() in ("", "null"):
         return Table(())
@@ -102,7 +102,7 @@ def read_json(text: str, *, about_comments: str = f"{NO_COMMENTS}, HCL has: name
         offset, message = _explain_json_error(text, error, about_comments=about_comments)
         raise SyntaxProblem(message, text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)) from None
     except RecursionError:
-        raise SyntaxProblem(f"nested deeper than {DEPTH_MAX} levels", 1, 1) from None
+        raise SyntaxProblem(f"nesting exceeds the limit of {DEPTH_MAX} levels", 1, 1) from None
     reader = _Reader(text, is_json=True)
     reader.take("{")
     return reader.table("}", depth=1)
@@ -136,7 +136,7 @@ def read_hcl(text: str) -> Table:
     """Parses ``text``, which is HCL or JSON. Consul too accepts JSON as HCL, but without comments."""
     first = _TOKEN.match(text)
     if text[first.end() if first and first["space"] else 0 :].lstrip().startswith("{"):
-        return read_json(_STRING_OR_COMMENT.sub(_blank_comment, text), about_comments="this comment has no end: expected */")
+        return read_json(_STRING_OR_COMMENT.sub(_blank_comment, text), about_comments="unterminated comment: expected */")
     return read_blocks(text)
 
 
@@ -208,7 +208,7 @@ class _Reader:
         if token.text == "[":
             self._advance()
             return self._list(self._deeper(depth))
-        return self._fail("expected a value" + (": a string needs quotes" if token.kind == "name" else ""))
+        return self._fail("expected a value" + (": strings must be quoted" if token.kind == "name" else ""))
 
     def _list(self, depth: int) -> list[Node]:
         items = []
@@ -222,7 +222,7 @@ class _Reader:
 
     def _deeper(self, depth: int) -> int:
         if depth >= DEPTH_MAX:
-            self._fail(f"nested deeper than {DEPTH_MAX} levels")
+            self._fail(f"nesting exceeds the limit of {DEPTH_MAX} levels")
         return depth + 1
 
     def _advance(self) -> _Token:
@@ -259,7 +259,7 @@ class _Reader:
             code = found[1] or found[2] or found[3]
             if code or found[4]:
                 number = int(code, 16) if code else int(found[4], 8)
-                return chr(number) if number < 0x110000 else self._fail_at(start, f"{found[0]} is not a character")
+                return chr(number) if number < 0x110000 else self._fail_at(start, f"{found[0]} is not a valid Unicode character")
             return _ESCAPED[found[5]] if found[5] in _ESCAPED else self._fail_at(start, f"unknown escape {found[0]} in a string")
 
         return _ESCAPE.sub(one, decode_byte_escapes(text))
@@ -267,7 +267,7 @@ class _Reader:
     def _heredoc(self, found: re.Match[str], start: int) -> str:
         end = re.compile(rf"^([ \t]*){found['marker']}[ \t]*\r?$", re.MULTILINE).search(self._text, self._offset)
         if end is None:
-            self._fail_at(start, f"<<{found['marker']} has no end: expected a line {found['marker']}")
+            self._fail_at(start, f"unterminated heredoc <<{found['marker']}: expected a line with {found['marker']}")
         body = self._text[self._offset : end.start()].replace("\r\n", "\n")
         self._offset = end.end()
         if not found["indented"]:
@@ -279,11 +279,11 @@ class _Reader:
     def _explain_bad_token(self, offset: int) -> str:
         rest = self._text[offset : offset + 2]
         if rest[0] == '"':
-            return "this string has no end: expected a closing quote on its line"
+            return "unterminated string: expected a closing quote on the same line"
         if rest == "/*":
-            return "this comment has no end: expected */"
+            return "unterminated comment: expected */"
         if rest[0].isdigit() or rest[0] == "-":
-            return "expected a number: a value with a unit needs quotes"
+            return "expected a number: a value with a unit must be quoted"
         return _LOOKALIKES.get(rest[0], f"unexpected character {rest[0]!r}")
 
     def _position(self, token: _Token) -> tuple[int, int]:
@@ -297,7 +297,7 @@ class _Reader:
 
     def _fail(self, expected: str) -> NoReturn:
         token = self._next
-        found = "the file ends" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
+        found = "found end of file" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
         is_quoted = not self._may_be_secret or token.kind in ("end", "mark")
         self._fail_at(token.offset, f"{expected}, {found}" if is_quoted else expected)
 

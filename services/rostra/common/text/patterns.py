@@ -66,7 +66,7 @@ class Pattern(Struct, frozen=True):
     def _search(self, text: str) -> Any:
         data = text.encode(errors="surrogatepass")
         if len(data) * self.size > MAX_WORK:
-            raise PatternError("the search for the pattern takes too long")
+            raise PatternError("matching the pattern would take too long")
         return self.program.search(data)
 
 
@@ -78,7 +78,7 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
     searches slower.
     """
     if len(pattern) > MAX_LENGTH:
-        raise PatternError(f"a pattern has at most {MAX_LENGTH} characters")
+        raise PatternError(f"the pattern exceeds the limit of {MAX_LENGTH} characters")
     least_size = _UNICODE_CLASS_SIZE * re.findall(r"\\.", pattern.lower(), re.DOTALL).count("\\p")
     if least_size > MAX_SIZE:
         raise PatternError("the pattern is too large")

@@ -23,7 +23,7 @@ def decode(data: bytes) -> str:
         text = data.decode(encoding)
     except UnicodeDecodeError as error:
         if not encoding.startswith("utf-8"):
-            raise ValueError(f"not {encoding.upper()}, as its first bytes say: save it as UTF-8") from None
+            raise ValueError(f"not valid {encoding.upper()}, although its first bytes indicate that encoding: save it as UTF-8") from None
         line = data.count(b"\n", 0, error.start) + 1
         raise ValueError(f"not UTF-8 at byte {error.start} (line {line}): save it as UTF-8") from None
     return text.replace("\r\n", "\n").replace("\r", "\n")

@@ -54,7 +54,7 @@ def exporting(service_name: str, node: str) -> Iterator[None]:
     except (ImportError, AttributeError, TypeError) as error:
         log.warning(SDK_FAILED, extra={"reason": repr(error)})
     except Exception as error:  # the SDK raises various errors for its variables
-        log.warning("spans are not exported: an OTEL_ variable is wrong", extra={"reason": error})
+        log.warning("spans are not exported: an OTEL_ variable is invalid", extra={"reason": error})
     else:
         SPANS.start = tracer.start
         log.info("exporting spans", extra={"by": tracer.exporters})

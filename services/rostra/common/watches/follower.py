@@ -13,7 +13,7 @@ from rostra.common.watches.types import EVENT, TYPES, Watched, query_of
 INDEX_VARIABLE: Final = "CONSUL_INDEX"
 NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a header)
 """Marks a response that lacks entries because its request has no token."""
-NO_TOKEN: Final = "the watch has no token, and the anonymous token may not read all that it watches"  # noqa: S105 (an error text)
+NO_TOKEN: Final = "the watch has no token, and the anonymous token lacks permission to read all of the watched data"  # noqa: S105 (an error text)
 SEEN_MAX: Final = 4096
 """How many event IDs are remembered: several times as many as an agent remembers."""
 

@@ -97,7 +97,7 @@ def read_plan(table: object) -> Plan:
     except BadRequest as error:
         raise ValueError(str(error)) from None
     if config.token and not is_secret(config.token):
-        raise ValueError(f"token: not a {SECRET_REQUIREMENT}")
+        raise ValueError(f"token: expected a {SECRET_REQUIREMENT}")
     return Plan(watched, _handler(config), config.token, config.datacenter, config.stale)
 
 
@@ -111,14 +111,14 @@ def _normalized(value: Any, name: str = "") -> Any:
 def _handler(config: _WatchConfig) -> tuple[str, ...] | str | HttpHandler:
     is_http = config.handler_type == "http"
     if sum(map(bool, (config.handler, config.args, is_http))) != 1:
-        raise ValueError('needs exactly one of args, handler, and handler_type = "http"')
+        raise ValueError('exactly one of args, handler or handler_type = "http" is required')
     if is_http:
         return _http(config.http_handler_config or _HttpConfig())
     if config.http_handler_config is not None:
-        raise ValueError('http_handler_config needs handler_type = "http"')
+        raise ValueError('http_handler_config requires handler_type = "http"')
     program = config.handler or config.args
     if not (program if isinstance(program, str) else program[0]).strip() or "\0" in "".join(program):
-        raise ValueError("args or handler must name a program")
+        raise ValueError("args or handler must specify a program")
     return program
 
 
@@ -129,10 +129,10 @@ def _http(config: _HttpConfig) -> HttpHandler:
     except ValueError:
         is_url = False
     if not is_url:
-        raise ValueError("http_handler_config.path must be a URL that begins with http:// or https://")
+        raise ValueError("http_handler_config.path must be a URL that starts with http:// or https://")
     method = config.method or "POST"
     if not all(map(_HTTP_WORD.fullmatch, (method, *config.header))) or re.search("[\r\n]", "".join(map("".join, config.header.values()))):
-        raise ValueError("http_handler_config: method or header has a character that HTTP does not allow there")
+        raise ValueError("http_handler_config: method or header contains a character that is not allowed in HTTP")
     try:
         timeout_s = parse_duration(config.timeout) if config.timeout else HTTP_TIMEOUT_S
     except ValueError:

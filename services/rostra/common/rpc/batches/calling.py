@@ -40,7 +40,7 @@ RENEW_SHARE: Final = 2 / 3
 MAX_UNACKNOWLEDGED: Final = 4
 """The sender pauses when more messages than this have had no result yet."""
 MAX_PAUSE_S: Final = 0.25
-LOST: Final = "the server was lost during the call: connection reset"
+LOST: Final = "lost contact with the server during the call: connection reset"
 
 _CODES: Final = {code.value[0]: code for code in grpc.StatusCode}
 
@@ -173,7 +173,7 @@ class BatchStream:
                         if (waiting := self._results.get(result.number)) is not None and not waiting.done():
                             waiting.set_result(result)
         except aio.AioRpcError as error:
-            reason, is_offered = f"{LOST} (gRPC says: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
+            reason, is_offered = f"{LOST} (gRPC: {error.details()})", error.code() is not grpc.StatusCode.UNIMPLEMENTED
         except (aio.UsageError, Unavailable):
             pass  # the channel is closed, or the responses cannot be read: direct calls will say so
         finally:

@@ -93,7 +93,7 @@ class BatchServicer(batch_pb2_grpc.BatchServiceServicer):
     async def FetchRest(self, request: batch_pb2.FetchRestRequest, context: Any) -> AsyncIterator[batch_pb2.FetchRestResponse]:  # noqa: N802
         call = self.unfetched.pop(request.ticket, None)
         if call is None or call.rest is None:
-            await context.abort(grpc.StatusCode.ABORTED, "ticket: the call is unknown, or was given up: connection reset")
+            await context.abort(grpc.StatusCode.ABORTED, "ticket: the call is unknown, or was abandoned: connection reset")
             return
         try:
             async for response in call.rest:
@@ -130,7 +130,7 @@ class _Stream:
         """Starts and cancels calls. Returns when the requests have ended, and all results are sent."""
         async for request in requests:
             if request is None or len(request.calls) > MAX_CALLS or len(request.cancelled) > MAX_OPEN:
-                raise BadRequest(f"a request starts at most {MAX_CALLS} calls, and cancels at most {MAX_OPEN}", field="calls")
+                raise BadRequest(f"a request may start at most {MAX_CALLS} calls, and cancel at most {MAX_OPEN}", field="calls")
             for number in request.cancelled:
                 if (call := self._calls.get(number)) is not None:
                     call.task.cancel()
@@ -138,7 +138,7 @@ class _Stream:
             await self.listener.take_turn(len(request.calls))
             for carried in request.calls:
                 if carried.number in self._calls:
-                    raise BadRequest(f"call {carried.number} is still open", field="number")
+                    raise BadRequest(f"call {carried.number} is still in progress", field="number")
                 self._calls[carried.number] = _Call(self, carried)
         await self._wait_for_room(0)
 
@@ -244,7 +244,7 @@ class _Call:
         if handler is None:
             raise _Status(grpc.StatusCode.UNIMPLEMENTED, "Method not found!")
         if len(data) + len(self._metadata[0][1]) + len(self._metadata[1][1]) > MAX_REQUEST_BYTES:
-            raise _Status(grpc.StatusCode.INVALID_ARGUMENT, f"request: a call in a batch has at most {MAX_REQUEST_BYTES} bytes")
+            raise _Status(grpc.StatusCode.INVALID_ARGUMENT, f"request: a batched call exceeds the limit of {MAX_REQUEST_BYTES} bytes")
         if self._stream.listener.running > MAX_RUNNING:
             raise _Status(grpc.StatusCode.RESOURCE_EXHAUSTED, "Concurrent RPC limit exceeded!")
         request = handler.request_deserializer(data) if handler.request_deserializer else data
