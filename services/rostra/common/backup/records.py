@@ -19,6 +19,8 @@ from rostra.common.model.sessions import Session
 
 MAX_SHOWN: Final = 200
 """The maximum number of characters of a name or a problem in a report."""
+_CHANGE_TEXTS: Final = {"comes": "was added", "goes": "was removed", "keeps its present rights": "keeps its current permissions"}
+"""How a report prints a ``TokenChange.change``. The values themselves are part of the API."""
 
 
 class ServiceOnNode(Struct, frozen=True):
@@ -72,7 +74,8 @@ class TokenChange(Struct, frozen=True, rename="pascal"):
     is_management: bool = False
 
     def __str__(self) -> str:
-        return f"{'Management token' if self.is_management else 'Token'} {_described(self.accessor_id, self.description)} {self.change}"
+        change = _CHANGE_TEXTS.get(self.change, self.change)
+        return f"{'Management token' if self.is_management else 'Token'} {_described(self.accessor_id, self.description)} {change}"
 
 
 class Restored(Struct, frozen=True, rename="pascal"):
