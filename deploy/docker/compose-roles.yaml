@@ -46,7 +46,7 @@ services:
         [ ! -e admin/server.hcl ] || cmp -s admin/server.hcl config/server.hcl || cp admin/server.hcl config
         cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
     volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "server-config:/secrets/config"]
-  # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume node, and exits.
+  # After the loss of all servers: docker compose run --rm restore DESTINATION. It restores the backup into the empty volume node, and exits.
   restore:
     <<: *confined
     profiles: [restore]

@@ -55,7 +55,7 @@ services:
       - server-secrets:/secrets/servers
       - server-config:/secrets/config
       - client-secrets:/secrets/clients
-  # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume server-1, and exits.
+  # After the loss of all servers: docker compose run --rm restore DESTINATION. It restores the backup into the empty volume server-1, and exits.
   restore:
     <<: *confined
     profiles: [restore]

@@ -30,7 +30,7 @@ from docs.reference.markup import Page, cell, code, table
 from docs.reference.python_api import python_api
 from rostra.agent.node.metrics import UP, UP_DESCRIPTION
 from rostra.cli.command_metadata import CommandText, FlagText, commands
-from rostra.cli.exits import EXIT_CODES
+from rostra.cli.exits import EXIT_CODES, NEGATIVE_RESULTS
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
 from rostra.common.listener.who_may_call import ListenerKind, offered
 from rostra.common.telemetry.consul_names import GROUPS as METRIC_GROUPS
@@ -144,6 +144,7 @@ def command_line() -> Page:
     yield table(("flag", "description"), map(_flag, shared))
     yield "## Exit codes"
     yield table(("code", "meaning"), [(str(number), cell(text)) for number, text in EXIT_CODES.items()])
+    yield table(("command", "meaning of exit code 2"), [(f"`{command}`", cell(text)) for command, text in NEGATIVE_RESULTS.items()])
 
 
 def _command(command: CommandText, common: Sequence[FlagText], shared: Sequence[FlagText], create: CommandText | None) -> Page:

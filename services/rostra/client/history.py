@@ -43,7 +43,7 @@ def request(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
     if response.status == 409:
         raise Conflict(response.body.decode(errors="replace").strip(), response.status)
     if response.status != 200:
-        raise Refused("the history of keys needs rostra 0.4 or later, on the agent and on all servers", response.status)
+        raise Refused("key history is not supported by this agent, or not by all servers", response.status)
     return response
 
 

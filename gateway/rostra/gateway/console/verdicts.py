@@ -44,6 +44,12 @@ BOOTSTRAP: Final = (
     "for an existing one, gossip needs -retry-join."
 )
 SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
+_SILENT_REASONS: Final = (
+    "it has not responded to the leader",
+    "no response to the leader",
+    "it has not answered the leader",  # this and the next come from a leader before 0.12
+    "no answer to the leader",
+)
 _SENTENCE_BREAK: Final = re.compile(r"(?<=\.) +")
 
 
@@ -199,7 +205,7 @@ def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdi
 
 def _with_role(reason: str) -> str:
     """Adds a hint about the consensus role to a reason that only says that a server does not respond to the leader."""
-    is_silent = reason.partition(": ")[2].startswith(("it has not answered the leader", "no answer to the leader"))
+    is_silent = reason.partition(": ")[2].startswith(_SILENT_REASONS)
     return f"{reason} (its consensus role is down or partitioned)" if is_silent else reason
 
 

@@ -81,4 +81,4 @@ class ServersGossip:
                 f"listing members is not supported at {', '.join(without_service)}: a replica needs the server port of a rostra server; "
                 "check the address, or upgrade the server"
             )
-        raise Unavailable(f"failed to query gossip on any server: {'; '.join(failures[:3])}")
+        raise Unavailable(f"no server answers the gossip query: {'; '.join(failures[:3])}")

@@ -126,7 +126,7 @@ def _gossip_problem(server: Member | None, observation: Observation) -> str:
     kinds = {each.kind for each in troubles_in(server.tags)}
     if "not_applying" in kinds:
         return "it is not storing or applying Raft log entries"
-    return "a read through its announced port fails" if "unreachable" in kinds else ""
+    return "reads through the server's announced port are failing" if "unreachable" in kinds else ""
 
 
 def _raft_problem(
@@ -137,9 +137,9 @@ def _raft_problem(
     if member.cannot_write:
         return "its disk is full"
     if contact_ms is None:
-        return "it has not answered the leader yet"
+        return "it has not responded to the leader yet"
     if contact_ms > (settings.last_contact_threshold_s + observation.heartbeat_s) * 1000:
-        return f"no answer to the leader for {format_duration(round(contact_ms / 1000, 1))}"
+        return f"no response to the leader for {format_duration(round(contact_ms / 1000, 1))}"
     if behind > settings.max_trailing_logs:
         return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
     if previous.behind_since is not None and observation.now - previous.behind_since > STALLED_S:

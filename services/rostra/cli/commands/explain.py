@@ -36,7 +36,7 @@ LIMIT: Final = "limit"
 UNKNOWN: Final = "unknown"
 REASONS: Final = {
     "no_address": 'the address "{detail}" is neither an IP address nor a host name',
-    "name": "no DNS question can name the service",
+    "name": "the service name is not a valid DNS name",
     "hidden": "the agent's token for DNS may not read it, or the agent has yet to hear of it",
     "down": "the dns service on the agent's node is down; see rostra status",
     "port": "the agent's DNS port is in use by another process; see rostra status",

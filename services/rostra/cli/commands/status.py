@@ -160,7 +160,7 @@ def _show(status: Status) -> None:
             renamed.append((verdict["subject"], len(rows), details if names_process else [[label, verdict["state"], f"See {label}."]]))
         rows += details
     if not status["node"]:
-        rows.append(["others", "unknown", "Nothing else could be asked."])
+        rows.append(["others", "unknown", "The other checks were skipped."])
     if sys.stdout.isatty():
         print_table(rows, COLOURS)
     else:

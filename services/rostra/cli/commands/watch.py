@@ -80,7 +80,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
             )
         except RostraError as error:
             delay_s = follower.failed()
-            print_error(f"Watch errored: {error}; next attempt in {delay_s:g} s")
+            print_error(f"Watch errored: {error}; retrying in {delay_s:g} s")
             time.sleep(delay_s)
             continue
         if (document := follower.take(index, response)) and (code := _handle(command, document, index)) != exits.OK:
