@@ -15,6 +15,7 @@ import grpc
 import httpx
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from rostra.common.model.troubles import DIVERGED, KINDS
 from rostra.gossip.wire.messages import Ping, encode_message
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc
 from tests.support.waiting import NOT_YET, Stopwatch, eventually
@@ -150,7 +151,9 @@ class Pair:
 
 
 def _http(address: str) -> bool:
-    return httpx.get(f"http://{address}:8500/v1/catalog/nodes?stale", **PLAIN, timeout=2).status_code == 200
+    """A forged leader can convince the server that its log has diverged. It then refuses all reads on purpose, which is a response too."""
+    response = httpx.get(f"http://{address}:8500/v1/catalog/nodes?stale", **PLAIN, timeout=2)
+    return response.status_code == 200 or KINDS[DIVERGED].text in response.text
 
 
 def _dns(address: str) -> bool:
