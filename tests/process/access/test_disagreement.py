@@ -123,7 +123,7 @@ def mixed(shared: Mixed) -> Mixed:
 
 def test_a_client_agent_without_the_block_follows_its_servers(mixed: Mixed) -> None:
     assert_guarded(mixed.client)
-    mixed.client.only.wait_for_line("this process lacks the acl block")
+    mixed.client.only.wait_for_line("this process has no acl block")
 
 
 def test_it_passes_on_the_token_of_a_registration_and_of_a_blocking_query(mixed: Mixed) -> None:
@@ -177,8 +177,8 @@ def test_a_server_without_the_block_refuses_everything_and_says_why(mixed: Mixed
     odd = mixed.followers()[0]
     restart(odd)
     try:
-        reason = f"the catalog of node {odd.node} lacks the acl block, but the catalog of node dc1-s"
-        odd.only.wait_for_line(f"ERROR.*refuses all requests.*{reason}", 30)
+        reason = f"the catalog of node {odd.node} has no acl block, but the catalog of node dc1-s"
+        odd.only.wait_for_line(f"ERROR.*is refusing all requests.*{reason}", 30)
         eventually(lambda: reason in put(odd, "").text, 30, "the error names the server")
         for path in ("/v1/kv/a", "/v1/kv/a?stale", "/v1/catalog/nodes?stale", "/v1/snapshot?stale", "/v1/agent/members", KEYRING, RAFT):
             response = ask(odd, "", path, within_s=20.0)
@@ -194,7 +194,7 @@ def test_a_server_without_the_block_refuses_everything_and_says_why(mixed: Mixed
         leader = mixed.leader()
         (odd_id,) = (each["ID"] for each in leader.api.get(RAFT).json()["Servers"] if each["Node"] == odd.node)
         ask(leader, ROOT, f"/v1/operator/raft/transfer-leader?id={odd_id}", method="POST")
-        odd.only.wait_for_line("handing over leadership", 30)
+        odd.only.wait_for_line("transferring leadership", 30)
         eventually(lambda: mixed.leader() is not odd, 30, "it does not stay the leader")
     finally:
         restart(odd, ON)
@@ -252,7 +252,7 @@ def test_it_is_switched_on_and_off_one_agent_at_a_time_without_an_outage(tmp_pat
                         responses = [put(each, secret), *(ask(each, secret, path) for path in ("/v1/kv/a", "/v1/agent/self", RAFT))]
                         assert [response.text for response in responses if response.status_code != 200] == [], (flags, node.node, each.node)
                         assert len(ask(each, secret, "/v1/catalog/nodes").json()) == 4
-                assert "refuses all requests" not in fleet.output
+                assert "is refusing all requests" not in fleet.output
             if flags == (ON,):
                 assert_guarded(fleet.client)
 
@@ -328,7 +328,7 @@ def test_roles_without_the_block_follow_their_catalog_and_stay_closed_without_it
 @pytest.mark.parametrize(("without", "enforcing"), [(["catalog"], "gossip"), (["gossip", "consensus", "catalog"], "gateway")])
 def test_a_catalog_without_the_block_does_not_open_the_node(tmp_path: Path, without: Sequence[str], enforcing: str) -> None:
     with started(six_processes(tmp_path), without) as node:
-        reason = f"the catalog of node split lacks the acl block, but the {enforcing} of node split enforces access control"
+        reason = f"the catalog of node split has no acl block, but the {enforcing} of node split enforces access control"
         node.running["gateway"].wait_for_line(reason, 30)
         for response in (
             put(node, ""),

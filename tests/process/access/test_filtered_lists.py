@@ -177,10 +177,10 @@ def test_the_client_warns_once_and_raises_only_if_asked(node: Deployment, names:
     with sync.Client(node.http_address, token=Token(node, READ % "other/").secret) as client:
         for _ in range(3):
             assert (client.keys.settings("app"), client.keys.list("app/"), client.keys.settings("other", strict=True)) == ({}, (), {})
-        with pytest.raises(Forbidden, match="settings below app/"):
+        with pytest.raises(Forbidden, match="settings under app/"):
             client.keys.settings("app", strict=True)
     assert warnings(caplog) == [
-        'settings below app/: none was found, and all may be hidden: the token needs key_prefix "app/" { policy = "read" }',
+        'settings under app/: none were found, and all may be hidden: the token needs key_prefix "app/" { policy = "read" }',
         "GET /v1/kv/app/: results may be hidden: the token may not read all of them",
     ]
 
@@ -205,4 +205,4 @@ def test_settings_outlast_a_lost_right_but_not_a_deletion(node: Deployment, capl
         root.keys.delete_all("orders/")
         token.change(READ % "orders/")
         become({}, is_old=False)
-    assert warnings(caplog) == ["settings below orders/: the token may no longer read 1 of them; they keep their last values"] * 2
+    assert warnings(caplog) == ["settings under orders/: the token can no longer read 1 of them; using their last known values"] * 2

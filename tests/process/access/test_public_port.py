@@ -223,7 +223,7 @@ def test_every_stream_without_a_token_ends_with_the_default_token(agent: Node, a
         eventually(lambda: agent.api.get(f"/v1/kv/{name}").json()[0]["Session"], LIMIT_S, "the candidate leads")
         set_token(agent, "default", after and token_for(agent, 'key "b" { policy = "read" }'))
         for call in calls:
-            assert error_of(lambda call=call: list(call)) == (UNAVAILABLE, "the default token of the agent has changed: call again")
+            assert error_of(lambda call=call: list(call)) == (UNAVAILABLE, "the agent's default token has changed: retry the call")
         eventually(lambda: "Session" not in agent.api.get(f"/v1/kv/{name}").json()[0], LIMIT_S, "the lock is free")
         assert error_of(lambda: keys.PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S))[0] is DENIED
         assert agent.api.put(f"/v1/kv/{name}/own", "still watched").is_success

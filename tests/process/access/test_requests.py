@@ -129,7 +129,7 @@ def test_a_cluster_of_both_versions(tmp_path: Path, released: Program) -> None:
         assert old is not new
 
         refused = bootstrap(new, {"BootstrapSecret": SECRET})
-        assert (refused.status_code, "version 0.3" in refused.text) == (501, True), refused.text
+        assert (refused.status_code, "BootstrapSecret requires servers that support it" in refused.text) == (501, True), refused.text
         first = uuid.uuid4().bytes
         root = call(new, "BootstrapAcl", first).token.secret_id
         assert call(new, "BootstrapAcl", first) == DENIED, "the old leader has written this ID to its audit log"

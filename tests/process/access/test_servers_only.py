@@ -34,7 +34,7 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ init
 NAMES: Final = "verify_server_hostname = true"
 FOR_AGENTS: Final = {"CheckMembers", "ListMembers", "WatchMembers", "ListCoordinates", "ReportReplica"}
 """A client agent asks whether its own callers are admitted, and a replica reads gossip and reports itself."""
-OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
+OPEN_WARNING: Final = "ACLs do not stop a process that joins gossip as a server"
 
 
 def port_of(server: Machine) -> str:
@@ -253,8 +253,8 @@ def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_li
         processes.append(
             Running(prepared_rostra(), tmp_path / "rest", [*shared, "-roles=gossip,catalog", ACL, f"-grpc-addr=0.0.0.0:{ports.grpc}"])
         )
-        processes[1].wait_for_line("access control does not protect consensus and gossip at the port of -grpc-addr", 30)
-        processes[0].wait_for_line("this process lacks the acl block", 30)
+        processes[1].wait_for_line("ACLs do not protect consensus and gossip on the -grpc-addr port", 30)
+        processes[0].wait_for_line("this process has no acl block", 30)
         eventually(lambda: call(address, f"{CONSENSUS}GetConfiguration", token=ROOT) == "OK", 30, "the catalog knows the token")
         assert open_to(address) == set()
         processes[1].kill()

@@ -30,5 +30,5 @@ def serves(replica, server):
 def exits_as_removed(replica):
     process = replica.processes[-1]
     assert process.wait(SOON_S) == 1
-    assert "is no member of the cluster" in process.output
+    assert "is not a member of the cluster" in process.output
     assert "Traceback" not in process.output

@@ -32,7 +32,7 @@ def test_a_client_gets_its_certificate_with_its_token_and_every_server_accepts_i
         client = site.machine("client").start(
             f"-retry-join={one.host}", f"-https-port={https}", '-hcl=auto_encrypt { tls = true dns_san = ["web.example"] }'
         )
-        assert "node:write" in client.processes[0].wait_for_line("cannot be renewed", SOON_S)
+        assert "node:write" in client.processes[0].wait_for_line("failed to renew node certificates", SOON_S)
 
         client.kill()
         client.start(*client.processes[0].arguments[-3:], f'-hcl=acl {{ tokens {{ agent = "{token}" dns = "{token}" }} }}').serves()

@@ -27,22 +27,22 @@ def test_a_total_loss_directly_after_changes_loses_none_of_them(tmp_path: Path) 
         second = site.machine("second").start(f"-invite={invitation}", f"-backup-to={destination}", '-hcl=backup { seal_to = "off" }')
         client, gone = (site.machine(name).start(f"-invite={first.invite()}").serves() for name in ("client", "gone"))
         eventually(lambda: client.voters() == {"first", "second"}, SOON_S)
-        eventually(lambda: "comes before it on second" in client.cli("rotate", "status"), SOON_S)
+        eventually(lambda: "overrides it on second" in client.cli("rotate", "status"), SOON_S)
         assert ("remove it on second" in client.run("rotate", "backup-key", str(key)).stderr, key.exists()) == (True, False)
 
         second.kill()
         second.start(f"-invite={invitation}", f"-backup-to={destination}").serves()
-        eventually(lambda: "comes before" not in client.cli("rotate", "status"), SOON_S)
+        eventually(lambda: "overrides it" not in client.cli("rotate", "status"), SOON_S)
         # There was no leader during that restart, so a backup may have failed. The command reports such a failure instead of waiting.
         eventually(lambda: all(each["Current"] for each in client.api.get("/v1/operator/secrets").json()["Backups"]["Servers"]), SOON_S)
-        assert "The newest backup has the present" in client.cli("rotate", "backup-key", str(key))
+        assert "The newest backup contains the current" in client.cli("rotate", "backup-key", str(key))
         recipient = key.read_text().split()[3]
         assert client.cli("snapshot", "save", f"-key-file={key}", str(tmp_path / "by-hand.snap")).startswith("Saved and verified")
 
         assert "Save a backup now" not in client.cli("rotate", "authority")
         gone.kill()
         client.cli("node", "remove", "gone")
-        assert f"It is sealed to {recipient}." in eventually(lambda: (said := verdict(client)).startswith("passing") and said, SOON_S)
+        assert f"It is encrypted to {recipient}." in eventually(lambda: (said := verdict(client)).startswith("passing") and said, SOON_S)
         before = client.api.get("/v1/operator/secrets").json()["Fingerprint"]
         for server in (first, second):
             server.destroy()
@@ -66,7 +66,7 @@ def test_a_server_of_the_released_version_reads_the_tag_and_is_named(tmp_path: P
         eventually(lambda: (said := verdict(old)).startswith("passing") and "2 of 2" in said, SOON_S)
         done = new.run("rotate", "backup-key", str(tmp_path / "backup.key"))
         assert (done.returncode, "0.4 runs on old" in done.stderr, "Save a backup now" in done.stdout) == (0, True, True), done.stderr
-        eventually(lambda: (said := verdict(new)).startswith("passing") and "Those of old may lack" in said, SOON_S)
+        eventually(lambda: (said := verdict(new)).startswith("passing") and "Backups of old may lack" in said, SOON_S)
         assert old.cli("snapshot", "save", f"-key-file={tmp_path / 'backup.key'}", str(tmp_path / "old.snap")).startswith(
             "Saved and verified"
         )

@@ -120,7 +120,7 @@ def name_the_id(node: Node, message: str, file: Path) -> None:
 
 def move_away(node: Node, message: str, file: Path) -> None:
     """Removes the directories that the message names. A server has its cluster.json, and a client gets an invitation."""
-    (directories,) = re.findall(r"[Mm]ove the director(?:y|ies) (.*?) away", message)
+    (directories,) = re.findall(r"[Mm]ove the director(?:y|ies) (.*?) (?:away|elsewhere)", message)
     for directory in directories.split(" and "):
         shutil.rmtree(directory)
     node.start(*(() if node.flags == SERVER else (f"-invite={node.site.machines[1].invite()}",)))
@@ -157,19 +157,19 @@ BACKUPS = "backups/*"
 EXPECTED = {
     "node-id": Refuses("-node-id", name_the_id),
     "acl-tokens.json": Refuses("set-agent-token", delete_and_set_again),
-    "admin.env": Starts("management token is empty or incomplete"),
-    "roles.json": Starts("processes is lost"),
+    "admin.env": Starts("management token file is empty or incomplete"),
+    "roles.json": Starts("failed to read the node's process list"),
     "*.identity": Starts(),
     "*.lock": Starts(),
     "*.turn": Starts(),
     "*.mdb-lock": Starts(),
     "consensus/lock": Starts(),
     "gossip/*.keyring": REPLACED,
-    "gossip/*.peers": Starts("known peers are lost"),
+    "gossip/*.peers": Starts("failed to read known peers"),
     "local/registrations.mdb": Refuses("Delete it", delete_and_set_again),
-    "local/ttl/*": Starts("status of a check is lost"),
-    "local/results/*": Starts("status of a check is lost"),
-    "local/tags.json": Starts("overridden tags are not restored"),
+    "local/ttl/*": Starts("failed to restore the stored status of a check"),
+    "local/results/*": Starts("failed to restore the stored status of a check"),
+    "local/tags.json": Starts("failed to restore overridden tags"),
     "consensus/bootstrap-promise": Refuses("delete the file", delete),
     "consensus/snapshots/*": NEW_LOG,
     "consensus/log.mdb": NEW_LOG,
@@ -282,7 +282,7 @@ def test_a_corrupt_backup_is_refused(nodes: dict[str, Node], tmp_path: Path, how
     copy.write_bytes(DAMAGES[how](max(site.machines[1].data.glob(f"{BACKUPS}.snap.age")).read_bytes()))
     done = site.machines[1].run("snapshot", "restore", f"-key-file={site.directory}/secrets/backup.key", str(copy))
     assert done.returncode == 1
-    assert re.search("damaged or cut off|is empty|is no snapshot", done.stderr)
+    assert re.search("damaged or truncated|is empty|is (no|not a) snapshot", done.stderr)
     assert site.machines[1].api.get("/v1/kv/key-0").is_success
 
 
@@ -295,7 +295,7 @@ def test_an_open_cluster_has_no_second_source_for_its_keyring(tmp_path: Path) ->
         for pattern in ("gossip/wan.keyring", "gossip/lan.keyring"):
             for how in DAMAGES.values():
                 ((file, content),) = node.damage(pattern, how).items()
-                assert re.search(rf"{file} cannot be read.*delete it, and start with -encrypt", refusal(node.start().machine))
+                assert re.search(rf"cannot read the keyring {file}.*delete it, and start with -encrypt", refusal(node.start().machine))
                 file.write_bytes(content)
         file.unlink()
         node.start(f"-encrypt={key}").machine.serves()

@@ -53,7 +53,7 @@ def test_a_watch_that_was_left_open_gets_no_new_secret(tmp_path: Path, login: st
         eventually(lambda: server.api.put("/v1/kv/seen-by-the-watch") and "seen-by-the-watch" in watch.output, SOON_S)
         rotate = ("rotate", "all", "-keep=s1", "-yes")
         refused = server.run(*rotate, str(secrets))
-        assert (refused.returncode, "Restart each member of etcd" in refused.stderr) == (1, True)
+        assert (refused.returncode, "Restart each etcd member" in refused.stderr) == (1, True)
 
         if has_password:
             give(old, "new")

@@ -87,7 +87,7 @@ def test_a_server_of_the_released_version_bootstraps_with_one_of_this(tmp_path: 
         site.program = released()
         old = site.machine("old").start(f"-retry-join={new.host}").serves()
         assert old.api.get("/v1/kv/serves").json()[0]["CreateIndex"] == new.api.get("/v1/kv/serves").json()[0]["CreateIndex"] < 1000
-        assert "the log begins at index 1, because a server is of an older version" in new.output
+        assert "the Raft log starts at index 1 because a server runs an older version" in new.output
 
 
 def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path) -> None:
@@ -100,7 +100,7 @@ def test_a_backup_that_is_ahead_of_the_clock_is_no_reason_to_fall(tmp_path: Path
         old.destroy()
         new = site.machine("new").start(f"-init-from={file}").serves()
         store.accepts_next_holders(new, site.token)
-        assert "the index of the backup is ahead of the clock" in new.output
+        assert "Check the server's clock: the index of the backup is ahead of it" in new.output
 
 
 def test_a_cluster_with_large_indexes_upgrades_and_recovers_twice_from_its_backup(tmp_path: Path) -> None:
@@ -140,7 +140,7 @@ def test_a_restore_works_beside_a_server_that_cannot_jump(tmp_path: Path, older_
         old = site.machine("old").start(f"-retry-join={new.host}", *together).serves()
         site.program = present
         done = new.run("snapshot", "restore", file)
-        assert (done.returncode, "fencing tokens can fall" in done.stderr) == (0, not together), done.stderr
+        assert (done.returncode, "fencing tokens may decrease" in done.stderr) == (0, not together), done.stderr
         assert old.api.get("/v1/kv/leader-of-saved").status_code == 200
         if not together:
             old.stop(signal.SIGTERM).start().serves()

@@ -65,7 +65,7 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and
         # The client is first, and each server starts when the one before has found no cluster.
         client.start(f"-invite-file={secrets}/invite", join)
         for server in (three, one, two):
-            server.start(*line).processes[-1].wait_for_line("found no cluster", SOON_S)
+            server.start(*line).processes[-1].wait_for_line("no existing cluster found", SOON_S)
         eventually(lambda: client.serves().voters() == NAMES, SOON_S)
         invitations = {each["Server"]: each["ID"] for each in client.api.get("/v1/acl/invitations").json()}
         assert len(invitations) == 2
@@ -76,7 +76,7 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and
         one, two, three = (moved(site, each) for each in (one, two, three))
         two.destroy()
         found_by(listed, one, two, three)
-        two.start(*line).processes[-1].wait_for_line("found no cluster", SOON_S)
+        two.start(*line).processes[-1].wait_for_line("no existing cluster found", SOON_S)
         one.start(*line)
         three.start(*line)
         eventually(lambda: voter_ids(client) == set(map(node_id, (one, two, three))), 3 * SOON_S, "the new server has replaced the old one")
@@ -86,18 +86,18 @@ def test_equal_servers_form_one_cluster_and_keep_it_through_lost_directories_and
             client.serves().cli("rotate", secret)
         one.destroy()
         found_by(listed, one)
-        one.start().processes[-1].wait_for_line("found no cluster", SOON_S)
+        one.start().processes[-1].wait_for_line("no existing cluster found", SOON_S)
         four = site.machine("four")
         found_by(listed, one, two, three)
-        assert "found no cluster" not in four.start(*line).serves().output
+        assert "no existing cluster found" not in four.start(*line).serves().output
         eventually(lambda: {node_id(one), node_id(four)} <= voter_ids(client), 3 * SOON_S, "both vote")
         assert not is_known(one.serves(), deleted)
         assert [each["ID"] for each in client.api.get("/v1/acl/invitations").json()] == [invitations[True]]
 
         client.cli("invite", "revoke", invitations[True])
-        assert "-init-from: the invitation is wrong or was revoked" in site.machine("five").start(*line).refusal()
+        assert "-init-from: the invitation is invalid or was revoked" in site.machine("five").start(*line).refusal()
         two.kill()
-        assert "is of another cluster" in two.start(f"-init-from={init(site, 'others')}/cluster.json", *line[1:]).refusal()
+        assert "belong to different clusters" in two.start(f"-init-from={init(site, 'others')}/cluster.json", *line[1:]).refusal()
         file = read_cluster_file((secrets / "cluster.json").read_bytes())
         hidden = (deleted, file.tokens.server_invitation, file.tokens.client_invitation, "PRIVATE KEY")
         assert [each.name for each in site.machines for secret in hidden if secret in each.output] == []
@@ -126,7 +126,7 @@ def test_init_begins_no_second_cluster_and_its_token_stays_deleted(tmp_path: Pat
     with site_in(tmp_path) as site:
         first = site.first("first", "-retry-join=127.0.33.1", "-retry-join=127.0.33.2")
         second = site.machine("second").start("-server", "-init", f"-retry-join={first.host}")
-        assert f"a cluster exists already at {first.host}" in second.refusal()
+        assert f"a cluster already exists at {first.host}" in second.refusal()
         assert not (second.data / "admission").exists()
 
         deleted = replace_first_token(site, first)

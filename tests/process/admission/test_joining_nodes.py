@@ -84,7 +84,7 @@ def test_a_client_joins_once_works_with_its_token_and_is_removed(site: Site, fir
     assert eventually(lambda: audited(site, "client"), SOON_S)[0] == (invitation_id, "applied")
     assert "used up" in site.machine("second").start(f"-invite={made.stdout}").refusal()
     namesake = site.machine("CLIENT").start(f"-invite={first.invite(Server=True)}")
-    eventually(lambda: "a living node has the name CLIENT" in namesake.output, SOON_S, "the namesake waits")
+    eventually(lambda: "the name CLIENT is in use by a live node" in namesake.output, SOON_S, "the namesake waits")
     namesake.kill()
 
     # Neither the file nor the flag is needed again.
@@ -103,14 +103,14 @@ def test_a_client_joins_once_works_with_its_token_and_is_removed(site: Site, fir
 def test_each_bad_invitation_gets_its_own_message(site: Site, first: Machine) -> None:
     short, revoked, good = first.invite(TTL="1s"), first.run("invite"), first.invite()
     first.cli("invite", "revoke", revoked.stderr.split()[1])
-    assert "no invitation has this ID" in first.run("invite", "revoke", revoked.stderr.split()[1]).stderr
+    assert "invitation not found" in first.run("invite", "revoke", revoked.stderr.split()[1]).stderr
     secret = {"X-Consul-Token": read_invitation(short).secret}
     eventually(lambda: first.api.get("/v1/acl/token/self", headers=secret).status_code == 403, SOON_S)
     joining_node = site.machine("newcomer")
     for invitation, message in (
         (short, "the invitation expired on"),
-        (revoked.stdout, "wrong or was revoked"),
-        (changed(good, secret=site.token), "wrong or was revoked"),
+        (revoked.stdout, "invalid or was revoked"),
+        (changed(good, secret=site.token), "invalid or was revoked"),
         (changed(good, fingerprint=bytes(32)), "a server of another cluster"),
     ):
         assert message in joining_node.start(f"-invite={invitation}").refusal()
@@ -131,7 +131,7 @@ def test_init_replaces_no_cluster_and_a_node_never_runs_without_its_keys(site: S
     assert "lan.keyring is missing" in other.start("-server", "-init").refusal()
     shutil.rmtree(other.data / "admission")
     for flags in (("-server", "-init"), (f"-invite={first.invite(Server=True)}",)):
-        assert "belongs to a cluster already" in other.start(*flags).refusal()
+        assert "already belongs to a cluster" in other.start(*flags).refusal()
     assert not (other.data / "admission").exists()
 
 
@@ -141,11 +141,11 @@ def test_init_begins_again_after_a_crash_and_a_foreign_backup_is_reported(site: 
     other.start("-server", "-init").refusal()
     (other.data / "admission" / "node.json.new").rmdir()
     first.cli("snapshot", "save", str(tmp_path / "first.snap"))
-    other.start().processes[-1].wait_for_line("began a cluster", SOON_S)
+    other.start().processes[-1].wait_for_line("cluster created: load the management token", SOON_S)
     token, site.token = site.token, other.admin_token
     try:
         done = other.serves().run("snapshot", "restore", str(tmp_path / "first.snap"))
-        assert "another authority" in done.stdout + done.stderr
+        assert "a different CA" in done.stdout + done.stderr
         other.serves()  # its own token and that of admin.env come back
     finally:
         site.token = token

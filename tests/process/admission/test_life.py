@@ -22,7 +22,7 @@ OFTEN = '-hcl=backup { interval = "5s" }'
 
 
 def renewals(*machines: Machine) -> int:
-    return min(each.output.count("renewed the certificate") for each in machines)
+    return min(each.output.count("certificate renewed") for each in machines)
 
 
 def next_backup(server: Machine, copy: Path) -> str:
@@ -87,7 +87,7 @@ def test_a_cluster_outlives_its_certificates_its_first_server_and_all_servers(tm
 
         new = site.first("five", f"-init-from={backup}")
         restored = new.run("snapshot", "restore", backup)
-        assert (restored.returncode, "another authority" in restored.stdout + restored.stderr) == (0, False)
+        assert (restored.returncode, "a different CA" in restored.stdout + restored.stderr) == (0, False)
         new.serves().cli("join", client.host)
         site.token = old_token
         assert client.serves().api.get("/v1/kv/kept?raw").json() == "value"

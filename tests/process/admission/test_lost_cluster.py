@@ -38,15 +38,15 @@ def test_servers_and_clients_name_the_restore_which_ends_it(tmp_path: Path, chan
 
         said = says(server.start().serves(), "identity", "critical")
         assert "rostra snapshot restore" in said
-        at_client = says(client, "identity", "have begun a new cluster")
+        at_client = says(client, "identity", "have bootstrapped a new cluster")
         assert (at_client.startswith("critical"), "rostra snapshot restore" in at_client) == (True, True)
-        assert "directory admission" not in at_client + client.output
+        assert "admission subdirectory" not in at_client + client.output
 
         joining_node = site.machine("newcomer").start(f"-invite={server.invite()}").serves()
-        assert says(joining_node, "identity", "has begun empty").startswith("critical")
+        assert says(joining_node, "identity", "was bootstrapped empty").startswith("critical")
 
         server.cli(
-            "snapshot", "restore", f"-key-file={secrets}/backup.key", str(destination / re.findall(r"last backup is (\S+)\.", said)[0])
+            "snapshot", "restore", f"-key-file={secrets}/backup.key", str(destination / re.findall(r"latest backup is (\S+)\.", said)[0])
         )
         for machine in (server, client.serves(), joining_node):
             says(machine, "identity", "passing")

@@ -56,17 +56,17 @@ def test_a_client_moves_is_reinstalled_and_is_removed_while_it_runs(site: Site) 
     assert f"rostra invite revoke {invitation_id}" in said
     assert "services: pay." in said
     eventually(lambda: first.dns.addresses("pay.service.consul") == [], SOON_S, "it is out of DNS")
-    eventually(lambda: "no admitted node" in first.api.get("/v1/console/status").text, SOON_S, "it gossips on, and is a trouble")
+    eventually(lambda: "is not an admitted node" in first.api.get("/v1/console/status").text, SOON_S, "it gossips on, and is a trouble")
     assert (first.dns.addresses("pay.service.consul"), first.dns.addresses("client.node.consul")) == ([], [])
 
     # The repeated command changes the gossip key.
     assert "client is not admitted" in first.cli("node", "remove", "client")
-    eventually(lambda: "no admitted node" not in first.api.get("/v1/console/status").text, SOON_S, "it is out of gossip")
+    eventually(lambda: "is not an admitted node" not in first.api.get("/v1/console/status").text, SOON_S, "it is out of gossip")
     for token in ("", "a token that it has never seen"):
         moved.api.act_for(token)
         said = eventually(lambda: "it was removed" in (text := moved.api.get("/v1/console/status", within_s=15).text) and text, SOON_S)
         assert (json.loads(said)["state"], json.loads(said)["services"], str(moved.data) in said) == ("critical", [], False)
-    assert "No node has the name" in first.run("node", "remove", "nobody").stderr
+    assert "Node nobody not found" in first.run("node", "remove", "nobody").stderr
     moved.kill()
 
 

@@ -27,7 +27,7 @@ def test_a_client_that_missed_new_secrets_returns_as_the_error_of_join_says(tmp_
         old.destroy()
 
         new = site.machine("new").start(f"-init-from={file}").serves()
-        assert f"No server has {old.host}:" in new.cli("secrets", "export", str(tmp_path / "secrets"))
+        assert f"No server has the address {old.host}:" in new.cli("secrets", "export", str(tmp_path / "secrets"))
         assert json.loads((tmp_path / "secrets" / "cluster.json").read_text())["Servers"] == [f"{new.host}:{site.admission_port}"]
         site.machine("later").start(f"-invite-file={tmp_path}/secrets/invite").serves()
         assert [each["Name"] for each in new.api.get("/v1/session/list").json()] == ["unbound"]
@@ -41,3 +41,4 @@ def test_a_client_that_missed_new_secrets_returns_as_the_error_of_join_says(tmp_
         client.kill()
         client.start(f"-invite-file={invite}", f"-retry-join={new.host}").serves()
         assert "of another cluster" not in client.processes[-1].output
+        assert "outdated or belongs to another cluster" not in client.processes[-1].output

@@ -69,19 +69,19 @@ def test_all_servers_lose_their_directories_after_both_secrets_were_changed_and_
     s1.start(roles=ALL_ROLES)
     moved = site.machine("s2").start(file)
     for server in (s1, moved):
-        eventually(lambda server=server: "took the secrets from the log" in server.output, SOON_S)
+        eventually(lambda server=server: "loaded cluster secrets from the log" in server.output, SOON_S)
         assert secrets_of(server) == present
     assert [node_id(s1), node_id(moved)] == ids
     for machine in (s1, moved, web):
         is_well(machine.serves())
     assert web.cli("kv", "get", "kept").strip() == "as it was"
-    assert "took the secrets of the cluster" not in s1.output + moved.output, "they never ran with those of the file"
+    assert "cluster secrets updated" not in s1.output + moved.output, "they never ran with those of the file"
     assert "is reserved by node" not in s1.output + moved.output
     assert len(web.processes) == 1
 
     moved.kill()
     web.cli("rotate", "gossip-key")  # it does not wait for a server without a lease
-    assert "only server" in web.run("node", "remove", "s1").stderr
+    assert "only running server" in web.run("node", "remove", "s1").stderr
     moved.start()
     eventually(lambda: secrets_of(moved) == secrets_of(web) != present, SOON_S)
 
@@ -96,28 +96,28 @@ def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_j
     file = f"-init-from={secrets}/cluster.json"
     first = site.machine("s1").start(file).serves()
     stranger = site.machine("s2").start(f"-init-from={other}/cluster.json")
-    assert "it is the log of another cluster" in stranger.refusal()
+    assert "the log belongs to another cluster" in stranger.refusal()
     assert "etcd has no log at /typo/" in site.machine("s3").start(file, "-etcd-prefix=/typo/").refusal()
 
     invited = site.machine("s4").start(f"-invite={first.invite(Server=True)}").serves()
     eventually(lambda: invited.voters() == {"s1", "s4"}, SOON_S)
     twin = site.machine("s4").start(file)
-    eventually(lambda: "a server with this name has a lease" in twin.output, SOON_S)
+    eventually(lambda: "another server with this name holds a lease" in twin.output, SOON_S)
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection((twin.host, site.admission_port)).close()
     invited.kill()
     is_well(twin.serves())
 
-    assert "revoke its login" in twin.cli("node", "remove", "s1")  # the leader
+    assert "revoke the node's etcd login" in twin.cli("node", "remove", "s1")  # the leader
     eventually(lambda: twin.voters() == {"s4"}, SOON_S)
     assert [each["Node"] for each in twin.api.get("/v1/acl/nodes").json()] == ["s4"]
 
     assert "a server of another cluster" in stranger.start(f"-init-from={other}/cluster.json", "-etcd-prefix=/other/").refusal()
     first.kill()
     stranger.start()
-    eventually(lambda: "took the secrets from the log" in stranger.output, SOON_S)
+    eventually(lambda: "loaded cluster secrets from the log" in stranger.output, SOON_S)
     stranger.kill()
-    assert "it is the log of another cluster" in stranger.start("-server").refusal()
+    assert "the log belongs to another cluster" in stranger.start("-server").refusal()
 
 
 def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site, etcd: Etcd) -> None:
@@ -132,7 +132,7 @@ def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site
     store = Store()
     store.is_written_by_many(web, site.token)
     old.destroy()
-    assert "it has a cluster already" in new.start(*from_backup).refusal()
+    assert "a cluster already exists, and a backup" in new.start(*from_backup).refusal()
 
     etcd.ctl("del", "--prefix", "/rostra/")
     new.start().serves()

@@ -54,7 +54,7 @@ def test_one_file_gives_a_person_access_until_it_is_undone(tmp_path: Path) -> No
             assert server.host in done.stdout, done.stderr
 
         reader = f"-token={re.findall('TOKEN=(.*)', (tmp_path / 'work' / 'alice.env').read_text())[0]}"
-        assert "may not see" not in server.run("status", reader).stdout
+        assert "lacks permission to read this" not in server.run("status", reader).stdout
         for line in ("keyring {} -list", "kv get {} serves", "acl token list {}", "snapshot save {} file", "leave {}"):
             assert "denied" in server.run(*line.format(reader).split()).stderr, line
         server.cli(*re.findall("To undo: +rostra (.*)", granted)[0].split())
@@ -98,5 +98,7 @@ def test_a_client_by_hand_in_four_processes_finds_the_servers(tmp_path: Path) ->
         client = site.machine("apart").start(f"-retry-join={server.host}", roles=OF_A_CLIENT).serves()
         with grpc.insecure_channel(f"{client.host}:{site.ports.grpc}") as channel:
             assert b"apart" in channel.unary_unary("/rostra.v1.CatalogService/ListNodes")(b"", timeout=SOON_S)
-        assert "All run, in 4 processes" in eventually(lambda: "All run" in (out := client.run("status").stdout) and out, SOON_S)
+        assert "All roles are running, in 4 processes" in eventually(
+            lambda: "All roles are running" in (out := client.run("status").stdout) and out, SOON_S
+        )
         assert client.api.get("/v1/agent/connect/ca/roots").status_code == 501

@@ -42,7 +42,7 @@ def test_a_second_grant_shares_the_policy_and_a_failed_one_changes_nothing(clust
     eventually(lambda: is_over(cluster.client), SOON_S, "all nodes have confirmed the secrets, which modifies their tokens")
     before = records()
     for line, words in (
-        ("QUEUE -for=other", "other rules"),
+        ("QUEUE -for=other", "different rules"),
         ("queue -file=no/such", "Error writing"),
         ("new -file=no/such", "Error writing"),
         ("new -policy=missing", "missing"),
@@ -87,6 +87,6 @@ def test_the_rules_of_version_5_are_granted_again_and_say_what_they_open(cluster
     rules = "".join(f'{each} {{ policy = "write" }}\n' for each in resources)
     assert cluster.client.api.ask("PUT", "/v1/acl/policy", {"Name": "program-terraform-old", "Rules": rules}).is_success
     printed = cluster.client.cli("grant", "old", "-program=terraform", "-for=old/")
-    assert "every state below old/" in printed
+    assert "every state under old/" in printed
     assert 'path = "old"' in printed
     assert statuses(cluster, cluster.grant("terraform", "-for=old", "-wide", name="wide").token, "old/database") == {200}

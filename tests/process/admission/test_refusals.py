@@ -84,7 +84,7 @@ def test_a_failure_reaches_dns_whatever_became_of_the_token(tmp_path: Path) -> N
         client.api.put("/v1/agent/check/register", {"Name": "new", "ServiceID": "shop", "TTL": "1h"}).raise_for_status()
         for service in ("pay", "shop"):
             dns_gives(server, service, [])
-        client.processes[-1].wait_for_line("an instance has left the catalog.*pay", SOON_S)
+        client.processes[-1].wait_for_line("instance deregistered because the catalog refused.*pay", SOON_S)
         client.api.put("/v1/agent/service/maintenance/pay?enable=false").raise_for_status()
         client.api.put("/v1/agent/service/register", {"Name": "pay"}).raise_for_status()
         dns_gives(server, "pay", [client.host])
@@ -120,7 +120,7 @@ def test_a_watch_without_a_token_runs_its_handler_only_if_it_may_read_what_it_wa
         words = ["watch", f"-http-addr={client.api.address}", "-type=service", "-service=web", f"cat > {tmp_path}/by-command"]
         command = Running(site.program, tmp_path, words)
         try:
-            eventually(lambda: "so the program is not run. Give -token" in command.output, SOON_S, "the command says why")
+            eventually(lambda: "so the program is not run. Use -token" in command.output, SOON_S, "the command says why")
         finally:
             command.kill()
         assert not (tmp_path / "by-command").exists()

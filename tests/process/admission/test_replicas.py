@@ -76,8 +76,8 @@ def test_replicas_wait_for_the_restore_of_a_lost_cluster_and_sign_off(tmp_path):
         new = start_replica(site, "new", server, invitation, f"-metrics-addr={address}")
         new.processes[0].wait_for_line("no server has admitted", SOON_S)
         server.start()
-        old.processes[0].wait_for_line("begun a new cluster", SOON_S)
-        new.processes[0].wait_for_line("awaits the restore", SOON_S)
+        old.processes[0].wait_for_line("(begun|bootstrapped) a new cluster", SOON_S)
+        new.processes[0].wait_for_line("is waiting for a backup to be restored", SOON_S)
         with httpx.Client(base_url=f"http://{address}/health", timeout=SOON_S, trust_env=False) as probes:
             eventually(lambda: probes.get("live").status_code == 200, SOON_S)
             ready = probes.get("ready")
@@ -103,9 +103,9 @@ def test_a_replica_waits_until_the_last_server_of_version_0_5_is_upgraded(tmp_pa
         new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
         eventually(lambda: new.voters() == {"old", "new"}, SOON_S)
         for server in (old, new):
-            assert "-edge needs version 0.6" in server.run("invite", "-edge").stderr
+            assert "-edge is not supported by this agent or by some servers" in server.run("invite", "-edge").stderr
         replica = start_replica(site, "dns", old, f"-invite={old.invite()}")
-        replica.processes[0].wait_for_line("replicas need version 0.6", SOON_S)
+        replica.processes[0].wait_for_line("the server does not support replicas|cannot admit replicas until", SOON_S)
         assert [each["Node"] for each in new.api.get("/v1/acl/nodes").json()] == ["new", "old"]
         old.kill()
         old.start()

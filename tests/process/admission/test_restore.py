@@ -63,13 +63,13 @@ def test_a_restore_keeps_a_newer_client_and_revives_nothing(tmp_path: Path) -> N
         client.serves()
 
         assert "add -revive-policy config" in done.stderr
-        assert 'has no "confg"' in client.run("snapshot", "restore", "-revive-policy=confg", file).stderr
+        assert 'does not contain "confg"' in client.run("snapshot", "restore", "-revive-policy=confg", file).stderr
         assert client.cli("snapshot", "restore", "-revive-policy=config", file) == "Revived policy config\nRestored snapshot\n"
         assert server.api.get(f"/v1/acl/policy/{policy['ID']}").json()["Rules"] == policy["Rules"]
         assert not is_valid(server, leaked["SecretID"])
         assert "catalog: restored from a backup  [by token " in client.cli("changes", "-kind=key")
 
-        assert "(leaked) comes" in client.run("snapshot", "restore", "-revive-tokens", file).stderr
+        assert "(leaked) was added" in client.run("snapshot", "restore", "-revive-tokens", file).stderr
         assert (is_valid(server, leaked["SecretID"]), is_valid(server, first["SecretID"])) == (True, False)
         assert "used up" in site.machine("second").start(f"-invite={invitation}").refusal()
 

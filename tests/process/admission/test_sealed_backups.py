@@ -23,13 +23,13 @@ def test_only_a_sealed_file_has_the_secrets(tmp_path: Path) -> None:
         assert (key.stat().st_mode & 0o777, recipient in key.read_text()) == (0o600, True)
 
         assert server.cli("snapshot", "save", f"-key-file={key}", str(sealed)).startswith("Saved and verified")
-        assert server.cli("snapshot", "save", str(sealed)).startswith("Saved sealed snapshot")
-        assert "is sealed" in server.run("snapshot", "inspect", str(sealed)).stderr
+        assert server.cli("snapshot", "save", str(sealed)).startswith("Saved encrypted snapshot")
+        assert "is encrypted" in server.run("snapshot", "inspect", str(sealed)).stderr
         assert "the authority's key" in server.cli("snapshot", "inspect", f"-key-file={key}", str(sealed))
         refused = httpx.put(f"http://{server.api.address}/v1/snapshot?token={site.token}", content=sealed.read_bytes(), timeout=SOON_S)
-        assert (refused.status_code, "is sealed" in refused.text) == (400, True)
+        assert (refused.status_code, "is encrypted" in refused.text) == (400, True)
 
-        assert "does not have the authority's key" in server.cli("snapshot", "save", "-plain", str(plain))
+        assert "does not have the CA key" in server.cli("snapshot", "save", "-plain", str(plain))
         plain.write_bytes(server.api.get("/v1/snapshot").content)
         assert "authority" not in server.cli("snapshot", "inspect", str(plain))
         assert "Records" in server.run("move", "diff", "-format=json", f"-key-file={key}", str(sealed), str(plain)).stdout

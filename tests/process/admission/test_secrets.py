@@ -78,7 +78,11 @@ def test_both_secrets_change_under_traffic_and_nodes_that_were_off_follow(tmp_pa
         with traffic_on(client):
             assert "Changed the gossip key on 5 nodes" in client.cli("rotate", "gossip-key")
             printed = client.cli("rotate", "authority")
-        assert ("Step 1 of 2" in printed, printed.count("rostra invite revoke"), "backup has the present" in printed) == (True, 1, True)
+        assert ("Step 1 of 2" in printed, printed.count("rostra invite revoke"), "backup contains the current" in printed) == (
+            True,
+            1,
+            True,
+        )
         assert [each.name for each in site.machines if not follows(each, one)] == []
         assert (old_key in keys_of(one), old_authority in trusted_by(one), keys_of(two, "wan")) == (False, False, keys_of(one))
         assert [file for file in (two.data / "admission").iterdir() if old_private in file.read_text()] == []
@@ -105,7 +109,7 @@ def test_both_secrets_change_under_traffic_and_nodes_that_were_off_follow(tmp_pa
         # The command line of a member may have an invitation of any authority of its cluster.
         late.kill()
         late.start(f"-invite={client.invite()}").serves()
-        assert "no change is under way" in late.cli("rotate", "status")
+        assert "no rotation in progress" in late.cli("rotate", "status")
         assert [each.name for each in site.machines for secret in (*keys_of(other), "PRIVATE KEY") if secret in each.output] == []
 
 
@@ -156,7 +160,7 @@ def test_a_client_of_version_0_3_gets_the_keys_by_gossip_and_the_authority_when_
         assert (before[1], keys_of(old.serves()), keys_of(new.serves())) == (key, before, before)
         with traffic_on(old):
             done = new.run("rotate", "gossip-key")
-            assert (done.returncode, "tell their keys to anybody who has the old one. Upgrade old" in done.stderr) == (0, True)
+            assert (done.returncode, "reveal their keys to anyone who has the old key. Upgrade old" in done.stderr) == (0, True)
             assert (keys_of(old), set(keys_of(one)) & set(before)) == (keys_of(one), set())
             new.cli("rotate", "authority")
             eventually(lambda: follows(old, one), SOON_S)

@@ -89,13 +89,13 @@ def test_policies_during_an_upgrade_from_the_last_release(tmp_path: Path) -> Non
         client = site.machine("client").start(f"-invite={old.invite()}", SERVICES).serves()
         old.cli("acl", "policy", "create", "-name=blog", '-rules=service "blog" { policy = "write" }')
         for asked in (old, client):
-            assert "version 0.5" in asked.run("invite", "-policy=blog").stderr
-            assert "version 0.5" in asked.run("node", "grant", "client", "-policy=blog").stderr
+            assert "-policy is not supported" in asked.run("invite", "-policy=blog").stderr
+            assert "rostra node grant is not supported" in asked.run("node", "grant", "client", "-policy=blog").stderr
         assert client.api.get("/v1/acl/nodes").json()[0]["Policies"] is None
         assert old.run("explain", "consul").stderr == ""
 
         new = site.machine("new").start(f"-invite={old.invite(Server=True)}").serves()
-        assert "version 0.5" in new.run("invite", "-policy=blog").stderr
+        assert "-policy is not supported" in new.run("invite", "-policy=blog").stderr
         assert len(new.api.get("/v1/acl/invitations").json()) == 2
         new.cli("node", "grant", "client", "-policy=blog")
         eventually(lambda: old.dns.addresses("blog.service.consul") == [client.host], SOON_S)

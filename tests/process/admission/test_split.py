@@ -117,7 +117,7 @@ def test_a_server_among_three_catches_up_returns_without_its_directories_and_is_
         for host in (server.catalog, server.consensus):
             host.stop(signal.SIGTERM)
         (server.catalog.data / "catalog.identity").unlink()
-        assert "The newest backup has the present" in one.serves().cli("rotate", "authority")
+        assert "The newest backup contains the current" in one.serves().cli("rotate", "authority")
         for host in (server.catalog, server.consensus):
             server.start_on(host)
         server.front.serves()
@@ -150,5 +150,7 @@ def test_roles_that_share_a_directory_need_no_key_file_and_start_in_any_order(tm
     with site_in(tmp_path) as site:
         server = site.machine("s1")
         file, listener = init(site, server), f"{server.host}:{free_port()}"
-        server.start(file, f"-gossip={listener}", "-roles=local,dns,gateway").processes[0].wait_for_line("waiting for the process", SOON_S)
+        server.start(file, f"-gossip={listener}", "-roles=local,dns,gateway").processes[0].wait_for_line(
+            "waiting for the gossip process", SOON_S
+        )
         server.start(file, "-bootstrap-expect=1", f"-grpc-addr={listener}", "-roles=gossip,consensus,catalog").serves()

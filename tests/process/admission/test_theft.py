@@ -72,7 +72,7 @@ def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> No
     eventually(lambda: leads(stolen, s1), SOON_S, "the stolen server leads")
     with returning(again, thiefs_file):
         said = s1.cli("rotate", "all", "-stolen=s3", "-keep=s1,s2,web,away", "-yes", str(secrets))
-    assert "The newest backup has the present members and secrets" in said
+    assert "The newest backup contains the current members and secrets" in said
     site.token = token_in(secrets)
     new_secrets = secrets_in(secrets)
     assert found_on(s1.data, new_secrets) == set(new_secrets), "the search finds them where they are"
@@ -91,7 +91,7 @@ def test_a_theft_and_then_a_total_loss(site: Site, first_program: Program) -> No
     # The stolen machine returns with its disk, and then as a new one.
     stolen.kill()
     stolen.start()
-    eventually(lambda: "cannot fetch its certificate" in stolen.process.output, SOON_S, "the stolen server is refused")
+    eventually(lambda: "failed to fetch node certificate" in stolen.process.output, SOON_S, "the stolen server is refused")
     early.kill()
     assert early.start(thiefs_file, "-node=late", f"-data-dir={early.data}/late").process.wait(SOON_S) == 1
     assert s1.api.get("/v1/acl/nodes", headers={"X-Consul-Token": stolen_token}).status_code == 403

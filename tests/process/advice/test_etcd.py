@@ -32,7 +32,7 @@ def test_no_write_is_lost_when_etcd_is_rolled_back_and_then_emptied(cluster, etc
     cluster.value = "newer than the backup of etcd"
     server.cli("kv", "put", "kept", cluster.value)
     etcd.restore(older)
-    assert "delete the key cluster below the prefix" in advises(server, "progress", SAVE)
+    assert 'delete the key "cluster" under the prefix' in advises(server, "progress", SAVE)
     assert f"delete the key {PREFIX}cluster" in logs(server, SAVE)
     copy = cluster.save("-stale")
     etcd.ctl("del", f"{PREFIX}cluster")
@@ -83,7 +83,7 @@ def test_a_second_migration_to_etcd_keeps_both_raft_logs(cluster, etcd):
     backup, index = cluster.save(), server.api.get("/v1/kv/kept").json()[0]["ModifyIndex"]
     (stop(server).data / "consensus.before-etcd").mkdir()
     said = server.start(*server.flags, *flags_of(etcd), f"-hcl=etcd {{ first_index = {index + 1000} }}").refusal()
-    move_away(*re.findall(r"(\S+) is there already: move it out of the data directory", said))
+    move_away(*re.findall(r"(\S+) already exists: move it out of the data directory", said))
     server.start()
     cluster.restore(backup)
     cluster.has_data(server)

@@ -96,7 +96,7 @@ def test_an_incomplete_admin_env_is_moved_away(secure):
     logs(server.start(), "or move the file away")
     move_away(file)
     secure.has_data(stop(server.serves()).start())
-    assert "management token is empty" not in server.process.output
+    assert "management token file is empty" not in server.process.output
 
 
 def test_commands_keep_the_secrets_of_another_cluster_and_use_an_empty_directory(secure):
@@ -117,7 +117,7 @@ def test_a_rotation_starts_again_without_its_progress_file(secure):
     file.write_text(json.dumps(asdict(interrupted)))
     assert f"If a secret has leaked since, delete {file}, and run the command again" in server.run(*command[:-2], command[-1]).stdout
     zero(file)
-    assert f"{file} is damaged: delete it, and repeat the command" in server.run(*command).stderr
+    assert f"{file} is corrupt: delete it, and repeat the command" in server.run(*command).stderr
 
     file.unlink()
     server.cli(*command)
@@ -154,7 +154,7 @@ def test_a_migrated_server_keeps_its_data_whichever_way_the_operator_decides(clu
     stop(cluster.start())
 
     journal.write_text("clock: 7\n")  # Consul has run again
-    assert f"To move from Consul again, move {own} away" in server.start().refusal()
+    assert f"To migrate from Consul again, move {own} away" in server.start().refusal()
     aside = own.rename(cluster.site.directory / "aside")
     stop(server.start().serves())
     move_away(own)
@@ -172,7 +172,7 @@ def test_dev_services_start_without_the_directory_that_others_could_write(tmp_pa
         (directory,) = services.data.iterdir()
         directory.chmod(0o777)
         assert services.start_one("catalog").wait() == 1
-        assert "is not a private directory of this user: remove it" in services.output
+        assert "must be owned by this user and inaccessible to others: remove it" in services.output
         shutil.rmtree(directory)
         services.start()
         services.cli("kv", "put", "key", "value")

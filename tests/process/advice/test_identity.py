@@ -22,7 +22,11 @@ def test_a_copy_of_a_client_becomes_a_node_of_its_own(cluster):
     copy_directory(original, copy)
     copy.start(*original.flags)
     for machine in (server, copy):
-        advises(machine, "identity", "If its data directory is a copy, keep it, and start that machine as a new node in a new directory")
+        advises(
+            machine,
+            "identity",
+            "If its data directory is a copy, keep the copy, and start that machine as a new node with a new data directory",
+        )
 
     stop(copy)
     use_new_directory(copy)
@@ -40,7 +44,7 @@ def test_a_copy_of_a_server_joins_with_an_empty_directory(cluster):
     if cluster.is_secure:  # it must keep the name in its credentials, so gossip reports it first
         copy.name = original.name
         copy.start(*original.flags)
-        advises(server, "identity", "start that machine as a new node in a new directory")
+        advises(server, "identity", "start that machine as a new node with a new data directory")
         copy.kill()
     else:
         copy.start(*original.flags).refusal()
@@ -61,7 +65,7 @@ def test_a_stray_server_joins_and_its_own_data_survives(cluster):
         alone = ("-server", "-bootstrap")
     stray.start(*alone).serves().cli("kv", "put", "stray", "only here")
     server.cli("join", stray.host)
-    advises(server, "identity", "To let it join, start it with a new directory and without -bootstrap")
+    advises(server, "identity", "To join it to this cluster, start it with a new data directory and without -bootstrap")
 
     stop(stray)
     old = use_new_directory(stray)
@@ -81,13 +85,13 @@ def test_a_removed_node_is_admitted_again_with_its_services(secure, as_server):
     node = secure.add("node", as_server=as_server)
     register(node, "web")
     server.cli("node", "remove", "node")
-    said = advises(node, "identity", "move the directory admission out of its data directory")
+    said = advises(node, "identity", "move the admission subdirectory out of its data directory")
 
     node.kill()
     move_away(node.data / "admission")
     if as_server:
-        assert "on a server, consensus too" in said
-        assert "belongs to a cluster already" in node.start(*secure.joining(as_server=True)).refusal()
+        assert "on a server, also the consensus subdirectory" in said
+        assert "already belongs to a cluster" in node.start(*secure.joining(as_server=True)).refusal()
         move_away(node.data / "consensus")
     offers(node.start(*secure.joining(as_server=as_server)).serves(), "web")
     eventually(lambda: ("node" in server.voters()) == as_server, SOON_S)
@@ -107,7 +111,7 @@ def test_a_node_moves_to_another_cluster_and_its_old_directory_still_works(secur
     for flag, advice in (
         (f"-invite-file={files['west']}/invite", "use an empty data directory"),
         (f"-init-from={files['same']}/cluster.json", "use this cluster's file, or an empty data directory"),
-        (secure.bootstrap[0], "use an empty one for a server"),
+        (secure.bootstrap[0], "use an empty directory for a server"),
     ):
         assert advice in node.start(flag).refusal()
     logs(node.start(f"-invite-file={files['same']}/invite"), "To move this node to another cluster, use an empty data directory")
@@ -132,7 +136,7 @@ def test_a_node_moves_to_another_cluster_and_its_old_directory_still_works(secur
 def test_a_server_of_an_open_cluster_joins_a_secure_one_and_its_own_data_survives(secure):
     server, node, alone = secure.start(), secure.site.machine("node"), ("-server", "-bootstrap")
     node.start(*alone).serves().cli("kv", "put", "open", "only here")
-    assert "which stays as it is: use an empty directory" in stop(node).start(*secure.joining(as_server=True)).refusal()
+    assert "and was left as it is: use an empty directory" in stop(node).start(*secure.joining(as_server=True)).refusal()
     old = use_new_directory(node)
     secure.has_data(node.start(), server)
 
@@ -147,10 +151,10 @@ def test_a_server_that_started_from_an_outdated_file_joins_with_the_current_one(
     for invitation in server.api.get("/v1/acl/invitations").json():
         server.cli("invite", "revoke", invitation["ID"])
     stop(server)
-    logs(late.start(secure.bootstrap[0], "-bootstrap-expect=3"), "found no cluster")
+    logs(late.start(secure.bootstrap[0], "-bootstrap-expect=3"), "no existing cluster found")
     server.start()
     late.refusal()
-    assert re.search("rostra secrets export writes.*start this server with that file and an empty data directory", late.output)
+    assert re.search("run rostra secrets export to write.*start this server with that file and an empty data directory", late.output)
 
     server.serves().cli("secrets", "export", str(secure.secrets))
     use_new_directory(late)

@@ -32,8 +32,8 @@ def test_an_empty_cluster_gets_the_lost_data_back_or_is_accepted(cluster):
     server = cluster.start(f"-backup-to={backups}")
     scheduled_backup(cluster, backups)
     server.destroy()
-    said = advises(server.start().serves(), "identity", "Run rostra snapshot restore FILE with the last backup")
-    cluster.restore(backups / re.findall(r"last backup is (\S+)\.", said)[0])
+    said = advises(server.start().serves(), "identity", "Run rostra snapshot restore FILE with the latest backup")
+    cluster.restore(backups / re.findall(r"latest backup is (\S+)\.", said)[0])
     cluster.has_data(server)
 
     server.destroy()
@@ -68,7 +68,7 @@ def test_the_only_server_replaces_its_corrupt_credentials_and_restores_a_backup(
     said = server.start().refusal()
     assert "If no other server has the Raft log, restore a backup" in said
 
-    move_away(*re.findall(r"move the directories (\S+) and (\S+) away, and start with cluster.json", said)[0])
+    move_away(*re.findall(r"move the directories (\S+) and (\S+) elsewhere, and start with cluster.json", said)[0])
     server.start()
     secure.restore(backup)
     secure.has_data(server, client)
@@ -86,8 +86,8 @@ def test_a_server_of_init_recovers_from_nothing_but_its_own_directory(secure):
     secure.has_data(server)
 
     zero(stop(server).data / "admission" / "node.json")
-    move_away(*re.findall(r"move the directories (\S+) and (\S+) away", server.start().refusal())[0])
-    assert "which stays as it is: use an empty directory" in server.start("-server", f"-init-from={backup}").refusal()
+    move_away(*re.findall(r"move the directories (\S+) and (\S+) elsewhere", server.start().refusal())[0])
+    assert "and was left as it is: use an empty directory" in server.start("-server", f"-init-from={backup}").refusal()
     use_new_directory(server)
     secure.has_data(server.start())
 
@@ -186,7 +186,7 @@ def test_a_server_with_entries_that_a_recovery_lost_joins_with_an_empty_director
     (survivor.data / "consensus" / "peers.json").write_text(json.dumps([peer]))
     survivor.start().serves()
     logs(second.start(), "Stop this server, move its data away, and start it with an empty data directory")
-    advises(survivor, "identity", "Stop that server, move its data away")
+    advises(survivor, "identity", "Stop that server, move its data elsewhere")
 
     use_new_directory(second.stop())
     cluster.has_data(second.start(), survivor)

@@ -60,7 +60,7 @@ def move_roles(server):
 
     old = server.addresses()
     server.move({"catalog": old["consensus"], "consensus": old["catalog"]})
-    server.processes["gossip"].wait_for_line("a name leads to the wrong process", SOON_S)
+    server.processes["gossip"].wait_for_line("host name resolves to the wrong process", SOON_S)
     server.publish(server.addresses())
     server.await_write("two roles have swapped their addresses")
 

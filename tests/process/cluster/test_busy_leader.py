@@ -48,3 +48,4 @@ def test_a_busy_leader_stays(tmp_path):
         assert waits[len(waits) // 2] > RESPONSE_TIMEOUT_S, "the line was too short to delay the leader's own read"
         assert servers.wait_for_leader() is leader
         assert "announce" not in servers.output
+        assert "advertised port" not in servers.output

@@ -137,7 +137,7 @@ def test_clients_leave_a_server_that_is_cut_off_from_the_others(fleet: Fleet, la
         print(f"\n{watch.elapsed_s:5.1f} s: the majority has the changes")
 
         def has_moved() -> bool:
-            found = [line for line in idle.output.splitlines()[lines:] if "catalog found" in line]
+            found = [line for line in idle.output.splitlines()[lines:] if "connected to catalog" in line]
             return any(other.server_address in line for line in found for other in others)
 
         note("DNS is right", lambda: addresses(busy, service) == [NEW], watch)

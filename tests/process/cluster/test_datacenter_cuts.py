@@ -118,7 +118,7 @@ def follows_the_majority(east, west, fault, name) -> None:
         for what, sign in signs(west, token, before, 404).items():
             eventually(sign, SOON_S, f"before the fault: {what}")
         role = "leader" if east.leader() is bad else "follower"
-        if re.findall(rf"catalog found: upstream=(\S+:{east.ports.server})", west.servers[0].output)[-1:] == [bad.server_address]:
+        if re.findall(rf"connected to catalog: upstream=(\S+:{east.ports.server})", west.servers[0].output)[-1:] == [bad.server_address]:
             role += " in use"
         with fault(bad):
             began = time.monotonic()

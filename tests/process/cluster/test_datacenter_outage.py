@@ -68,7 +68,7 @@ def test_an_unreachable_datacenter_is_neither_absent_nor_healthy(nodes) -> None:
         fresh = client.api.get("/v1/health/service/db?dc=dc2", within_s=SOON_S)
         assert (fresh.status_code, fresh.text) == (500, "No path to datacenter")
         for node in (local, client):
-            eventually(lambda node=node: "It concerns dc2." in network_verdict(node)["text"], SOON_S, f"{node.node} warns")
+            eventually(lambda node=node: "(affected: dc2)." in network_verdict(node)["text"], SOON_S, f"{node.node} warns")
             assert network_verdict(node)["state"] == "warning"
             assert node.api.get("/v1/catalog/datacenters").json() == ["dc1", "dc2"]
             assert finds_db(node)

@@ -79,7 +79,7 @@ def fall_back(own):
 def test_a_session_that_is_created_while_the_catalog_restarts_belongs_to_its_server(own, sessions):
     before = len(own.running["gateway"].output)
     own.running["catalog"].kill()
-    eventually(lambda: "catalog lost" in own.running["gateway"].output[before:], SOON_S, "the gateway misses its catalog")
+    eventually(lambda: "lost connection to catalog" in own.running["gateway"].output[before:], SOON_S, "the gateway misses its catalog")
     created = sessions.create(CreateSessionRequest(), timeout=SOON_S)
     time.sleep(2)  # the fault
     own.start_one("catalog")
@@ -116,7 +116,7 @@ def test_a_leader_learns_of_a_hung_catalog_while_it_still_has_its_session(fleet,
     others = [each for each in fleet.servers if each is not own]
     if where == "fallback":
         fall_back(own)
-        address = own.running["gateway"].output.rpartition("catalog found")[2]
+        address = own.running["gateway"].output.rpartition("connected to catalog")[2]
         others.sort(key=lambda each: each.server_address not in address.splitlines()[0])
     with candidate(sessions, where.encode()) as election, ThreadPoolExecutor(1) as thread:
         session = won(election)
@@ -133,4 +133,6 @@ def test_a_leader_learns_from_another_server_that_its_key_was_deleted(own, sessi
         won(election)
         with stalled(own, "catalog"):
             eventually(lambda: own.api.ask("DELETE", "/v1/kv/deleted", within_s=SOON_S).is_success, SOON_S, "the deletion")
-            assert "fell silent" in thread.submit(next, election).exception(SOON_S).details(), "before gRPC closes the connection"
+            assert "the server stopped responding" in thread.submit(next, election).exception(SOON_S).details(), (
+                "before gRPC closes the connection"
+            )

@@ -184,5 +184,5 @@ def test_a_single_server_in_a_new_container_is_never_refused(machines: Machines)
     until_only(server, server, FIRST)
     assert server.nodes() == ["new"]
     assert "refuses" not in server.output
-    assert "is not taken" not in server.output
+    assert "failed to reconcile member" not in server.output
     assert "is not alive in gossip" not in server.output, "nobody has waited for the old name"

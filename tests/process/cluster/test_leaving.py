@@ -64,7 +64,7 @@ def assert_stays_out(machine):
     """The write waits for a leader during the hold time, which is longer than a return takes."""
     assert not machine.responds().api.put("/v1/kv/back", within_s=SOON_S).is_success
     assert machine.members() == {machine.name: "alive"}
-    assert "To return, run rostra join" in machine.output
+    assert "To rejoin, run rostra join" in machine.output
 
 
 @pytest.mark.parametrize("site", ["raft", "etcd"], indirect=True)

@@ -146,6 +146,6 @@ def test_an_agent_of_the_last_release_is_named_as_the_obstacle(cluster: Cluster)
     host, first = "127.0.34.51", cluster.first
     cluster.start("gossip,local,gateway", "old", host, program=old)
     cluster.has("old")
-    cluster.says('nothing was changed on node "old": its agent has version 0.2.0', first.http, "-node=old", "-enable")
-    cluster.says("-node needs an agent of version 0.3", f"{host}:{first.ports.http}", f"-node={first.name}", "-enable")
+    cluster.says('nothing was changed on node "old": its agent runs version 0.2.0', first.http, "-node=old", "-enable")
+    cluster.says("the agent does not support -node", f"{host}:{first.ports.http}", f"-node={first.name}", "-enable")
     cluster.has("old")

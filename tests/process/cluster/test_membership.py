@@ -131,7 +131,7 @@ def test_a_failed_member_that_is_forced_to_leave_is_left_and_gone_and_may_come_b
 def upstream_of(client: Node) -> str:
     """The address of the server that the client's gateway lives on, as it said last."""
     process = client.running.get("gateway") or client.only
-    lines = [line for line in list(process.lines) if "catalog found: upstream=" in line]
+    lines = [line for line in list(process.lines) if "connected to catalog: upstream=" in line]
     return lines[-1].partition("upstream=")[2].split()[0]
 
 
@@ -351,11 +351,11 @@ def test_a_clone_of_a_living_node_takes_nothing_from_it(fleet: Fleet, client: No
         for server in fleet.servers:
             until_said(server, clone.node, "alive")
         reporting = clone.running.get("local") or clone.only
-        eventually(lambda: any("which gossip shows alive" in line for line in list(reporting.lines)), SOON_S, "it is told why")
+        eventually(lambda: any("which is alive in gossip" in line for line in list(reporting.lines)), SOON_S, "it is told why")
         leader.cli("operator", "raft", "transfer-leader")
         new = eventually(lambda: fleet.leader() if fleet.leader() is not leader else None, SOON_S, "another leads")
         keeper = new.running.get("catalog") or new.only
-        eventually(lambda: any("a member is not taken into the catalog" in line for line in list(keeper.lines)), SOON_S, "it has compared")
+        eventually(lambda: any("failed to reconcile member" in line for line in list(keeper.lines)), SOON_S, "it has compared")
         if fleet.output.count(missed) > times_missed:
             return  # on a busy machine the first one may be missed for a moment, and then the ID is anybody's
         for server in fleet.servers:

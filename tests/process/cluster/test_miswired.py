@@ -28,14 +28,14 @@ def test_a_miswired_process_exits_and_names_the_flag_and_both_nodes(tmp_path):
             own.commands[part] = [*own.command(part, without=flag), f"{flag}={address}"]
             process = own.start_one(part)
             assert process.wait(SOON_S) == 1
-            assert f"{flag} {address} leads to" in process.output
+            assert f"{flag} {address} points to" in process.output
             assert "alpha" in process.output
             assert "attached to consensus" not in process.output.replace("not attached", "")
             return process.output
 
         assert "catalog of node beta" in error_of("consensus", "-catalog", other.listeners["catalog"])
         assert "node beta" in error_of("consensus", "-gossip", other.listeners["gossip"])
-        assert "leads to gossip" in error_of("catalog", "-consensus", own.listeners["gossip"])
+        assert "points to gossip" in error_of("catalog", "-consensus", own.listeners["gossip"])
         other.running["catalog"].kill()
         assert "consensus of node beta" in error_of("catalog", "-consensus", other.listeners["consensus"])
 

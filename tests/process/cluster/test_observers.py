@@ -47,7 +47,7 @@ class Observed:
 
     def upstream(self) -> str:
         """The observer that the edge lives on."""
-        lines = [line for line in list(self.node.running["edge"].lines) if "catalog found: upstream=" in line]
+        lines = [line for line in list(self.node.running["edge"].lines) if "connected to catalog: upstream=" in line]
         listener = lines[-1].partition("upstream=")[2].split()[0]
         return next(name for name, each in self.listeners.items() if each == listener)
 

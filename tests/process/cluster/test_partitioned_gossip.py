@@ -48,7 +48,7 @@ def test_healthy_nodes_keep_their_sessions_and_leadership_moves(lan, tmp_path):
         api = others[0].api
         eventually(lambda: [each["Status"] for each in members(leader)].count(FAILED) == 2, TOGETHER_S)
         eventually(lambda: fleet.leader() is not leader, TOGETHER_S, "leadership has moved")
-        eventually(lambda: "gossip of the server is partitioned" in api.get("/v1/console/status").text, TOGETHER_S)
+        eventually(lambda: "the server is partitioned from the other gossip members" in api.get("/v1/console/status").text, TOGETHER_S)
         eventually(lambda: [each["Node"] for each in api.get("/v1/health/state/critical").json()] == [leader.node], TOGETHER_S)
 
         iptables(host, "-F")

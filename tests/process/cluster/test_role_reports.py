@@ -47,5 +47,5 @@ def test_a_killed_role_of_another_server_is_shown_as_down(tmp_path, engine):
         wait_for_roles(viewer, "s2", dns="down", consensus="running")
         split.running["consensus"].kill()
         if engine == "etcd":  # this reason appears when the lease has expired
-            eventually(lambda: "s2: its consensus is down or cannot reach etcd" in viewer.api.get("/v1/console/status").text, SOON_S)
+            eventually(lambda: "s2: its consensus role is down or cannot reach etcd" in viewer.api.get("/v1/console/status").text, SOON_S)
         wait_for_roles(viewer, "s2", "unreachable", gossip="running", consensus="down", dns="down", gateway="absent")

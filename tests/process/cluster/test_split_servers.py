@@ -84,7 +84,7 @@ def test_three_split_servers_serve_a_client_and_another_datacenter_while_any_hos
     addresses = sorted(each.server_address for each in servers)
     eventually(lambda: peers(client) == addresses, SOON_S, "gossip has told the client the host of each consensus")
     wait_until_well(first)
-    assert f"the log in {first.directories['consensus']} on " in verdicts(first)["disk"]["text"]
+    assert f"the Raft log in {first.directories['consensus']} on " in verdicts(first)["disk"]["text"]
 
     far = site.agent("far", "-server", "-bootstrap", "-datacenter=dc2", f"-retry-join-wan={first.address}:{first.ports.serf_wan}")
     far.start(SOON_S)
@@ -159,7 +159,7 @@ def test_processes_start_while_gossip_is_down_and_follow_it_when_it_is_back(site
     server.start(SOON_S)
     eventually(lambda: without_directory.api.get("/v1/console/status").json()["node"] == "s1", SOON_S)
     without_directory.assert_alive()
-    assert "starts again" not in server.output
+    assert "restarting this process" not in server.output
 
 
 def test_a_split_that_cannot_work_exits_and_names_the_flag(site):
@@ -199,7 +199,7 @@ def test_a_server_is_well_only_if_a_read_through_its_announced_port_succeeds(sit
     wait_for_verdict(other, "network", "warning", "cut: A read through")
     # Only the leader's catalog knows the health of servers. If that is behind the broken port, the verdict of the other node is unknown.
     leader = cut if other.api.get("/v1/status/leader").json().startswith(f"{cut.address}:") else other
-    wait_for_verdict(leader, "servers", "critical", "a read through its announced port fails")  # one of two is no majority
+    wait_for_verdict(leader, "servers", "critical", "reads through the server's announced port are failing")  # one of two is no majority
     wait_for_verdict(behind_nat, "network", "critical", "check -advertise")
 
     with socket.create_connection((behind_nat.address, behind_nat.ports.server)):

@@ -56,12 +56,12 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
         assert other.api.put("/v1/kv/stored-by-the-others", 1, within_s=LIMIT_S).is_success
         eventually(has_handed_over, LIMIT_S, "a leader whose disk hangs hands over")
         eventually(lambda: renew() and is_troubled(odd), LIMIT_S, "it reports its trouble")
-        odd.running["consensus"].wait_for_line("trouble begins.*does not complete a write to the log")
+        odd.running["consensus"].wait_for_line("trouble begins.*a write to the Raft log is stalled")
         assert odd.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S).is_success, "it still passes renewals on"
         assert odd.api.put("/v1/kv/written", 1, within_s=LIMIT_S).is_success, "its gateway uses another server"
         with grpc.insecure_channel(f"unix:{odd.data}/catalog.sock") as catalog:
             refusal = KeyValueServiceStub(catalog).PutKey.future(PutKeyRequest(key=b"refused"), timeout=LIMIT_S)
-            assert "does not complete a write to the log" in refusal.details()
+            assert "a write to the Raft log is stalled" in refusal.details()
         hang.unlink()
         eventually(lambda: renew() and not is_troubled(odd), LIMIT_S, "the trouble ends")
 
@@ -70,5 +70,5 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
             odd.running[role].send(signal.SIGSTOP)
             eventually(has_handed_over, LIMIT_S, f"a leader whose {role} is stopped hands over")
             odd.running[role].send(signal.SIGCONT)
-            odd.running["consensus"].wait_for_line(f"handing over leadership.*the {role} .*does not answer")
+            odd.running["consensus"].wait_for_line(f"handing over leadership.*the server's {role} process is not responding")
         assert renew()

@@ -88,12 +88,12 @@ def test_it_notices_faults_that_no_code_names(tmp_path: Path) -> None:
         for node in (server, rejects, loses):
             fail(node, "web")
         says(deaf, "sync", "critical", "No server confirms", since=began)
-        says(rejects, "sync", "critical", "do not reach the log", "the moon is in the wrong phase", since=began)
-        says(loses, "sync", "critical", "do not reach the log", since=began)
+        says(rejects, "sync", "critical", "fail to sync to the catalog", "the moon is in the wrong phase", since=began)
+        says(loses, "sync", "critical", "fail to sync to the catalog", since=began)
         says(closes, "network", "critical", f"{closes.bound}:{closes.ports.dns} (UDP)", since=began)
         assert server.dns.addresses("web.service.consul") == sorted([loses.address, rejects.address]), "two failed instances"
         assert len(deaf.dns.addresses("web.service.consul")) == 3, "and there a third"
-        says(server, "network", "warning", "closes: A port", since=began)
+        says(server, "network", "warning", "closes: One of the node's ports", since=began)
         assert "sync" not in not_well(server)
         assert 'rostra_trouble{kind="unsynced"} 1' in loses.api.get("/v1/agent/metrics?format=prometheus").text
 
@@ -124,12 +124,14 @@ def test_a_client_names_a_full_etcd_and_one_that_is_down(tmp_path: Path) -> None
             began = time.monotonic()
             fail(client, "web")
             response = client.api.put("/v1/kv/refused", 1, within_s=15)
-            assert (response.status_code, "etcd refuses" in response.text, "may or may not" in response.text) == (500, True, False), (
-                response.text
-            )
+            assert (response.status_code, "etcd rejected the request" in response.text, "may or may not" in response.text) == (
+                500,
+                True,
+                False,
+            ), response.text
             eventually(lambda: "etcd" in json.dumps(not_well(client)), NOTICED_S)
             print(f"\nnot well, and names etcd, after {time.monotonic() - began:.1f} s: {not_well(client)}")
-            says(client, "sync", "critical", "do not reach the log", "space exceeded", since=began)
+            says(client, "sync", "critical", "fail to sync to the catalog", "space exceeded", since=began)
             etcd.make_space()
             becomes_well(client)
             eventually(lambda: client.dns.addresses("web.service.consul") == [], NOTICED_S)
@@ -146,7 +148,7 @@ def test_a_server_that_leaves_is_missed_until_it_returns_or_fewer_are_intended(t
         becomes_well(first)
         last.leave()
         last.kill()
-        says(first, "servers", "warning", "expects 3 servers, and has 2", "set-config -min-quorum=2", since=time.monotonic())
+        says(first, "servers", "warning", "expects 3 servers, but has 2", "set-config -min-quorum=2", since=time.monotonic())
         metrics = "/v1/agent/metrics?format=prometheus"
         eventually(lambda: "rostra_autopilot_missing_voters_count 1" in fleet.leader().api.get(metrics).text, BACK_S)
         first.cli("operator", "autopilot", "set-config", "-min-quorum=2")

@@ -69,7 +69,7 @@ def test_a_copy_under_another_name_is_followed_by_nobody_and_ends_by_itself(serv
         assert not copy.is_up, "the copy goes on"
         assert copy.process.wait() != 0
         assert f"server {original.name} at" in copy.process.output
-        assert "has the ID of this node" in copy.process.output
+        assert "has the same ID as this node" in copy.process.output
         assert "entering leader state" not in copy.process.output
 
 

@@ -152,7 +152,7 @@ def test_a_failed_sync_ends_the_server_and_is_never_tried_again(tmp_path: Path) 
                 print(error, file=sys.stderr)
             assert response is None or response.status_code >= 500
             assert running.wait(30) != 0
-            assert re.search(r"writing the log failed.*(Input/output error|EIO)", running.output)
+            assert re.search(r"failed to write the Raft log.*(Input/output error|EIO)", running.output)
         finally:
             tracer.send_signal(signal.SIGTERM)
             tracer.communicate()

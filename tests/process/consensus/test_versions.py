@@ -63,7 +63,7 @@ def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Site, tm
     roll(servers, third, old)  # back before the first use: it runs as before
     third.api.register("by-the-old-build", "127.0.0.1")
     refused = eventually(lambda: refusal(second), 20, "refused again")
-    assert "understands level" in str(refused)
+    assert "supports only level" in str(refused)
     assert "too-early" not in nodes(second)
 
     roll(servers, third, new)
@@ -84,7 +84,7 @@ def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Site, tm
     third.program = old
     third.start()
     assert third.process.wait(30) != 0
-    assert f"has used commands of level {newer.LEVEL}" in third.process.output
+    assert f"uses command level {newer.LEVEL}" in third.process.output
     third.program = new
     third.start()
     servers.wait_for_leader()

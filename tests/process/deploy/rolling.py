@@ -145,7 +145,8 @@ class Rolling:
     def replace(self, server: Server, program: Program, load: Writers) -> None:
         """Stops a server while writes go on, and returns when it serves with this program."""
         load.wait_for_more(len(self.servers))
-        load.handed_over |= "leadership handed over" in server.stop()
+        output = server.stop()
+        load.handed_over |= "leadership transferred" in output or "leadership handed over" in output  # the latter up to version 0.11
         server.start(self._others(server), program)
         server.wait_until_serving()
         self.leader()

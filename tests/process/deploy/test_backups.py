@@ -51,7 +51,7 @@ def test_a_cluster_of_both_versions_saves_and_restores_or_says_why_not(tmp_path:
         file.write_bytes(consuls_file(key("k", Value="1")))
         refusals = [this.run(tmp_path, "snapshot", "restore", f"-http-addr={each.http_address}", str(file)).stderr for each in (old, new)]
         assert "perhaps of Consul" in refusals[0]
-        assert f"{old.node} understands level 2" in refusals[1] or "the leader understands level 2" in refusals[1]
+        assert f"{old.node} supports only level 2" in refusals[1] or "the leader understands level 2" in refusals[1]
         assert new.api.get("/v1/kv/k?raw").json() == "saved"
     finally:
         for server in fleet.servers:

@@ -52,7 +52,7 @@ def test_the_first_server_starts_as_usual_on_the_volume_that_restore_has_filled(
         assert Running(shell, tmp_path, [*restore, str(tmp_path / "missing")]).wait(START_LIMIT_S) != 0
         server = Running(shell, tmp_path, [*restore, str(tmp_path / "saved.snap.age")])
         assert server.wait(START_LIMIT_S) == 0, server.output
-        assert "has a cluster already" in shell.run(tmp_path, *restore, str(tmp_path / "saved.snap.age")).stderr
+        assert "already contains a cluster" in shell.run(tmp_path, *restore, str(tmp_path / "saved.snap.age")).stderr
 
         server = Running(program, tmp_path, here(command, "new"))
         eventually(lambda: program.run(tmp_path, "kv", "get", "motto", env=token).stdout == "hello\n", START_LIMIT_S)

@@ -60,7 +60,8 @@ def test_the_first_key_waits_for_the_last_old_server(tmp_path: Path) -> None:
             error = propose(servers.machines[0], command.SerializeToString(), level_of(command)).error
             return str(error) if isinstance(error, Unsupported) else "accepted" if error is None else ""
 
-        assert "understands level 1" in eventually(put, 20, "an answer about the level")
+        refusal = eventually(put, 20, "an answer about the level")
+        assert "supports only level 1" in refusal or "understands level 1" in refusal  # the latter if the old server leads
         eventually(lambda: register_program(servers.machines[0]) is grpc.StatusCode.UNIMPLEMENTED, 20, "the program is refused")
         assert "program" not in nodes(servers.machines[0])
         roll(servers, servers.machines[2], prepared_rostra())

@@ -258,7 +258,7 @@ def test_a_server_is_ready_with_its_vote_and_gives_it_up_when_its_pod_is_scaled_
         pods.start_servers({"rostra-server-0": first, "rostra-server-1": second})
         containers = pods_in(pods.objects)["server"]["containers"]
         probes = [f"http://{second}:{each['ports'][0]['containerPort']}{each['readinessProbe']['httpGet']['path']}" for each in containers]
-        eventually(lambda: "has no vote" in pods.curl(*probes), START_LIMIT_S, "the learner is not ready")
+        eventually(lambda: "is not a voter" in pods.curl(*probes), START_LIMIT_S, "the learner is not ready")
         pods.wait_for(first, "operator/autopilot/configuration", "^true", "-XPUT", '-d{"MaxTrailingLogs": 250}')
         eventually(lambda: pods.curl(*probes) == "ready\n" * len(probes), START_LIMIT_S, "the voter is ready")
 
@@ -292,7 +292,7 @@ def test_with_ipv6_the_pods_are_ready_and_the_job_creates_its_token_once(tmp_pat
 
         (container,) = job["spec"]["template"]["spec"]["containers"]
         create = Program([*with_names, sys.executable, *container["command"][1:], container["args"][0], f"{tmp_path}/secrets/cluster.json"])
-        assert "must have a UUID" in create.run(tmp_path, env={"PODS_TOKEN": f"{token}\n"}).stderr
+        assert "must contain a UUID" in create.run(tmp_path, env={"PODS_TOKEN": f"{token}\n"}).stderr
         assert [create.run(tmp_path, env={"PODS_TOKEN": token}).returncode for _ in range(2)] == [0, 0]
         pods.ask(f"[{address}]", "agent/service/register", "-XPUT", '-d{"Name": "web"}', token=token)
         pods.wait_for(f"[{address}]", "catalog/service/web", address)

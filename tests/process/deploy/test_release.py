@@ -48,10 +48,10 @@ def test_the_versions_agree_and_only_a_tag_gives_the_package_the_final_one(check
         (f"git tag v{VERSION}; {COMMIT}", "", "another commit is tagged"),
         (f"echo '## {VERSION}, not yet released' > CHANGELOG.md; {COMMIT}; git tag v{VERSION}", "", "not yet released"),
         ("touch new.py", "", "not clean"),
-        ("mkdir -p out/old", "", "not an empty folder"),
+        ("mkdir -p out/old", "", "not an empty directory"),
         ("true", "-image rostra:1", "without a tag"),
         ("true", "-maintainer nobody", "NAME <ADDRESS>"),
-        ("true", "-repository", "-repository needs a value"),
+        ("true", "-repository", "-repository requires a value"),
     ],
 )
 def test_a_refusal_names_the_reason_and_writes_nothing(checkout: Path, before: str, options: str, message: str) -> None:
@@ -66,7 +66,7 @@ def test_a_refusal_names_the_reason_and_writes_nothing(checkout: Path, before: s
     [
         ("License-Expression: ISC", "LICENSE", ""),
         ("License: a whole\n text\nClassifier: License :: OSI Approved :: ISC", "COPYING", ""),
-        ("License: UNKNOWN", "LICENSE", "lib does not name its licence\n"),
+        ("License: UNKNOWN", "LICENSE", "lib does not declare its licence\n"),
         ("License: ISC", "README", "lib does not include the text of its licence\n"),
     ],
 )

@@ -79,7 +79,7 @@ async def test_an_empty_server_gets_a_long_log_of_large_commands_and_then_a_larg
         for size in (1_800_000, MAX_COMMAND_BYTES):  # etcd refuses the first, and its gRPC the second
             (result,) = await leader.propose(b"x" * size, timeout_s=30)
             assert isinstance(result.error, BadRequest)
-            assert f"raise --max-request-bytes of every member of etcd to {MAX_MESSAGE_BYTES}" in str(result.error)
+            assert f"raise --max-request-bytes on every etcd member to {MAX_MESSAGE_BYTES}" in str(result.error)
         (result,) = await leader.propose(b"small")
         assert result.error is None
 

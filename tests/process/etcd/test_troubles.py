@@ -47,7 +47,7 @@ def test_a_leader_whose_password_or_role_is_no_longer_valid_makes_way_and_says_w
             put(leader, "refused")  # an idle leader notices nothing, and a follower that has no stream to it yet writes to etcd itself
             store(other, "key", b"written")
             eventually(lambda: other.leader().startswith(f"{other.host}:"), 20, "the other server leads")
-            eventually(lambda: re.search("may not write.*authentication failed", leader.process.output), 20, "the leader logs why")
+            eventually(lambda: re.search("cannot write to etcd.*authentication failed", leader.process.output), 20, "the leader logs why")
             names(rostra.machines, "etcd_refuses")
             assert leader.api.put("/v1/agent/reload").status_code == 200
             has(leader, "key", b"written")

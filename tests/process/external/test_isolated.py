@@ -52,7 +52,7 @@ def test_it_is_named_and_the_other_takes_its_share(tmp_path):
         target.close()
         eventually(lambda: found("state") == {"critical"}, SOON_S)
         assert found("runner") == {"server"}
-        assert says("network").startswith("cut: The node gossips, but reaches no server")
+        assert says("network").startswith("cut: The node is alive in gossip, but cannot reach a server")
         assert {each["Node"] for each in api.get("/v1/health/state/passing").json() if each["CheckID"] == "serfHealth"} == {"server", "cut"}
 
         rule("del")

@@ -60,8 +60,8 @@ def test_no_sound_instance_leaves_dns(tmp_path):
         assert passing() == before, "no check has changed, even for a moment"
         assert client.dns.addresses("ext-0.service.consul") == [INSIDE]
 
-        assert "nobody runs" not in client.run("status").stdout
+        assert "not being run" not in client.run("status").stdout
         runner.stop(signal.SIGINT)
         eventually(lambda: client.api.get("/v1/catalog/service/rostra-external-checks").json() == [], SOON_S, "the runner has left")
-        assert f"Checks that nobody runs: {CHECKS:,}." in client.run("status").stdout
+        assert f"Checks that are not being run: {CHECKS:,}." in client.run("status").stdout
         target.shutdown()

@@ -40,7 +40,10 @@ def test_a_runner_obeys_its_rules(tmp_path: Path) -> None:
         assert bystander.calls == 0
         assert {node: shown(agent.api, node)["not_run_reason"] for node in others} == others
         assert 'passing; solo runs the check "port"' in agent.cli("explain", "http")
-        assert f'no agent runs the check "port" ({others["grouped"]}); rostra sends no pings' in agent.cli("explain", "grouped")
+        assert (
+            f'no agent runs the check "port" ({others["grouped"]}); external-probe is not supported: rostra does not ping nodes'
+            in agent.cli("explain", "grouped")
+        )
         assert "[ERROR]" not in agent.output
 
 
@@ -60,7 +63,7 @@ def register_nodes_of_others(agent: Deployment, address: str, stack: contextlib.
     (camera,) = api.get("/v1/catalog/service/camera").json()
     api.register(camera["Node"], INSIDE, SkipNodeUpdate=True, Check={"Name": "port", "Definition": {"TCP": address, "Interval": "1s"}})
     return {
-        camera["Node"]: "its node belongs to a program",
+        camera["Node"]: "its node belongs to an application that registered over gRPC",
         "unmarked": "its node lacks the metadata external-node=true",
         "grouped": 'the group "dmz" has no passing runner',
     }
@@ -140,5 +143,5 @@ def unrun_checks_are_counted(api: Api) -> None:
     register(api, "ttl", TTL="1h")
     (verdict,) = (each for each in api.get("/v1/console/status").json()["verdicts"] if each["subject"] == "external")
     assert verdict["state"] == "warning"
-    assert verdict["text"].startswith('Checks that nobody runs: 11. The first is "port" on ')
+    assert verdict["text"].startswith('Checks that are not being run: 11. The first is "port" on ')
     eventually(lambda: "rostra_catalog_unrun_checks_count 11" in api.get("/v1/agent/metrics?format=prometheus").text, 2 * SOON_S)

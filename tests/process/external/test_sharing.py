@@ -78,7 +78,7 @@ def moved_work_is_done_at_once(client: Machine, runners: list[Machine], targets:
 
 def a_refused_write_is_a_trouble(client: Machine, targets: Targets) -> None:
     register(client.api, "printer", "critical", TCP=targets.open().address)
-    eventually(lambda: "It concerns printer." in verdict(client)["text"], SOON_S)
+    eventually(lambda: "(affected: printer)." in verdict(client)["text"], SOON_S)
     client.api.deregister("printer")
     eventually(lambda: verdict(client)["state"] == "passing", SOON_S)
 
@@ -107,7 +107,7 @@ def a_dead_runner_is_replaced(client: Machine, runners: list[Machine], targets: 
 def a_runner_without_its_token_fails(client: Machine, token: str) -> None:
     accessor = client.api.get("/v1/acl/token/self", headers={"X-Consul-Token": token}).json()["AccessorID"]
     assert client.api.ask("DELETE", f"/v1/acl/token/{accessor}").is_success
-    eventually(lambda: "No runner without a group passes" in verdict(client)["text"], SOON_S)
-    assert "No runner without a group passes" in client.run("status").stdout
+    eventually(lambda: "No runner without a group is healthy" in verdict(client)["text"], SOON_S)
+    assert "No runner without a group is healthy" in client.run("status").stdout
     check = shown(client.api, "ext-0")
     assert (check["state"], check["runner"], check["not_run_reason"]) == ("passing", "", "there is no passing runner")

@@ -407,7 +407,7 @@ def test_only_an_answer_of_the_agent_admits_a_fault() -> None:
 
 
 def test_a_disk_that_no_fault_filled_is_found() -> None:
-    found = history(Call(Kind.WRITE, "s1", "r", 5, 6, False, "a", problem="429 the disk of the server is full"))
+    found = history(Call(Kind.WRITE, "s1", "r", 5, 6, False, "a", problem="429 the server's disk is full"))
     assert checks.the_log_leaves_room(found) != []
     found.faults.append(Fault("fill a disk", ("s1",), 4, 8, 9))
     assert checks.the_log_leaves_room(found) == []

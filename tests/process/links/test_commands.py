@@ -90,7 +90,7 @@ def test_an_expired_used_or_corrupt_invitation_gets_a_clear_error_and_changes_no
         (expired, "expired"),
         (used, "used"),
         (valid[:-9], "incomplete"),
-        ("", "not a link invitation"),
+        ("", "invalid link invitation: it must start with"),
         ((pair.provider.secrets / "invite").read_text(), "rostra link invite"),
     ):
         (tmp_path / "file").write_text(text)
@@ -134,6 +134,7 @@ def test_mistakes_on_the_command_line_are_named(pair: Pair) -> None:
         error = error_of(pair.provider.first, *words.split())
         assert reason in error
         assert "version" not in error
+        assert "upgrade" not in error
     assert "north" not in pair.provider.links("inbound")
 
 

@@ -93,7 +93,7 @@ def test_rotate_all_keeps_only_the_named_links(pair: Pair) -> None:
     provider.serves()
     assert re.search(r"keep +link +link-east", done.stdout)
     assert "Removed: link link-dropped" in done.stdout
-    assert "trusts the stolen CA" in done.stderr
+    assert "trusts the compromised CA" in done.stderr
     assert "replica" not in done.stdout + done.stderr
     assert list(provider.links("inbound")) == ["east"]
     wait_for_refusal(pair, "dropped")
@@ -110,7 +110,7 @@ def test_a_provider_that_awaits_its_restore_is_down_and_not_revoked(tmp_path: Pa
         provider.first.cli("snapshot", "save", backup)
         provider.first.destroy()
         provider.first.start(f"-init-from={provider.secrets}/cluster.json", "-bootstrap-expect=1").serves()
-        reader.process.wait_for_line("link report failed.*(new cluster|refused.*no member)", SOON_S)
+        reader.process.wait_for_line("link report failed.*(new cluster|refused.*(not a member|does not match any member))", SOON_S)
         assert pair.reader.links("outbound")["west"]["State"] == "down"
         assert reader.dns.addresses("web.service.west.consul") == [WEB_ADDRESS]
         provider.first.cli("snapshot", "restore", f"-key-file={provider.secrets}/backup.key", backup)
@@ -132,4 +132,4 @@ def test_a_link_recovers_after_the_provider_loses_all_servers(pair: Pair, mode: 
     provider.first.serves()
     wait_for_new_data(pair, "recovered")
     eventually(lambda: re.search(r"other clusters read this one: [^.]*recovered", provider.catalogs[0].output), SOON_S)
-    assert "link-recovered is no member" not in pair.reader.catalogs[0].output, "a refusal would have discarded the reader's caches"
+    assert "link-recovered is not a member" not in pair.reader.catalogs[0].output, "a refusal would have discarded the reader's caches"

@@ -26,7 +26,7 @@ def test_links_survive_a_restore_a_rotation_and_the_loss_of_all_servers(own_pair
 
     keep = ",".join(each.name for each in reader.servers)
     output = reader.first.cli("rotate", "all", f"-keep={keep}", "-yes", "-etcd-login-revoked", str(reader.secrets))
-    plan, _, advice = output.partition("Left for you")
+    plan, _, advice = output.partition("Remaining manual steps")
     assert ["replace", "link", "west"] in [line.split()[:3] for line in plan.splitlines()]
     assert "rostra link revoke" in advice
     load_token(reader.site)

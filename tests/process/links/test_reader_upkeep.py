@@ -42,7 +42,7 @@ def test_an_invitation_stays_usable_until_the_last_server_is_upgraded(tmp_path: 
             old = reader.site.machine("old").start(f"-init-from={reader.secrets}/cluster.json").serves()
         body = {"Invitation": pair.invite()}
         refusal = reader.first.api.put("/v1/links/outbound", body, within_s=SOON_S).text
-        assert "version 0.7 on all servers" in refusal
+        assert "not all servers have confirmed support for links" in refusal
         assert (reader.links("outbound"), pair.provider.links("inbound")["east"]["State"]) == ({}, "invited")
         reader.servers.append(old.stop(signal.SIGTERM).start().serves())
         eventually(lambda: reader.put("/v1/links/outbound", body), SOON_S)

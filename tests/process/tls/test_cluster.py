@@ -46,12 +46,12 @@ def test_a_client_agent_with_a_certificate_lives_on_the_servers(three: Site, pki
 
 def test_a_client_agent_without_a_certificate_says_why_it_knows_nothing(three: Site, tmp_path: Path) -> None:
     with started(agent(tmp_path, three, "-node=c2")) as client:
-        line = client.process.wait_for_line("no secure connection", 20.0)
-        assert "it speaks TLS, and this agent has no certificate (tls.internal_rpc)" in line
+        line = client.process.wait_for_line("failed to establish a TLS connection", 20.0)
+        assert "the peer uses TLS, but this agent has no certificate (tls.internal_rpc)" in line
         response = client.api.get("/v1/catalog/nodes", within_s=20.0)
         assert response.status_code == 500
         assert response.text.startswith("rpc error getting client: no catalog answers this agent: ")
-        assert "cannot be reached: it speaks TLS, and this agent has no certificate" in response.text
+        assert "cannot be reached: the peer uses TLS, but this agent has no certificate" in response.text
 
 
 @pytest.mark.parametrize("stray_proposes", [True, False], ids=["proposing", "waiting"])
@@ -67,15 +67,15 @@ def test_a_stray_server_is_not_taken_into_a_new_cluster_and_somebody_says_why(
         stray.flags.append(stranger.block("internal_rpc"))
     asks = stray if stray_proposes else good
     reason = {
-        ("without a certificate", True): "it speaks TLS, and this agent has no certificate",
-        ("without a certificate", False): "it does not speak TLS",
-        ("of another authority", True): "its certificate is not from an authority that this agent trusts",
-        ("of another authority", False): "its certificate is not from an authority that this agent trusts",
+        ("without a certificate", True): "the peer uses TLS, but this agent has no certificate",
+        ("without a certificate", False): "the peer does not use TLS",
+        ("of another authority", True): "the peer's certificate is not signed by a CA that this agent trusts",
+        ("of another authority", False): "the peer's certificate is not signed by a CA that this agent trusts",
     }[kind, stray_proposes]
     try:
         for server in servers.machines:
             server.start()
-        line = asks.process.wait_for_line("no secure connection", 20.0)
+        line = asks.process.wait_for_line("failed to establish a TLS connection", 20.0)
         assert reason in line
         assert (stray if asks is good else good).host in line
         asks.process.wait_for_line("bootstrap is waiting: ", 5.0)
@@ -86,7 +86,7 @@ def test_a_stray_server_is_not_taken_into_a_new_cluster_and_somebody_says_why(
 
 @pytest.mark.parametrize(
     ("kind", "reason"),
-    [("without a certificate", "it does not speak TLS"), ("of another authority", "not from an authority that this agent trusts")],
+    [("without a certificate", "the peer does not use TLS"), ("of another authority", "not signed by a CA that this agent trusts")],
 )
 def test_a_stray_server_is_not_taken_into_a_running_cluster(kind: str, reason: str, three: Site, stranger: Pki, tmp_path: Path) -> None:
     site = Site(tmp_path, "-retry-interval=1s", "-serf-wan-port=-1", ports=three.ports)
@@ -96,7 +96,11 @@ def test_a_stray_server_is_not_taken_into_a_running_cluster(kind: str, reason: s
     leader = three.wait_for_leader().process
     said = len(leader.lines)
     with started(stray):
-        eventually(lambda: any("no secure connection" in line and reason in line for line in leader.lines[said:]), 20.0, "the reason")
+        eventually(
+            lambda: any("failed to establish a TLS connection" in line and reason in line for line in leader.lines[said:]),
+            20.0,
+            "the reason",
+        )
         three.wait_for_voters(3)
         assert stray.leader() == ""
 
@@ -129,7 +133,7 @@ def test_certificates_are_renewed_one_server_after_the_other_without_losing_the_
         for number, server in enumerate(servers.machines):
             server.api.register(f"after-reload-{number}", "10.0.0.1")
         assert {server.leader() for server in servers.machines} == {leader}
-        assert not any("peer lost" in server.process.output for server in servers.machines)
+        assert not any("lost connection to peer" in server.process.output for server in servers.machines)
         # One that comes back shows the new certificate, to servers that started with the old.
         down = next(server for server in servers.machines if not leader.startswith(f"{server.host}:"))
         down.kill()

@@ -48,7 +48,7 @@ def test_servers_that_ask_for_no_certificates_serve_a_client_without_one_but_not
             eventually(lambda: client.api.put("/v1/kv/written", "1").status_code == 200, 30.0, "the client writes")
             assert "TLS-Outgoing: true, TLS-Incoming: false" in client.process.output
         with started(agent(tmp_path / "b", servers, "-node=b", only_authority(stranger), ACL)) as client:
-            assert "not from an authority that this agent trusts" in client.process.wait_for_line("no secure connection", 20.0)
+            assert "not signed by a CA that this agent trusts" in client.process.wait_for_line("failed to establish a TLS connection", 20.0)
         address = f"{servers.machines[0].host}:{servers.machines[0].ports.server}"
         trust, name = grpc.ssl_channel_credentials(pki.ca_file.read_bytes()), [("grpc.ssl_target_name_override", "server.dc1.consul")]
         with grpc.secure_channel(address, trust, name) as channel, pytest.raises(grpc.RpcError) as refusal:
@@ -60,7 +60,7 @@ def test_servers_that_ask_for_no_certificates_serve_a_client_without_one_but_not
 
 def test_a_client_without_a_certificate_says_what_to_write_if_servers_ask_for_one(three: Site, pki: Pki, tmp_path: Path) -> None:
     with started(agent(tmp_path, three, "-node=c", only_authority(pki))) as client:
-        assert "verify_incoming = false there" in client.process.wait_for_line("no secure connection", 20.0)
+        assert "verify_incoming = false on the peer" in client.process.wait_for_line("failed to establish a TLS connection", 20.0)
 
 
 def accepted(port: int) -> set[str]:

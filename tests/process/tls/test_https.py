@@ -137,11 +137,11 @@ def test_a_reload_with_a_bad_certificate_keeps_the_good_one(secure: Secure) -> N
     key.write_text("half a key")
     secure.node.only.send(signal.SIGHUP)
     line = secure.node.only.wait_for_line("configuration not reloaded")
-    assert f"tls.https.key_file {key}: holds no private key in PEM" in line
+    assert f"tls.https.key_file {key}: contains no PEM-encoded private key" in line
     assert secure.serial() == before
     done = secure.cli("reload", f"-http-addr={secure.url}", f"-ca-file={secure.pki.ca_file}")
     assert done.returncode == 1
-    assert "holds no private key" in done.stderr
+    assert "contains no PEM-encoded private key" in done.stderr
 
 
 def test_a_reload_gives_the_gateway_and_dns_their_certificate_in_processes_of_their_own(tmp_path: Path, pki: Pki) -> None:

@@ -40,6 +40,6 @@ def test_an_edge_without_a_certificate_says_why_it_waits(pki: Pki, tmp_path: Pat
     try:
         split.start_one("core")
         edge = split.start_one("edge")
-        assert "this agent has no certificate (tls.internal_rpc)" in edge.wait_for_line("no secure connection", 15.0)
+        assert "this agent has no certificate (tls.internal_rpc)" in edge.wait_for_line("failed to establish a TLS connection", 15.0)
     finally:
         split.stop()

@@ -30,7 +30,7 @@ PUT /v1/kv/app/afterwards afterwards
 PUT /v1/event/fire/afterwards
 PUT /v1/acl/policy {"Name":"afterwards"}
 """
-IN_ELECTIONS: Final = (b"No cluster leader", b"rpc error getting client: the leader did not answer in time")
+IN_ELECTIONS: Final = (b"No cluster leader", b"rpc error getting client: the leader did not respond in time")
 """A busy machine causes elections. An agent gives the second answer until it has heard that there is no leader."""
 STREAMS: Final = (
     "CatalogService/WatchServiceInstances",

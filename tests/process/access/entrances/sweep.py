@@ -30,16 +30,16 @@ EMPTY: Final = (
 ``admission/test_services_in_files.py`` tests who sees an entry, and ``test_every_method_needs_a_permission.py`` a check that nobody
 runs."""
 ADMITTED: Final = (
-    b"no running agent",
-    b"this cluster has no invitations",
-    b"no invitation has this ID",
-    b"this cluster does not keep its secrets",
-    b"this cluster has no admitted nodes",
+    b"no running rostra agent",
+    b"invitations require a secure cluster",
+    b"invitation not found",
+    b"managing cluster secrets requires a secure cluster",
+    b"node admission requires a secure cluster",
     b"links require a secure cluster",
-    b"/connect/ca/roots is not served",
-    b"a client is not in the WAN pool",
+    b"/connect/ca/roots is not available",
+    b"client agents are not members of the WAN pool",
     b"the change has not reached the server in the WAN pool",
-    b"it did not answer in time",
+    b"timed out waiting for a response",
 )
 """Errors after the permissions were checked: of a cluster without ``-init``, of a client agent, of a node without an agent, and of the
 keyring for a key that was never installed, or on a busy machine."""
