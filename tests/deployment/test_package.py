@@ -140,7 +140,7 @@ def make_next_version(shared: Path) -> None:
 
 def an_installation_by_pip_is_not_overwritten(cluster: Cluster) -> None:
     cluster.client.run("python3 -m venv --without-pip /opt/rostra")
-    assert "Move it away" in cluster.client.run("dpkg --install rostra.deb", fails=True)
+    assert "Move it elsewhere" in cluster.client.run("dpkg --install rostra.deb", fails=True)
     cluster.client.run("mv /opt/rostra /opt/rostra.old")
 
 

@@ -202,7 +202,7 @@ def wait_for_runners(operator):
 
     def all_pass():
         status = operator.shell(f"{KUBECTL} exec deployment/gateway -- rostra status")
-        assert "Runners of external checks that pass: 3 of 3" in status, status
+        assert "Healthy external check runners: 3 of 3" in status, status
         return True
 
     eventually(all_pass, CHANGE_S, "the status passes, with three runners")

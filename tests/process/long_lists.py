@@ -79,7 +79,7 @@ def check_long_lists(holder, asked, datacenter=""):
             (lambda: stub.ListServiceInstances(request(), timeout=LIMIT_S), "paged"),
             (lambda: next(watch()), "in_parts"),
         ):
-            with pytest.raises(grpc.RpcError, match=f'more than 4 MiB: set .?"{way_out}') as refused:
+            with pytest.raises(grpc.RpcError, match=f'exceeds the limit of 4 MiB: set .?"{way_out}') as refused:
                 call()
             assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
         names = [f"wide-{number:04}" for number in range(1050)]

@@ -42,22 +42,22 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machine]:
         ("web.service.consul", 0, "web: 2 of 2 instances are in DNS (web.service.consul)"),
         ("WEB.Service.DC1.Corp.Example.", 0, "web: 2 of 2 instances are in DNS (web.service.dc1.corp.example)"),
         ("v2.web.service.consul", 0, "web: 1 of 2"),
-        ("eu.west.web.service.dc1.dc.consul", 0, 'it lacks the tag "eu.west"'),
+        ("eu.west.web.service.dc1.dc.consul", 0, 'it does not have the tag "eu.west"'),
         ("v3.web.service.consul", 2, "web: 0 of 2"),
         ("_web._tcp.service.consul", 0, "web: 2 of 2"),
         ("_web._v2.consul", 0, "web: 1 of 2"),
         ("web.service.admin.port.consul", 2, "NXDOMAIN (no instance of the service has a port of that name)"),
         ("wbe.service.consul", 1, 'There is no service "wbe"; similar: web'),
-        ("web.service.dc9.consul", 1, "no such datacenter"),
+        ("web.service.dc9.consul", 1, "unknown lookup type or datacenter"),
         ("n1.node.consul", 0, "n1.node.consul is in DNS"),
         ("n9.node.consul", 1, "NXDOMAIN"),
         ("near.query.consul", 0, "near.query.consul is in DNS"),
         ("none.query.consul", 1, "the query found no healthy instance"),
         ("web.service.example.org", 1, "only names that end in .corp.example or .consul"),
         ("web..consul", 1, 'There is no service "web..consul"'),
-        ("api.v1", 2, "no DNS question can name the service"),
-        ("api.v1.service.consul", 2, "no DNS question can name the service"),
-        ("db.service.consul", 2, "no DNS question can name the service"),
+        ("api.v1", 2, "the service name is not a valid DNS name"),
+        ("api.v1.service.consul", 2, "the service name is not a valid DNS name"),
+        ("db.service.consul", 2, "the service name is not a valid DNS name"),
     ],
 )
 def test_it_takes_the_name_that_dig_was_given(node: Machine, name: str, code: int, said: str) -> None:
@@ -90,7 +90,7 @@ def test_it_asks_the_process_that_has_the_port(tmp_path: Path) -> None:
         site.token, node = "root", site.machine("n1")
         node.start("-server", "-bootstrap", acl.format("root"), roles=[role for role in ROLES if role != "dns"])
         node.start("-server", "-bootstrap", acl.format(""), roles=["dns"])
-        eventually(lambda: "a DNS query is NXDOMAIN" in node.run("explain", "consul").stdout, SOON_S)
+        eventually(lambda: "a test DNS query returned NXDOMAIN" in node.run("explain", "consul").stdout, SOON_S)
         node.cli("acl", "set-agent-token", "dns", "root")
         eventually(lambda: node.run("explain", "consul").returncode == 0, SOON_S)
         site.token = ""

@@ -79,8 +79,8 @@ def test_two_agents_start_as_consul_on_one_address(program: Program, tmp_path: P
         assert [agent.wait() for agent in agents] == [0, 0]
     assert any("gRPC port: cannot listen on 127.0.0.1:8502" in agent.output for agent in agents)
     for agent in agents:
-        assert "ports.https: there is no certificate for it, so it stays closed" in agent.output
-        assert "connect.enabled has no effect in this version: there is no mesh" in agent.output
+        assert "ports.https: the port is disabled, because it has no certificate" in agent.output
+        assert "connect.enabled has no effect in this version: there is no service mesh" in agent.output
 
 
 def nodes_of(http_port: int) -> list[tuple[str, str]]:

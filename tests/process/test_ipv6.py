@@ -71,7 +71,7 @@ def test_nodes_have_and_listen_on_the_addresses_of_both_versions(machines: list[
     one, two = machines
     both = f'-hcl=advertise_addr_ipv4 = "{one.host.address}" advertise_addr_ipv6 = "{one.ipv6}" dns_config {{ workers = 2 }}'
     server = one.start("-server", "-init", "-client=0.0.0.0", both, STABLE_LEADER)
-    server.wait_for_line("began a cluster", LIMIT_S)
+    server.wait_for_line("cluster created: load the management token", LIMIT_S)
     (secret,) = re.findall(r"CONSUL_HTTP_TOKEN=(\S+)", next(one.directory.rglob("admin.env")).read_text())
     api, token = f"http://[{one.ipv6}]:8500/v1", f"-HX-Consul-Token: {secret}"
     eventually(lambda: "lan_ipv6" in two.curl(f"{api}/catalog/node/one", token), LIMIT_S, "the server has registered its addresses")

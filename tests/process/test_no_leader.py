@@ -123,7 +123,7 @@ def test_secure_servers_start_together_without_a_warning_and_a_client_misses_the
         client = site.machine("client", f"-invite-file={tmp_path}/secrets/invite").start().serves()
         admin, weak = site.token, json.loads(one.cli("acl", "token", "create", "-service-identity=web", "-format=json"))["SecretID"]
         site.token = weak
-        eventually(lambda: "may not see" in verdict(client, "servers")["text"], SOON_S)
+        eventually(lambda: "lacks permission to read this" in verdict(client, "servers")["text"], SOON_S)
         site.token = admin
         eventually(lambda: verdict(client, "servers")["state"] == "passing", SOON_S)
         two.kill()
@@ -166,9 +166,9 @@ def test_a_new_server_that_finds_no_other_is_never_in_sync_and_warns_after_a_min
     with servers_in(tmp_path) as site:
         one = site.machines[0]
         one.start(*one.flags, '-hcl=service { name = "web" }', roles=roles)
-        says(one, "This node has found no cluster", "If a cluster exists")
+        says(one, "This node has not found a cluster", "If a cluster exists")
         assert verdict(one, "sync")["state"] == "unknown"
-        for expected in ("kind=stale_views", "kind=unsynced", "join failed", "catalog not in line yet"):
+        for expected in ("kind=stale_views", "kind=unsynced", "join failed", "failed to sync with the catalog"):
             eventually(lambda: any(expected in line for line in warnings(site)), 2 * SOON_S, expected)  # noqa: B023
         eventually(lambda: verdict(one, "sync")["state"] == "critical", SOON_S)
 
@@ -185,7 +185,7 @@ def test_a_former_member_is_never_silent(tmp_path: Path, loses_log: bool) -> Non
             shutil.rmtree(one.data / "consensus")
         assert "[WARN]" in one.start().process.wait_for_line("join failed", SOON_S)
         assert re.search(r"It has lasted 1\ds", one.process.wait_for_line("kind=stale_views", SOON_S))
-        one.process.wait_for_line("WARN.*catalog not in line yet", SOON_S)
+        one.process.wait_for_line("WARN.*failed to sync with the catalog", SOON_S)
 
 
 @pytest.mark.ci

@@ -149,7 +149,7 @@ def test_the_monitor_has_the_lines_of_all_processes(whole: Deployment) -> None:
             set_token(whole, "replication", "").raise_for_status()
             for line in lines:
                 seen.append(line)
-                if "removed a token" in line:
+                if "agent token removed" in line:
                     break
             return sum("configuration reloaded" in line for line in seen)
 
@@ -174,7 +174,7 @@ def test_a_process_that_is_killed_is_named_by_the_list_and_by_each_command(six: 
     six.running["dns"].kill()
     eventually(lambda: states(six)["dns"] == "down", LIMIT_S, "dns is down")
     for response in (six.api.put("/v1/agent/reload"), set_token(six, "replication", "")):
-        assert (response.status_code, response.text.partition(": dns ")[2]) == (500, "(its connection has broken)")
+        assert (response.status_code, response.text.partition(": dns ")[2]) == (500, "(its connection was lost)")
     info = six.program.run(six.directory, "info", env={"CONSUL_HTTP_ADDR": six.http_address})
     assert (info.returncode, "raft:" in info.stdout, "dns" in info.stderr) == (1, True, True)
     with httpx.stream("GET", f"http://{six.http_address}/v1/agent/monitor?loglevel=err", timeout=LIMIT_S, **PLAIN) as monitor:

@@ -100,7 +100,7 @@ def test_a_command_is_loaded_or_says_in_one_line_why_it_cannot_run(system: str, 
     assert codes == ["1"] * (len(servers) + len(refused)) + ["0"] * len(loaded)
     assert [line.partition(";")[0] for line in done.stderr.splitlines()] == [
         *(f"rostra {name}: an agent runs only on Linux and macOS" for name in servers),
-        *(f"rostra {name}: this command does not run on Windows" for name in refused),
+        *(f"rostra {name}: this command is not supported on Windows" for name in refused),
     ]
 
 
@@ -109,9 +109,9 @@ def test_the_plugin_skips_only_the_tests_that_need_an_agent_on_windows(tmp_path:
     flags = ["-q", "-rs", "--capture=sys", "--disable-plugin-autoload", "-p", "rostra.testing.plugin"]
     said = run_on("win32", tmp_path, "sys.exit(pytest.main(sys.argv[1:]))", *flags).stdout
     assert "1 passed, 2 skipped" in said
-    assert "an agent of rostra runs only on Linux and macOS" in said
+    assert "the rostra agent runs only on Linux and macOS" in said
 
 
 def test_a_unix_socket_is_a_bad_setting_on_windows(tmp_path: Path) -> None:
     said = run_on("win32", tmp_path, EACH_COMMAND, "members -http-addr=unix://agent.sock").stderr
-    assert "unix://agent.sock: Python has no unix sockets on Windows" in said
+    assert "unix://agent.sock: Python does not support unix sockets on Windows" in said

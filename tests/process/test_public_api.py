@@ -143,7 +143,7 @@ def test_internal_methods_of_public_services_name_an_alternative_that_exists(cha
         assert ": use " in message or path.split("/")[1] not in services, path
         assert {f"/rostra.v1.{service}/{method}" for service, method in re.findall(r"(\w+Service)\.(\w+)", message)} <= public
     joined = outcome(lambda: GossipServiceStub(channel).Join(gossip_pb2.JoinRequest(), **AS_ROOT))
-    assert joined == ("METHOD_NOT_FOUND", "Method not found! It is internal: use AgentService.Join")
+    assert joined == ("METHOD_NOT_FOUND", "Method not found! This method is internal: use AgentService.Join")
     assert call_empty(channel, "/no.Such/Method") == ("METHOD_NOT_FOUND", "Method not found!")
 
 

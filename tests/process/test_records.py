@@ -116,14 +116,14 @@ def test_the_fields_of_a_service_read_back_everywhere_and_last(start_durable: St
 @pytest.mark.parametrize(
     ("fields", "text"),
     [
-        ({"Connect": {"SidecarService": {}}}, '"Connect.SidecarService" is not served'),
-        ({"connect": {"sidecar_service": {"port": 1}}}, '"Connect.SidecarService" is not served'),
+        ({"Connect": {"SidecarService": {}}}, '"Connect.SidecarService" is not supported'),
+        ({"connect": {"sidecar_service": {"port": 1}}}, '"Connect.SidecarService" is not supported'),
         ({"Proxy": {"LocalServicePort": "80"}}, "Proxy.LocalServicePort must be a whole number"),
         ({"Proxy": {"Config": json.loads('{"a":' * 40 + "1" + "}" * 40)}}, "Proxy is nested deeper"),
-        ({"Port": 1, "Ports": PORTS}, "exclude each other"),
+        ({"Port": 1, "Ports": PORTS}, "are mutually exclusive"),
         ({"Ports": [{"Name": "a", "Port": 1}, {"Name": "A", "Port": 2}]}, "two ports with the same name"),
         ({"Ports": [{"Name": name, "Port": 1, "Default": True} for name in "ab"]}, "more than one default"),
-        ({"Ports": [{"Port": 1}]}, "Service.Ports[0] needs a Name"),
+        ({"Ports": [{"Port": 1}]}, "Service.Ports[0] requires a Name"),
     ],
 )
 def test_a_wrong_service_is_refused_on_every_path(agent: Deployment, fields: dict[str, Any], text: str) -> None:

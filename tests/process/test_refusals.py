@@ -108,7 +108,7 @@ def test_all_problems_are_reported_together(program: Program, tmp_path: Path) ->
 def test_a_security_setting_is_refused_and_never_ignored(program: Program, tmp_path: Path) -> None:
     flag = '-hcl=auto_config { enabled = true intro_token = "5cT+2JVJqL4m" }'
     line = refusal(program.run(tmp_path, "agent", "-dev", flag))
-    assert "not in this version" in line
+    assert "not supported in this version" in line
     assert "5cT+" not in line
 
 

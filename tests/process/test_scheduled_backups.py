@@ -49,14 +49,14 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_reports_it(variable
         s3 = with_bucket(variables, "safe")
         s3.put_object(Bucket="safe", Key="east/mine.snap", Body=b"mine")
         first = eventually(keys, SOON_S)
-        eventually(lambda: verdict().startswith("passing: The last one is"), SOON_S)
+        eventually(lambda: verdict().startswith("passing: The last backup is"), SOON_S)
         eventually(lambda: len(now := keys()) == 2 and not now & first, SOON_S)
 
         node.running["catalog"].kill()
         assert [secret for secret in (KEY_ID, SECRET) if secret in node.output] == []
         node.commands = {**node.commands, "catalog": [*node.commands["catalog"], "-backup-to="]}
         node.start()
-        eventually(lambda: verdict().startswith("passing: Off"), SOON_S)
+        eventually(lambda: verdict().startswith("passing: Disabled"), SOON_S)
         assert s3.get_object(Bucket="safe", Key="east/mine.snap")["Body"].read() == b"mine"
         (tmp_path / "file").write_bytes(s3.get_object(Bucket="safe", Key=min(keys()))["Body"].read())
         assert "Restored" in node.cli("snapshot", "restore", str(tmp_path / "file"))
@@ -101,7 +101,7 @@ def test_an_empty_cluster_in_a_bucket_is_critical_until_its_note_is_deleted(vari
         node.start()
         eventually(lambda: verdict("backups")["state"] == "passing" and verdict("identity")["state"] == "critical", SOON_S)
         assert lost in verdict("identity")["text"]
-        s3.delete_object(Bucket="past", Key="east/" + re.findall(r"The note is (\S+)\.", verdict("identity")["text"])[0])
+        s3.delete_object(Bucket="past", Key="east/" + re.findall(r"The marker file is (\S+)\.", verdict("identity")["text"])[0])
         eventually(lambda: verdict("identity")["state"] == "passing", SOON_S)
     finally:
         node.stop()

@@ -123,9 +123,9 @@ def test_a_bad_file_is_refused_by_name_and_changes_nothing(node: Deployment) -> 
     index = index_of(api.get("/v1/catalog/nodes"))
     for data, says in (
         (b"hello", "not compressed by gzip"),
-        (saved[:-20], "cut off"),
-        (saved + b"x", "bytes after its end"),
-        (saved[: len(saved) // 2] + b"\0\0\0\0" + saved[len(saved) // 2 + 4 :], "damaged"),
+        (saved[:-20], "truncated"),
+        (saved + b"x", "trailing data"),
+        (saved[: len(saved) // 2] + b"\0\0\0\0" + saved[len(saved) // 2 + 4 :], "corrupt"),
     ):
         response = put(api, data)
         assert response.status_code == 400

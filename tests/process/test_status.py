@@ -50,7 +50,7 @@ def test_it_names_the_process_that_is_killed(shared_six: Deployment, role: str) 
     wait_for(shared_six, "services", "passing", "6 processes", within_s=BACK_S)
     shared_six.running[role].kill()
     try:
-        wait_for(shared_six, "services", "critical", "gateway does not answer" if role == "gateway" else f"{role} is down")
+        wait_for(shared_six, "services", "critical", "gateway is not responding" if role == "gateway" else f"{role} is down")
         if role in ("catalog", "consensus"):
             assert wait_for(shared_six, "servers", "critical", "")["servers"]["advice"].startswith(f"Restart {role} ")
     finally:
@@ -61,7 +61,7 @@ def test_no_instance_is_said_to_be_in_dns_while_dns_is_dead(shared_six: Deployme
     eventually(lambda: command(shared_six, "explain", "consul")[0] == 0, BACK_S)
     shared_six.running["dns"].kill()
     try:
-        eventually(lambda: "the dns service of the agent's node is down" in command(shared_six, "explain", "consul")[1], NAMED_S)
+        eventually(lambda: "the dns service on the agent's node is down" in command(shared_six, "explain", "consul")[1], NAMED_S)
         code, out = command(shared_six, "explain", "consul")
         assert (code, out.splitlines()[0]) == (2, "consul: 0 of 1 instance is in DNS")
     finally:
@@ -76,17 +76,17 @@ def test_it_leads_through_the_forgotten_steps_of_access_control(tmp_path: Path) 
     try:
         node.start_one("agent")
         for slot, said, flag in (("agent", "agent", "-node-identity=n1:dc1"), ("dns", "DNS", "-templated-policy=builtin/dns")):
-            advice = wait_for(node, "access", "critical", f"There is no {said} token", ROOT)["access"]["advice"]
+            advice = wait_for(node, "access", "critical", f"No {said} token is set", ROOT)["access"]["advice"]
             assert f"acl token create {flag.replace('=', ' ')}, then rostra acl set-agent-token {slot}" in advice
             token = json.loads(node.cli("acl", "token", "create", flag, "-format=json"))
             node.cli("acl", "set-agent-token", slot, token["SecretID"])
-        wait_for(node, "sync", "critical", "Entries that wait: 1. The last error: Permission denied", ROOT)
+        wait_for(node, "sync", "critical", "Pending entries: 1. Last error: Permission denied", ROOT)
         node.cli("acl", "set-agent-token", "config_file_service_registration", ROOT)
         eventually(lambda: command(node, "status", token=ROOT)[0] == 0, NAMED_S)
         assert {verdict["state"] for verdict in verdicts(node).values()} == {"unknown"}
         assert json.loads(command(node, "status", "-format=json")[1])["services"] == []
         node.cli("acl", "token", "delete", f"-id={token['AccessorID']}")
-        wait_for(node, "access", "critical", "The DNS token does not exist any more", ROOT)
+        wait_for(node, "access", "critical", "The DNS token no longer exists", ROOT)
     finally:
         node.stop()
 
@@ -97,8 +97,10 @@ def test_a_node_that_reaches_no_server_is_not_well(tmp_path: Path, flags: tuple[
     node = Deployment(tmp_path, "n1", ports, {"agent": ["agent", "-node=n1", "-bind=127.0.0.1", "-data-dir=data", *flags, *ports.flags()]})
     try:
         node.start_one("agent")
-        assert "may not see" not in str(wait_for(node, "servers", "critical", "This node reaches no server")), "no token was checked"
-        found = wait_for(node, "servers", "critical", "This node reaches no server", RECOVERY)
+        assert "lacks permission to read this" not in str(wait_for(node, "servers", "critical", "This node cannot reach any server")), (
+            "no token was checked"
+        )
+        found = wait_for(node, "servers", "critical", "This node cannot reach any server", RECOVERY)
         assert "rostra join" in found["servers"]["advice"]
         assert found["access"]["state"] == "unknown"
     finally:

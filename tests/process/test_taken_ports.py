@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import dns.message
@@ -56,12 +56,15 @@ def assert_dns_answers(node: Machine) -> None:
 @pytest.mark.ci
 def test_all_default_ports_open_once_they_are_free(tmp_path: Path) -> None:
     with default_node(tmp_path) as (node, ready):
-        with ExitStack() as held:
-            for port in (8500, 8502, 8600):
-                held.enter_context(occupy(node.host, port, socket.SOCK_STREAM))
-            node.start()
-            assert "(HTTP: in use, HTTPS: -1, gRPC: in use, DNS: in use)" in node.process.wait_for_line("Client Addr", SOON_S)
-            eventually(lambda: probe(ready) == "not ready: DNS port, HTTP port", SOON_S)
+        with occupy(node.host, 8600, socket.SOCK_STREAM):
+            with occupy(node.host, 8500, socket.SOCK_STREAM), occupy(node.host, 8502, socket.SOCK_STREAM):
+                process = node.start().process
+                assert "(HTTP: in use, HTTPS: -1, gRPC: in use, DNS: in use)" in process.wait_for_line("Client Addr", SOON_S)
+                eventually(lambda: probe(ready) == "not ready: DNS port, HTTP port", SOON_S)
+            process.wait_for_line(f"HTTP listening: address={node.host}:8500", SOON_S)
+            eventually(lambda: probe(ready) == "not ready: DNS port", SOON_S)
+            assert "running!" not in process.output
+        process.wait_for_line("agent: rostra agent running!$", SOON_S)
         eventually(lambda: probe(ready) == "ready", SOON_S)
         node.serves()
         assert_dns_answers(node)
@@ -69,6 +72,8 @@ def test_all_default_ports_open_once_they_are_free(tmp_path: Path) -> None:
             assert health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), timeout=SOON_S).status == 1
         eventually(lambda: node.run("status").returncode == 0, SOON_S)
         node.stop()
+        assert process.output.count("running!") == 1
+        assert process.output.index(f"DNS listening: address={node.host}:8600") < process.output.index("running!")
 
 
 @pytest.mark.parametrize("roles", [("agent",), ROLES], ids=["agent", "six processes"])
@@ -79,7 +84,7 @@ def test_no_instance_is_in_dns_while_its_port_is_taken(tmp_path: Path, roles: tu
             node.start(*node.flags, f'-hcl=addresses {{ dns = "{node.host} unix://{tmp_path}/dns" }}', roles=roles)
             eventually(lambda: json.loads(node.run("explain", "-format=json", "consul").stdout)["total"] == 1, SOON_S)
             eventually(lambda: node.run("explain", "consul").returncode == 2, SOON_S)
-            assert "another process uses the agent's DNS port" in node.run("explain", "consul").stdout
+            assert "the agent's DNS port is in use by another process" in node.run("explain", "consul").stdout
             assert node.run("explain", "n1.node.consul").returncode == 2
             eventually(lambda: probe(ready) == "not ready: DNS port", SOON_S)
         eventually(lambda: node.run("explain", "consul").returncode == 0, SOON_S)

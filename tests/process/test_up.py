@@ -42,7 +42,7 @@ def up(tmp_path: Path) -> Iterator[Up]:
 
 def wait_until_served(starter: Running) -> None:
     for role in ("local", "dns", "gateway"):
-        starter.wait_for_line(rf"^{role} +\| .*catalog found", START_S)
+        starter.wait_for_line(rf"^{role} +\| .*connected to catalog", START_S)
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR2], ids=["Ctrl-C", "SIGUSR2"])
@@ -51,7 +51,7 @@ def test_logs_are_labelled_a_death_is_shown_and_a_signal_stops_the_others_in_ord
     wait_until_served(starter)
     assert list((tmp_path / "tmp").glob("rostra-*/catalog.sock"))
     os.kill(processes["dns"], signal.SIGKILL)
-    starter.wait_for_line(r"^up +\| dns was killed by signal 9; the others continue")
+    starter.wait_for_line(r"^up +\| dns was killed by signal 9; the other processes keep running")
     starter.send(signal.SIGHUP)
     starter.wait_for_line(r"^catalog +\| .*configuration reloaded")
     starter.send(number)
@@ -75,7 +75,7 @@ def test_a_process_that_cannot_start_ends_all(up: Up) -> None:
         starter, processes = up(ports)
         assert starter.wait(START_S) == 1
     starter.wait_for_line(rf"^gossip +\| .*{ports.serf_lan}")
-    starter.wait_for_line(r"^up +\| gossip ended with exit code 1")
+    starter.wait_for_line(r"^up +\| gossip exited with code 1")
     assert all(map(has_ended, processes.values()))
 
 
@@ -88,11 +88,11 @@ def test_a_node_of_a_cluster_stays_down_until_it_is_started_and_ctrl_c_ends_all(
     starter = Running(prepared_rostra(), tmp_path, ["up", "-clients=1", *ports.flags()])
     try:
         starter.wait_for_line("the cluster is ready", START_S)
-        assert rostra("up", "-start=client-1") == (1, "rostra up: -start: client-1 runs already")
-        assert rostra("up", "-stop=web") == (1, "rostra up: -stop: there is no node 'web'; the nodes are server-1, client-1")
-        assert "runs already" in rostra("up", "-servers=1")[1]
+        assert rostra("up", "-start=client-1") == (1, "rostra up: -start: client-1 is already running")
+        assert rostra("up", "-stop=web") == (1, "rostra up: -stop: unknown node 'web'; must be one of: server-1, client-1")
+        assert "is already running" in rostra("up", "-servers=1")[1]
         assert rostra("up", "-kill=server-1") == (0, "server-1 was killed by signal 9")
-        assert "server-1 does not run" in rostra("up", "-stop=server-1")[1]
+        assert "server-1 is not running" in rostra("up", "-stop=server-1")[1]
         printed = starter.wait_for_line("to start it again").partition("again: rostra ")[2]
         assert main(printed.split()) == 0
         starter.send(signal.SIGINT)
@@ -118,7 +118,7 @@ def test_a_node_that_cannot_start_ends_the_cluster_and_shows_its_log(tmp_path: P
 def test_the_configuration_of_the_five_services_starts_five(tmp_path):
     starter = Running(prepared_rostra(), tmp_path, ["up", "-full-gateway", "-grpc-addr=127.0.85.1", *Ports.free().flags()])
     try:
-        starter.wait_for_line(r"^gateway +\| .*catalog found", START_S)
+        starter.wait_for_line(r"^gateway +\| .*connected to catalog", START_S)
         assert set(re.findall(r"(\w+) is process", starter.output)) == set(ROLES) - {"local"}
         starter.send(signal.SIGINT)
         assert starter.wait(START_S) == 0

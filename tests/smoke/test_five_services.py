@@ -6,7 +6,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
 from ..process.harness.defaults import SOON_S
-from ..process.harness.deployment import dev_services
+from ..process.harness.deployment import FIVE, dev_services
 from ..process.harness.reflection import call
 
 pytestmark = pytest.mark.process
@@ -17,6 +17,13 @@ def services(tmp_path_factory):
     with dev_services(tmp_path_factory.mktemp("five")) as started:
         started.start()
         yield started
+
+
+@pytest.mark.parametrize("role", FIVE)
+def test_a_service_logs_once_that_it_is_running(services, role):
+    process = services.running[role]
+    process.wait_for_line(rf"\[INFO\] +agent: rostra {role} running!$", SOON_S)
+    assert process.output.count("running!") == 1
 
 
 @pytest.mark.parametrize(

@@ -58,9 +58,9 @@ def assert_in_order(lines: Sequence[str], *patterns: str) -> None:
 
 
 def test_the_banner_warns_that_a_dev_agent_keeps_nothing(banner: str) -> None:
-    assert "for development" in banner
-    assert "nothing is kept" in banner
-    assert "not for production" in banner
+    assert "Development mode is enabled" in banner
+    assert "no data is persisted" in banner
+    assert "Do not use it in production" in banner
 
 
 def test_the_banner_says_who_the_node_is(agent: Deployment, banner: str) -> None:
@@ -128,6 +128,13 @@ def test_the_log_reports_which_listeners_are_open(agent: Deployment) -> None:
         position(agent.only.lines, rf"{listener} listening: address={HOST}:{port}")
 
 
+def test_the_log_reports_once_that_the_agent_is_running_after_its_listeners_are_open(agent: Deployment) -> None:
+    agent.only.wait_for_line(r"\[INFO\] +agent: rostra agent running!$")
+    for listener in ("HTTP", "DNS", "gRPC port", "server port"):
+        assert_in_order(agent.only.lines, f"{listener} listening", "running!")
+    assert agent.only.output.count("running!") == 1
+
+
 def test_the_log_reports_that_the_own_service_was_synced(agent: Deployment) -> None:
     position(agent.only.lines, "synced service 'consul'")
 
@@ -193,6 +200,9 @@ def test_an_agent_with_such_a_name_starts_and_warns_in_its_log(tmp_path: Path) -
 
 def test_json_logs_are_one_object_a_line(start_dev: Start) -> None:
     agent = start_dev("-log-json")
+    running = json.loads(agent.only.wait_for_line("running!"))
+    assert (running["@level"], running["@message"]) == ("info", "rostra agent running!")
+    assert agent.only.output.count("running!") == 1
     log = [line for line in agent.only.lines if line.startswith("{")]
     assert len(log) > 5
     for line in log:

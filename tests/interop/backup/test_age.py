@@ -51,5 +51,5 @@ def test_both_refuse_a_corrupt_file(damage, tmp_path):
     file = damage(b"".join(seal([bytes(2 * CHUNK_BYTES)], recipient)))
     with pytest.raises(subprocess.CalledProcessError):
         run("age", "-d", "-i", tmp_path / "key", data=file)
-    with pytest.raises(BadSnapshot, match="damaged"):
+    with pytest.raises(BadSnapshot, match=r"damaged|corrupt"):
         list(unseal([file], private_keys(text)))

@@ -98,7 +98,7 @@ def test_backups_go_on_while_deleting_is_denied_and_commands_read_them(variables
         eventually(lambda: node.api.put("/v1/kv/k", "saved").is_success, SOON_S)
         before = count()
         eventually(lambda: count() >= max(before + 2, 3), SOON_S)
-        eventually(lambda: verdict().startswith("warning") and "Old ones cannot be deleted" in verdict(), SOON_S)
+        eventually(lambda: verdict().startswith("warning") and "Old backups cannot be deleted" in verdict(), SOON_S)
         eventually(lambda: "AccessDenied" in node.output, SOON_S)
         listed = json.loads(node.cli("snapshot", "list", "-format=json", "s3://safe/east"))
         assert [each["Sealed"] for each in listed[:3]] == [True] * 3

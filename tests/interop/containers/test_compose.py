@@ -95,7 +95,7 @@ def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() ->
         machine.compose(file, "down")
 
         machine.compose(file, "up", "--detach", "server-1")
-        eventually(lambda: "belongs to a cluster already" in machine.compose(file, "logs", "server-1"), LIMIT_S, "the server refuses")
+        eventually(lambda: "already belongs to a cluster" in machine.compose(file, "logs", "server-1"), LIMIT_S, "the server refuses")
         machine.compose(file, "down")
 
         machine.compose(old, "up", "--detach")

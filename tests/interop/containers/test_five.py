@@ -143,7 +143,7 @@ def the_address_comes_after_docker(machines):
 
 def every_raft_log_is_lost(servers):
     first = servers[0]
-    wait_for("a backup is current", lambda: "has the present members" in as_admin(first, "rostra rotate status"))
+    wait_for("a backup is current", lambda: "contains the current members" in as_admin(first, "rostra rotate status"))
     for server in servers:
         server.type("docker compose rm --stop --force consensus; docker volume rm rostra-secure_consensus")
     for server in servers:
@@ -171,7 +171,7 @@ def the_cluster_bootstraps_from_a_backup(machines):
 def bootstrap(server, commands):
     """Gossip and the catalog start first: the other services must not mistake the published admission port for another cluster."""
     server.type(f"{commands.rstrip()} gossip catalog")
-    wait_for("the catalog waits", lambda: "serves nothing until" in server.type("docker compose logs catalog"))
+    wait_for("the catalog waits", lambda: "will not serve requests until" in server.type("docker compose logs catalog"))
     server.type(commands)
     wait_for("the server has the backup", lambda: as_admin(server, "rostra status"))
 

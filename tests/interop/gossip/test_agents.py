@@ -59,11 +59,11 @@ async def test_beside_consul_servers_we_warn_and_neither_takes_the_other_for_its
     consul = await cluster.consul("consul")
     server = await start(cluster, "ours", "-server", "-bootstrap", f"-retry-join={consul.address}")
     await until(partial(consul.sees, "ours", "alive"), 20, "it sees us")
-    await until(lambda: "this pool has Consul servers" in server.output, 10, "we warn")
-    warning = next(line for line in server.output.splitlines() if "this pool has Consul servers" in line)
-    assert "membership and events work" in warning
-    assert "Consul clients cannot use our servers" in warning
-    assert server.output.count("this pool has Consul servers") == 1
+    await until(lambda: "this pool contains Consul servers" in server.output, 10, "we warn")
+    warning = next(line for line in server.output.splitlines() if "this pool contains Consul servers" in line)
+    assert "membership and events are shared" in warning
+    assert "Consul clients cannot use rostra servers" in warning
+    assert server.output.count("this pool contains Consul servers") == 1
     assert "server=consul" not in server.output, "it is no server of ours"
 
     async def raft_peers() -> list[str]:
@@ -73,7 +73,7 @@ async def test_beside_consul_servers_we_warn_and_neither_takes_the_other_for_its
     assert await raft_peers() == ["consul"]
     peers = await asyncio.to_thread(_get, f"http://{server.address}:8500/v1/status/peers")
     assert peers == [f"{server.address}:8300"]
-    assert "is not a server's" in await server.run("join", "-wan", consul.address)
+    assert "is not a server role" in await server.run("join", "-wan", consul.address)
     assert _names(await server.run("members", "-wan")) == ["ours.dc1"]
     assert _names(await consul.run("members", "-wan")) == ["consul.dc1"]
 

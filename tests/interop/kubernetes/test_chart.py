@@ -151,8 +151,8 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
         ("networkPolicy.enabled=true", "networkPolicy.agents: "),
         ("networkPolicy.enabled=true,servers.hostNetwork=true", "networkPolicy.enabled: "),
         ("backups.restoreFrom=s3://example", "backups.restoreFrom: one server"),
-        ("backups.restoreFrom=s3://example,servers.replicas=1,security=own", "backups.restoreFrom: it is for"),
-        ("backups.restoreFrom=/backups,servers.replicas=1", "backups.restoreFrom: this folder"),
+        ("backups.restoreFrom=s3://example,servers.replicas=1,security=own", "backups.restoreFrom: requires security: init"),
+        ("backups.restoreFrom=/backups,servers.replicas=1", "backups.restoreFrom: this directory"),
         ("backups.restoreFrom=backups,servers.replicas=1", "/backups/restoreFrom"),
         ("clients.createPodsToken=true", "clients.createPodsToken: "),
         ("security=own,servers.certificateNames={a.example}", "servers.certificateNames: "),
@@ -207,7 +207,7 @@ def agents(variant: str, secrets: Secrets, directory: Path) -> Iterator[tuple[st
 def test_rostra_takes_each_command_line_and_opens_the_ports_that_the_pod_names(variant: str, secrets: Secrets, tmp_path: Path) -> None:
     keys = {"serf-lan": "serf_lan", "serf-lan-udp": "serf_lan", "dns-tcp": "dns", "dns-udp": "dns"}
     for component, container, loaded in agents(variant, secrets, tmp_path):
-        expected = ["metrics_addr: .* answers without a token", "this is the only server"]
+        expected = ["metrics_addr: .* is accessible without a token", "this is the only server"]
         if variant == "open":
             expected.append("neither encrypted nor authenticated")
         elif component == "client" or variant in ("host network", "everything"):
@@ -331,7 +331,7 @@ def test_the_chart_takes_over_the_objects_of_the_manifests(api_server: ApiServer
     before = present()
     done = run("install", "--take-ownership", "--server-side=false")
     assert done.returncode == 0, done.stderr
-    assert "WARNING: this cluster is open" in done.stdout
+    assert "WARNING: this cluster is not secured" in done.stdout
     after = present()
     assert [each["metadata"]["uid"] for each in after.values()] == [each["metadata"]["uid"] for each in before.values()]
     assert after["Service/rostra"]["spec"] == before["Service/rostra"]["spec"]

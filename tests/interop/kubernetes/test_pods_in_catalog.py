@@ -136,12 +136,12 @@ def test_pods_are_in_dns_and_outlive_a_restart_of_the_agent_while_the_api_server
 
     before = created()
     tunnel.is_cut = True
-    client.only.wait_for_line("source does not answer", WITHIN_S)
+    client.only.wait_for_line("source is not responding", WITHIN_S)
     client.only.send(signal.SIGTERM)
     assert client.only.wait() == 0
     patch(api_server, f"{SLICES}/web", endpoints=endpoints(a1=True, b3=True))
     client.start()
-    status_has("Cannot read the Services of Kubernetes")
+    status_has("Cannot read Kubernetes Services")
     assert created() == before
     assert server.dns.addresses(WEB) == ["10.1.0.1", "10.1.0.2"]
     tunnel.is_cut = False

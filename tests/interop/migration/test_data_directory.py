@@ -49,7 +49,7 @@ def test_separate_processes_take_the_directory_over_and_consul_gets_it_back(tmp_
         register(api, "old")
         api.put("/v1/agent/maintenance?enable=true&reason=why").raise_for_status()
         on_consul = registered(api)
-        assert "a Consul agent runs on" in rostra.run(directory, "agent", *own).stderr
+        assert "a Consul agent is running on" in rostra.run(directory, "agent", *own).stderr
     before = consuls_files()
 
     with ExitStack() as running, closing(Api(consul.http_address)) as api:
@@ -57,7 +57,7 @@ def test_separate_processes_take_the_directory_over_and_consul_gets_it_back(tmp_
         for process in processes:
             running.callback(process.kill)
         assert eventually(lambda: registered(api), LIMIT_S) == on_consul
-        assert sum(process.output.count("took over Consul's data folder") for process in processes) == 1
+        assert sum(process.output.count("imported Consul's data directory") for process in processes) == 1
         api.put("/v1/agent/service/deregister/old").raise_for_status()
         register(api, "new")
         on_rostra = registered(api)

@@ -152,11 +152,11 @@ def test_a_replayed_code_a_foreign_state_a_wrong_audience_and_an_unlisted_redire
     used = company.begin()
     company.finish(used).raise_for_status()
     before = index_of(company.fleet.servers[1].api.get("/v1/acl/tokens"))
-    assert "was used before" in company.refusal(used)
+    assert "already used" in company.refusal(used)
     mine, other, elsewhere = company.begin(), company.begin(), company.begin(method="elsewhere")
     assert "ClientNonce" in company.refusal({**mine, "ClientNonce": "of another client"})
     assert "another auth method" in company.refusal({**mine, "State": elsewhere["State"]})
-    assert "refuses the Code" in company.refusal({**mine, "State": other["State"]})  # it has another verifier
+    assert "rejected the Code" in company.refusal({**mine, "State": other["State"]})  # it has another verifier
     assert "aud claim" in company.refusal(elsewhere)
     assert company.refusal(company.begin("bob")) == "Permission denied"
     unlisted = company.auth_url(RedirectURI=f"http://{HOST}:{company.port}/other")
@@ -170,7 +170,7 @@ def test_a_changed_client_secret_ends_begun_logins_and_no_token(company: Company
     company.set_method("company", OIDCClientSecret="not that of the provider")
     try:
         assert "client secret has changed" in company.refusal(begun)
-        assert f"{company.provider.url} failed: it refuses OIDCClientID or OIDCClientSecret" in company.refusal(company.begin(), 500)
+        assert f"{company.provider.url} failed: it rejected OIDCClientID or OIDCClientSecret" in company.refusal(company.begin(), 500)
         assert ask(company.fleet.servers[0], token["SecretID"], "/v1/acl/token/self").status_code == 200
     finally:
         company.set_method("company")
@@ -238,7 +238,7 @@ def test_the_command_gets_the_answer_from_a_browser_and_ignores_that_of_another_
     with chromium(program, HOST) as browser, logging_in(company, tmp_path) as (process, url):
         page = browser.new_page()
         page.goto(company.provider.log_in(company.auth_url().json()["AuthURL"], "bob"))
-        assert "not the answer to this login" in page.content()
+        assert "not the callback for the current login" in page.content()
         page.goto(url)
         fill_in(page, "ada")
         page.get_by_text("return to the terminal").wait_for()
@@ -252,7 +252,7 @@ def test_the_address_can_be_pasted_also_if_the_port_is_taken(company: Company, t
         assert process.stderr is not None
         process.stdin.write(f"\nhttp://[\n {company.provider.log_in(url, 'ada')} \n")
         process.stdin.flush()
-        assert (process.wait(60), process.stderr.read().count("not the answer to this login")) == (0, 1)
+        assert (process.wait(60), process.stderr.read().count("not the callback for the current login")) == (0, 1)
     assert name_in(company, tmp_path) == ADA
 
 
@@ -260,13 +260,13 @@ def test_the_command_shows_a_refusal_of_the_provider_and_writes_no_file(company:
     with logging_in(company, tmp_path) as (process, url):
         state = dict(parse_qsl(urlsplit(url).query))["state"]
         _, said = process.communicate(f"{company.provider.redirect_uris[0]}?error=access_denied&state={state}\n", 60)
-    assert (process.returncode, "the provider answered access_denied" in said, list(tmp_path.glob("*token*"))) == (1, True, [])
-    eventually(lambda: "answered access_denied to the authorization request" in company.fleet.output, 20, "the log has the error")
+    assert (process.returncode, "the provider returned access_denied" in said, list(tmp_path.glob("*token*"))) == (1, True, [])
+    eventually(lambda: "rejected the authorization request: access_denied" in company.fleet.output, 20, "the log has the error")
 
 
 def test_servers_and_commands_of_version_0_4_work_with_new_ones(company: Company, tmp_path: Path) -> None:
     assert [(token["Name"], "Account" in token) for token in company.beside_0_4] == [(ADA, False)] * 2
-    assert re.search(f"the agent has version 0.4.*\nLogged in as {ADA} until ", company.said_at_0_4)
+    assert re.search(f"the agent does not support verifying.*\nLogged in as {ADA} until ", company.said_at_0_4)
     log_in_by_command(company, tmp_path, program=prepared_version(commit_of("0.4.0")))
     assert name_in(company, tmp_path) == ADA
 

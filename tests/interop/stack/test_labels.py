@@ -94,7 +94,7 @@ def test_references_between_providers_work_as_with_the_released_version() -> Non
     engine.start([definer("outside", 2), *case.boxes])
     judge.through.further["docker"] = {"endpoint": f"unix://{engine.machines.pop()[1]}"}
     with judge.running(engine, this_rostra(), released()):
-        eventually(lambda: "Docker provider can know http.middlewares.mark" in judge.status(), LIMIT_S, "the status names it")
+        eventually(lambda: "Docker provider can resolve http.middlewares.mark" in judge.status(), LIMIT_S, "the status names it")
         assert "mark@docker" in tags()
         wait_for("blog-app-1:80/tcp /outside", "main0.example")
         wait_for("wiki-app-1", "outside")

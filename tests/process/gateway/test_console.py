@@ -29,7 +29,7 @@ def test_a_dev_agent_has_it_and_a_reload_makes_it_read_only(start_dev: Start, tm
     refused = agent.api.ask("PUT", "/v1/kv/a", 2, headers=origin)
     assert (refused.status_code, "ui_config.read_only" in refused.text) == (403, True)
     assert agent.api.put("/v1/kv/a", 3).status_code == 200
-    assert "another origin" in agent.api.ask("POST", "/v1/acl/logout", headers={"Origin": "http://other.example"}).text
+    assert "Cross-origin writes" in agent.api.ask("POST", "/v1/acl/logout", headers={"Origin": "http://other.example"}).text
 
 
 def test_a_gateway_in_a_process_of_its_own_has_it_by_its_own_flag(tmp_path: Path) -> None:

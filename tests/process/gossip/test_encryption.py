@@ -48,7 +48,7 @@ def test_keys_are_rotated_live_without_losing_a_member_and_outlive_a_restart(age
     server.sees(c1="failed")
     first.start().responds()  # with the old key in its flags: the keyring that was kept goes before it
     server.sees(c1="alive")
-    first.process.wait_for_line("the key given is not in the keyring that was kept")
+    first.process.wait_for_line("the configured gossip key is not in the stored keyring")
     late = agents.agent("c3", f"-encrypt={OLD}", f"-retry-join={server.lan}")
     late.process.wait_for_line("join failed")
     assert metric(server, "refused_wrong_key") > 0
@@ -60,7 +60,7 @@ def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Site) -
     code, said = try_cli(server, "keyring", f"-remove={OLD}")
     assert code == 1
     assert "WAN error: 1/1 nodes reported failure" in said
-    assert "s1: the primary key cannot be removed" in said
+    assert "s1: cannot remove the primary key" in said
     client = agents.agent("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", TRUSTING, LONG_QUERIES)
     server.sees(c1="alive")
     client.sees(s1="alive")
@@ -68,7 +68,7 @@ def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Site) -
         code, said = try_cli(client, "keyring", change)
         assert code == 1
         assert "dc1 (LAN) error: 2/2 nodes reported failure" in said
-        assert "the WAN pool stays as it is" in said
+        assert "the WAN pool was not changed" in said
     assert f"{OLD} [2/2]" in client.cli("keyring", "-list")
     assert OTHER not in server.cli("keyring", "-list")
 
@@ -81,7 +81,7 @@ def test_a_client_agent_changes_the_keys_of_both_pools(agents: Site) -> None:
         (obstacle := Path(f"{keyring(agent, pool)}.new")).mkdir()
         code, said = try_cli(client, "keyring", f"-install={OTHER}")
         assert code == 1
-        assert f"{name}: the keyring of the {pool.upper()} pool cannot be written" in said
+        assert f"{name}: cannot write the keyring of the {pool.upper()} pool" in said
         obstacle.rmdir()
     steps = {f"-install={OTHER}": [OLD, OTHER], f"-use={OTHER}": [OTHER, OLD], f"-remove={OLD}": [OTHER]}
     for change, keys in steps.items():
@@ -148,5 +148,5 @@ def test_a_key_that_is_none_is_refused_and_not_quoted(tmp_path: Path, key: str) 
     assert done.returncode == 1
     assert done.stderr.count("\n") == 1
     assert "-encrypt" in done.stderr
-    assert "16, 24 or 32 bytes in base64" in done.stderr
+    assert "base64-encoded key of 16, 24 or 32 bytes" in done.stderr
     assert key not in done.stderr

@@ -58,7 +58,7 @@ def test_a_server_that_is_re_created_before_the_bootstrap_counts_once(agents: Si
     former.destroy()
     b = agents.agent(name, *flags, *(() if name == "b" else (f"-retry-join={a.lan}",)), host=former.host)
     if name != "b":
-        a.process.wait_for_line("the address belongs to node|found 2 of 3 servers: a, renamed|cluster bootstrapped", LIMIT_S)
+        a.process.wait_for_line("the address now belongs to node|found 2 of 3 servers: a, renamed|cluster bootstrapped", LIMIT_S)
         assert "cluster bootstrapped" not in a.output
     assert c.api.put(f"/v1/agent/join/{a.lan}").is_success
     wait_for_one_cluster(a, b, c, voters=3)
@@ -164,7 +164,7 @@ def test_a_dev_agent_leads_alone_until_its_target_starts(agents: Site) -> None:
     target.start().responds()
     write(target)
     wait_for_one_cluster(target, early)
-    early.process.wait_for_line("discards its data", LIMIT_S)
+    early.process.wait_for_line("discarding this dev agent's data", LIMIT_S)
     wait_for_keys(early, "target")
 
     late = agents.agent("late", *DEV, f"-join={target.lan}")

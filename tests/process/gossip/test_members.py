@@ -30,7 +30,7 @@ def test_a_crashed_agent_returns_to_the_peers_it_knew_without_a_join_address(age
     client.kill()
     server.sees(c1="failed")
     client.start().responds()
-    client.process.wait_for_line("returned to known peers")
+    client.process.wait_for_line("rejoined known peers")
     server.sees(c1="alive")
     client.sees(s1="alive")
 
@@ -60,7 +60,7 @@ def test_joining_is_given_up_after_retry_max_and_at_once_without_retry(agents: S
     hasty = agents.machine("c2").start(f"-join={nobody}").process
     for process in (patient, hasty):
         assert process.wait(20) == 1
-        process.wait_for_line(f"role failed.*could not join the LAN pool.*{re.escape(nobody)}")
+        process.wait_for_line(f"role failed.*failed to join the LAN pool.*{re.escape(nobody)}")
     assert sum("join failed" in line for line in patient.lines) >= 1
 
 

@@ -46,7 +46,7 @@ def test_blocked_udp_a_lost_address_and_another_source_address_are_reported(tmp_
 
         on(host, "nft", "add table ip test; add chain ip test in { type filter hook input priority 0; udp dport 8301 drop; }")
         client.wait_for_line("trouble begins: kind=udp_blocked", 30)
-        server.wait_for_line("answers over TCP, but not over UDP.* member=client", 30)
+        server.wait_for_line("is reachable over TCP, but not over UDP.* member=client", 30)
         on(host, "nft", "delete table ip test")
         client.wait_for_line("trouble ends: kind=udp_blocked", 30)
 

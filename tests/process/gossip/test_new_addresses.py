@@ -100,7 +100,7 @@ def test_clients_follow_their_configuration_to_a_new_cluster_and_say_so(agents: 
             clients[0].start().responds()
     for client in clients:
         eventually(lambda at=client: at.process.output.count("this node now belongs to another cluster") == 2, 20)
-        client.process.wait_for_line("the servers are of another cluster: dropping all views")
+        client.process.wait_for_line("the servers belong to another cluster: dropping all cached data")
         assert not has_trouble(client)
 
 
@@ -145,7 +145,7 @@ def test_a_server_with_bootstrap_and_an_empty_disk_joins_the_cluster_that_it_can
     first.kill()
     shutil.rmtree(first.data)
     first.start().responds()
-    first.process.wait_for_line("a cluster exists already")
+    first.process.wait_for_line("found an existing cluster")
     eventually(lambda: value(first) == "kept", 30, "the cluster has added the server")
     assert not any("trouble begins" in each.process.output for each in (first, *others))
 

@@ -52,5 +52,5 @@ def test_a_client_is_kept_out_of_the_wan_pool(agents: Site) -> None:
     server.sees(c1="alive")
     code, said = try_cli(server, "join", "-wan", client.lan)
     assert code == 1
-    assert re.search("is not a server's|does not end with its datacenter", said), "either member of the client's list may come first"
+    assert re.search("is not a server role|does not end with its datacenter", said), "either member of the client's list may come first"
     assert server.members(wan=True) == {"s1.dc1": "alive"}

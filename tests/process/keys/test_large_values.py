@@ -74,7 +74,7 @@ def test_a_server_proposes_only_what_its_setting_allows_but_applies_everything(f
     assert has(plain, "a", FULL)
     assert put(follower, "a", FULL + b"x").status_code == 413
     assert put(plain, "a", B[:600_000]).status_code == 413
-    with grpc.insecure_channel(plain.grpc_address) as channel, pytest.raises(grpc.RpcError, match="kv_max_value_size of server plain"):
+    with grpc.insecure_channel(plain.grpc_address) as channel, pytest.raises(grpc.RpcError, match="kv_max_value_size on server plain"):
         keys_pb2_grpc.KeyValueServiceStub(channel).PutKey(keys_pb2.PutKeyRequest(key=b"a", value=B), timeout=60)
     (fleet.directory / "plain.hcl").write_text(RAISED.removeprefix("-hcl="))
     assert plain.api.put("/v1/agent/reload").status_code == 200
@@ -96,7 +96,7 @@ async def test_a_client_agent_takes_large_values_through_every_listener(fleet: F
         assert stub.PutKey(keys_pb2.PutKeyRequest(key=b"big/a", value=A), timeout=60).applied
         found = stub.GetKeys(keys_pb2.GetKeysRequest(keys=[b"big/a", b"big/t"]), timeout=60).results
         assert [each.record.value == A for each in found] == [True]
-        with pytest.raises(grpc.RpcError, match="at most 1048576 are allowed"):
+        with pytest.raises(grpc.RpcError, match="exceeds the limit of 1048576"):
             stub.GetKeys(keys_pb2.GetKeysRequest(keys=[A]), timeout=60)
     (tmp_path / "export").write_text(client.cli("kv", "export", "big/"))
     client.api.ask("DELETE", "/v1/kv/big/?recurse")
@@ -148,7 +148,7 @@ def test_the_released_version_is_never_sent_what_it_cannot_take(tmp_path: Path) 
         new = fleet.add_server("new", RAISED)
         fleet.start()
         assert fleet.leader() is old
-        for value, reason in ((A, "needs level 3"), (A[:600_000], "level 3")):
+        for value, reason in ((A, "requires command level 3"), (A[:600_000], "level 3")):
             response = put(new, "a", value)
             assert (response.status_code, reason in response.text) == (501, True), response.text
         assert put(new, "small", A[:500_000]).text == "true"

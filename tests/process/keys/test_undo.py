@@ -393,7 +393,7 @@ def test_an_agent_of_version_0_3_is_not_taken_for_an_empty_history(kv: Kv, tmp_p
         old.api.put("/v1/kv/c/a", 1)
         for words in ("history c/a", "history enable c/", "history list", "diff c/a", "get -at 5 c/a", "rollback -yes -to 5 c/a"):
             refused = kv(*words.split(), f"-http-addr={old.http_address}")
-            assert refused == (1, "", "Error! the history of keys needs rostra 0.4 or later, on the agent and on all servers\n")
+            assert refused == (1, "", "Error! key history is not supported by this agent, or not by all servers\n")
         assert old.api.get("/v1/kv/c/a?raw").text == "1"
     finally:
         old.stop()

@@ -101,13 +101,13 @@ def test_a_secure_server_starts_from_the_files_of_init() -> None:
 def test_a_data_directory_that_requires_linux_is_rejected() -> None:
     flags = ("agent", "-server", "-bootstrap", "-bind=127.0.0.1")
     assert "at most 88 bytes" in rostra(*flags, f"-data-dir={'d' * 89}", code=1)
-    assert "a comma in the path of a unix socket requires Linux" in rostra(*flags, "-data-dir=a,b", code=1)
+    assert "a comma in a unix socket path is supported only on Linux" in rostra(*flags, "-data-dir=a,b", code=1)
 
 
 def test_up_runs_six_processes() -> None:
     with running("up"):
         eventually(lambda: resolves("consul.service.consul") and get("status/leader"), LIMIT_S)
-        eventually(lambda: re.search(r"local +\| .*catalog found", log()), LIMIT_S)
+        eventually(lambda: re.search(r"local +\| .*connected to catalog", log()), LIMIT_S)
 
 
 def test_up_runs_three_servers_on_one_address_and_they_exit_when_it_is_killed() -> None:
@@ -116,7 +116,7 @@ def test_up_runs_three_servers_on_one_address_and_they_exit_when_it_is_killed() 
         assert "the leader is server-" in log()
         eventually(lambda: sorted(get("status/peers")) == ["127.0.0.1:8300", "127.0.0.1:8310", "127.0.0.1:8320"], LIMIT_S)
         eventually(lambda: len(get("agent/members?wan=1")) == 3, LIMIT_S)
-        assert "runs already" in rostra("up", "-servers=1", code=1)
+        assert "is already running" in rostra("up", "-servers=1", code=1)
         rostra("up", "-kill=server-2")
         rostra("up", "-start=server-2")
         eventually(lambda: len(get("catalog/nodes", 8510)) == 3, LIMIT_S)

@@ -108,7 +108,8 @@ class Outage(ExitStack):
         self.began = time.monotonic()
         for each in claims:
             each(self)
-        self.own.status_says(2, "The gateway does not answer" if self.role == "gateway" else rf"{self.role} (is down|does not answer)")
+        is_down = rf"{self.role} (is down|is not responding|does not respond)"
+        self.own.status_says(2, "The gateway is not responding" if self.role == "gateway" else is_down)
 
     def _all_in_time(self, conditions):
         """Each condition has its own client."""

@@ -160,8 +160,8 @@ class Outages(steps.Procedures):
         own = self.own
         own.replace("dns", settings={"ROSTRA_UPSTREAMS_CATALOG": "catalog-1:8519"})
         own.until(lambda: own.resolve("own.service"), "DNS uses another server")
-        own.status_says(2, "dns is waiting", r"dns uses \S+ instead of catalog-1:8519", "check -catalog")
-        own.logs(own["dns"], "nothing responds at catalog-1:8519")
+        own.status_says(2, "dns is waiting", r"dns uses \S+ instead of catalog-1:8519", "check that process's -catalog flag")
+        own.logs(own["dns"], "no response from catalog-1:8519")
         assert httpx.get(f"http://{own['dns'].address}:9107/health/ready", **PLAIN).status_code == 503
         own.replace("dns")
 
@@ -206,7 +206,7 @@ class Outages(steps.Procedures):
         own["catalog"].stop(signal.SIGTERM)
         own["catalog"].start()
         assert own.ask("kv/own?raw").text == own.value, "the read waits for the restart"
-        assert not re.search(r"catalog found.*:8300", own["gateway"].output + own["dns"].output)
+        assert not re.search(r"connected to catalog.*:8300", own["gateway"].output + own["dns"].output)
         for namespace, address in routes:
             ip("-n", namespace, "route", "del", "blackhole", address)
 
@@ -225,7 +225,7 @@ class Outages(steps.Procedures):
         old.write("kv/own", "of the old cluster")
         old.write("agent/service/register", {"Name": "foreign"})
         own.run("join", old["gossip"].address)
-        own.status_says(2, "two clusters")
+        own.status_says(2, "two different clusters")
         self._stop([own], ["catalog"])
         for _ in range(2):  # the second time, the services have never met their catalog
             end = time.monotonic() + FAILOVER_S

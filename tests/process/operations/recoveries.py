@@ -20,7 +20,7 @@ CACHED_S = 30
 FORGOTTEN_S = 35
 HEARD_AGAIN_S = 10
 LONGER_THAN_A_STALE_NAME_S = 25
-FORGET_CLUSTER = "stop the server's services, delete gossip/lan.peers from gossip's data directory, and start them again"
+FORGET_CLUSTER = "stop the server's processes, delete gossip/lan.peers from gossip's data directory, and start them again"
 GHOST = {"Node": "ghost", "Address": "10.9.9.9", "Service": {"Service": "ghost"}}
 
 
@@ -112,7 +112,7 @@ class Recoveries(steps.Procedures):
         self._stop(self.servers)
         settings = {"ROSTRA_INIT_FROM": "backup", "ROSTRA_BACKUP_KEY_FILE": "secrets/backup.key", "ROSTRA_BOOTSTRAP_EXPECT": ""}
         self._start([own], empty=FIVE, settings=settings)
-        own.logs(own["catalog"], "the catalog has the backup")
+        own.logs(own["catalog"], "initial restore complete")
         self._start(self.servers, empty=FIVE)
 
     def rebuild(self, how):
@@ -134,7 +134,7 @@ class Recoveries(steps.Procedures):
         own.until(lambda: not own.glance("ghost.service"), "DNS forgets the lost cluster")
         self._restore(value)
         for role in FIVE[3:]:
-            assert "nothing responds at gossip" not in own[role].output.rpartition("the name leads to")[2]
+            assert "no response from gossip" not in own[role].output.rpartition("the name resolves to")[2]
 
     def second_dns_of_rebuilt_server(self):
         """Once the server has DNS again, it looks like another copy of the deployment. Both refusals name the step that accepts it."""
@@ -149,7 +149,7 @@ class Recoveries(steps.Procedures):
         self.rebuild("running")
         running.connect(is_connected=True)
         late = own.create("dns", stopped.volume)
-        own.logs(running, r"stop the refused service, delete \*\.identity from its data directory, and start it again")
+        own.logs(running, r"stop the rejected process, delete \*\.identity from its data directory, and start it again")
         own.logs(late, rf"(?m)^rostra: the data directory belongs to .* delete {late.volume}/dns\.identity")
         for each in (running, late):
             each.stop(signal.SIGTERM)
@@ -171,13 +171,13 @@ class Recoveries(steps.Procedures):
         self._stop([own], FIVE[:3])
         for role in FIVE[:3]:
             own.point(role, copy[role])
-        own.logs(own["dns"], "a name leads to the wrong process")
+        own.logs(own["dns"], "host name resolves to the wrong process")
         throughout(own, LONGER_THAN_A_STALE_NAME_S)
         for role in FIVE[3:]:
             own.replace(role)
         for role in FIVE[3:]:
             own.logs(own[role], "(?m)^rostra: the data directory belongs to")
-            assert "nothing responds" not in own[role].output
+            assert not re.search(r"no response from \S+: check the address", own[role].output)
         for role in FIVE[:3]:
             own.replace(role)
         copy.replace("dns")
@@ -236,7 +236,7 @@ class Recoveries(steps.Procedures):
         own.replace("dns", new_volume(), settings={"ROSTRA_NODE_KEY_FILE": "secrets/server-2.key"})
         own.logs(own["dns"], "waiting for gossip")
         self._start([own])
-        own.logs(own["dns"], "give each process of the server the same -node-key-file, and this one an empty directory")
+        own.logs(own["dns"], "give each process of the server the same -node-key-file, and give this one an empty directory")
         own.replace("dns", new_volume())
 
     def refused_leave(self):
@@ -302,14 +302,16 @@ class Recoveries(steps.Procedures):
         own.is_well()
         own.register()
         forgotten = own.create(role, old.volume)
-        own.status_says(2, f"the one on {forgotten.hostname} is not admitted")
+        own.status_says(2, f"the process on {forgotten.hostname} is rejected")
         return forgotten
 
     def forgotten(self, role):
         own, forgotten = self.own, self._forget(role)
         throughout(own, FORGOTTEN_S)
         own[role].remove(signal.SIGTERM)
-        own.until(lambda: re.search("waits for its return|listening", forgotten.output), "the forgotten container sees the free role")
+        own.until(
+            lambda: re.search("waiting for the other to return|listening", forgotten.output), "the forgotten container sees the free role"
+        )
         own.replace(role)
         own.serves()
         assert "listening" not in forgotten.output
@@ -320,12 +322,12 @@ class Recoveries(steps.Procedures):
         own = self.own
         self._await_identities(own)
         successor = own.create(role, own[role].copy_volume())
-        own.logs(successor, "waiting for the predecessor")
+        own.logs(successor, "waiting for the previous process")
         throughout(own, FORGOTTEN_S)
         own[role].remove(signal.SIGTERM)
         own.use(successor)
         own.logs(successor, "listening")
-        assert "waits for its return" not in successor.output
+        assert "waiting for the other to return" not in successor.output
 
     def switch_back(self):
         """A blue-green deployment returns to its former gateway, which has waited for long."""
@@ -349,7 +351,7 @@ class Recoveries(steps.Procedures):
         old.start()
         own.use(old)
         own.logs(old, "listening")
-        assert old.output.count("waits for its return") == 1
+        assert old.output.count("waiting for the other to return") == 1
 
 
 def main():

@@ -121,7 +121,7 @@ class Operations:
         """The second container has an empty volume. It is ``removed``, perhaps after ``gossip`` has moved, or it ``succeeds``."""
         own, second = self.own, self.own.create(role)
         if role in SOLE:
-            own.status_says(2, f"already runs on {own[role].hostname}", second.hostname, "replicas")
+            own.status_says(2, f"is already running on {own[role].hostname}", second.hostname, "replicas")
         else:
             own.logs(second, "role API listening")
         if outcome == "gossip":
@@ -179,7 +179,7 @@ class Operations:
         old.connect(is_connected=True)
         if role in SOLE:
             own.until(lambda: old.starts > starts, "the predecessor exits")
-            own.status_says(2, f"the one on {old.hostname} is not admitted")
+            own.status_says(2, f"the process on {old.hostname} is rejected")
         elif role != "gossip":  # otherwise it would stay listed as down for ten minutes
             own.until(lambda: all(each["State"] != "down" for each in own.ask("agent/processes").json()), "it reports again")
         own.serves()
@@ -192,7 +192,7 @@ class Operations:
         own.point(role, stranger[role])
         own[role].remove()
         # A gateway exits instead if it has only just learned its cluster.
-        own.status_says(2, role if self.is_secure else rf"-{role} \S+ leads to {role} of node|The gateway does not answer")
+        own.status_says(2, role if self.is_secure else rf"-{role} \S+ points to {role} of node|The gateway is not responding")
         stranger.is_well()
         own.replace(role)
 

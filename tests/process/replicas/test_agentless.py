@@ -76,7 +76,7 @@ def test_the_last_header_line_selects_the_node(replica):
 def test_a_session_that_the_virtual_node_cannot_take_goes_to_a_server(replica):
     response = replica.api.put("/v1/session/create", {"NodeChecks": ["missing"]})
     assert (response.status_code, response.text) == (500, "Missing check 'missing' registration")
-    replica.only.wait_for_line("a session cannot use a virtual node")
+    replica.only.wait_for_line("session cannot use a virtual node")
 
 
 def test_a_hash_query_returns_when_the_service_changes(replica):

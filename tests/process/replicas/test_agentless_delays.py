@@ -150,7 +150,7 @@ def test_a_paused_replica_behind_a_follower_with_acls_and_a_dead_server(owned, t
         gateway.api.act_for(ROOT)
         dead.pause()
         with applications(gateway.api, token=ROOT):
-            pause(gateway.only, 9, lambda: eventually(lambda: "s late" in follower.run("status").stdout, 9))
+            pause(gateway.only, 9, lambda: eventually(lambda: "are delayed by" in " ".join(follower.run("status").stdout.split()), 9))
 
 
 def test_a_starved_leader(owned, tmp_path):
@@ -167,7 +167,7 @@ def test_a_starved_replica_reports_how_long_connections_wait_at_its_port(owned, 
     (replica := owned(Replica(tmp_path / "replica", [server]))).start()
 
     def reported_delay_s():
-        late = re.search(r"([\d.]+) s late", server.api.get("/v1/console/status").text)
+        late = re.search(r"are delayed by ([\d.]+) s", server.api.get("/v1/console/status").text)
         return float(late[1]) if late else 0.0
 
     with applications(replica.api, 480):
@@ -219,7 +219,9 @@ def test_only_an_admitted_replica_slows_the_clock_and_a_clean_stop_does_not(tmp_
         replica = start_replica(site, "replica", server, f"-invite={server.invite(Edge=True)}")
         name = serves(replica, server)
         with applications(replica.api, token=site.token):
-            pause(replica.process, 9, lambda: eventually(lambda: f"Requests from {name}" in server.run("status").stdout, 9))
+            pause(
+                replica.process, 9, lambda: eventually(lambda: f"Requests from {name}" in " ".join(server.run("status").stdout.split()), 9)
+            )
         register(replica.api, "last")
         replica.stop()
         slowed_s = metric(server.api, "rostra_catalog_agentless_slowed_seconds_total")

@@ -49,7 +49,7 @@ def test_the_runner_probes_its_loopback_only_for_its_own_host(pair):
             return [(each["Status"], "network address" in each["Output"]) for each in server.api.get("/v1/health/checks/web").json()]
 
         eventually(lambda: results() == [("passing", False), ("critical", True)], SOON_S)
-    assert "runners refuse: 1" in eventually(lambda: server.cli("status"), SOON_S)
+    assert "runners reject: 1" in " ".join(eventually(lambda: server.cli("status"), SOON_S).split())
 
 
 def test_an_operator_removes_an_instance_and_confirms_it_after_a_restore(pair, tmp_path):
@@ -81,7 +81,7 @@ def test_one_command_confirms_what_a_second_restore_holds_back(pair, start_dev, 
     new.cli("snapshot", "restore", wrong)
     command = re.search(r"confirm all with: rostra (.*)", run(new, "snapshot", "restore", right).stderr)[1]
     assert new.cli("maint", "-restored").count("mail/1 ?") == 2
-    assert "until confirmed: 2" in run(new, "status").stdout
+    assert "until confirmed: 2" in " ".join(run(new, "status").stdout.split())
     assert run(new, "maint", "-restored", "-enable").returncode == 1
     assert [new.cli(*command.split()) for _ in range(2)] == [f"Restored instances confirmed: {count}\n" for count in (2, 0)]
     eventually(lambda: new.dns.addresses("mail.service.consul") == ["192.0.2.20", "192.0.2.21"], SOON_S)

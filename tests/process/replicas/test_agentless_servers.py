@@ -61,7 +61,7 @@ def test_with_servers_of_0_6_sessions_work_and_services_get_501(owned, tmp_path)
     replica = owned(Replica(tmp_path / "replica", [server]))
     replica.start()
     for response in (replica.api.put(REGISTER, web()), replica.api.put(HEARTBEAT), replica.api.get("/v1/agent/services")):
-        assert (response.status_code, "version 0.7" in response.text) == (501, True), response.text
+        assert (response.status_code, "not all servers support services and checks" in response.text) == (501, True), response.text
     assert node_of_new_session(replica) == "solo"
 
 

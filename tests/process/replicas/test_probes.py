@@ -73,7 +73,7 @@ def test_a_replica_is_not_ready_until_the_operator_accepts_an_empty_cluster(owne
     server.start()
     (note,) = eventually(lambda: list(backups.glob("*began-empty.txt")), 20)
     replica = owned(Replica(tmp_path / "replica", [server]))
-    replica.start_one("replica").wait_for_line("not ready.*awaits the restore")
+    replica.start_one("replica").wait_for_line("not ready.*is waiting for a backup to be restored")
     assert probe(replica, "ready").status_code == 503
     note.unlink()
     replica.wait_until_ready()

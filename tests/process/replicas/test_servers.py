@@ -48,7 +48,7 @@ def test_it_says_why_it_waits_stays_ready_in_an_outage_and_follows_a_new_cluster
     replica.wait_until_ready()
     nodes = replica.api.get("/v1/catalog/services?stale").json()
     server.kill()
-    replica.only.wait_for_line("catalog lost")
+    replica.only.wait_for_line("lost connection to catalog")
     assert replica.is_ready("replica")
     assert replica.api.get("/v1/catalog/services?stale").json() == nodes
     assert replica.api.get("/v1/agent/self").status_code == 200
@@ -64,7 +64,7 @@ def test_the_gossip_of_its_server_may_be_another_process_and_may_be_down(owned, 
     replica = owned(Replica(tmp_path / "replica", [server], roles="gateway"))
     replica.start()
     assert replica.api.put("/v1/kv/without-gossip", 1).json() is True
-    assert "the gossip of no server answers" in replica.api.get("/v1/agent/members").text
+    assert "no server answers the gossip query" in replica.api.get("/v1/agent/members").text
     server.start()
     eventually(lambda: '"split"' in replica.api.get("/v1/agent/members").text, 20, "it lists the members")
     replica.only.send(signal.SIGINT)
@@ -80,7 +80,9 @@ def test_it_is_not_ready_with_servers_of_0_5_and_says_so(owned, tmp_path):
         pytest.skip(str(reason))
     server.start()
     replica = owned(Replica(tmp_path / "replica", [server], roles="dns"))
-    replica.start_one("replica").wait_for_line(f"not ready.*{server.ports.server}.*rostra 0.6 or later")
+    replica.start_one("replica").wait_for_line(
+        f"not ready.*listing members is not supported at .*{server.ports.server}.*upgrade the server"
+    )
     assert not replica.is_ready("replica")
 
 
@@ -101,7 +103,7 @@ def test_without_certificates_it_needs_a_token_for_all_nodes_and_its_clients_nee
     for_all = token_with(server, "all", 'node_prefix "" { policy = "read" }')
     for_most = token_with(server, "most", 'node_prefix "" { policy = "read" } node "solo" { policy = "deny" }')
     lacking = owned(Replica(tmp_path / "lacking", [server], acl(agent=for_most), roles="dns"))
-    lacking.start_one("replica").wait_for_line("acl.tokens.agent that has node:read on all")
+    lacking.start_one("replica").wait_for_line("acl.tokens.agent with node:read on all")
 
     replica = owned(Replica(tmp_path / "replica", [server], acl(agent=for_all), roles="gateway"))
     replica.start()

@@ -77,7 +77,7 @@ def test_a_directory_that_others_can_write_is_refused(services):
     (directory,) = services.data.iterdir()
     directory.chmod(0o777)
     assert services.start_one("catalog").wait() == 1
-    assert "is not a private directory" in services.output
+    assert "must be owned by this user and inaccessible to others" in services.output
 
 
 @pytest.mark.parametrize("with_acls", [FIVE, ("catalog", "dns", "gateway")], ids=["all", "some"])

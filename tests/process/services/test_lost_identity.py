@@ -152,8 +152,8 @@ def test_a_removed_token_does_not_return_while_gossip_is_down(site, tmp_path):
 
     server.running["gossip"].send(signal.SIGSTOP)
     server.running["gateway"].kill()
-    server.start_one("gateway").wait_for_line(r"WARN.*(waiting for gossip|starts without it)", 2 * SOON_S)
-    assert "starts without it" not in server.running["gateway"].output
+    server.start_one("gateway").wait_for_line(r"WARN.*(waiting for gossip|starting without it)", 2 * SOON_S)
+    assert "starting without it" not in server.running["gateway"].output
 
     server.running["gossip"].send(signal.SIGCONT)
     assert eventually(lambda: server.api.put("/v1/kv/key").status_code, SOON_S) == 403

@@ -65,14 +65,14 @@ def test_warnings_and_advice_come_while_a_service_waits(services):
     assert "ROSTRA_UPSTREAMS_GOSSIP" in dns.output
     services.start_one("gossip")
     services.commands["catalog"] += [f"-gossip=unix:{next(services.data.iterdir())}/gossip.sock", f"-consensus={services.address}"]
-    services.start_one("catalog").wait_for_line(f"waiting for consensus.*nothing responds at {services.address}:8512.*reason=")
+    services.start_one("catalog").wait_for_line(f"waiting for consensus.*no response from {services.address}:8512.*reason=")
 
 
 def test_requests_are_logged_and_a_stopped_service_is_explained_once(services):
     services.start()
     services.api.get("/v1/catalog/nodes")
     services.running["gateway"].wait_for_line("request finished.*/v1/catalog/nodes")
-    services.running["dns"].wait_for_line("question answered.*laptop.node.consul")
+    services.running["dns"].wait_for_line("request served.*laptop.node.consul")
     services.running["dns"].send(signal.SIGINT)
     eventually(lambda: "dns is stopped." in status_of(services)[1], SOON_S)
     assert status_of(services)[1].count("The query failed") == 1

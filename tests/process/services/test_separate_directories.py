@@ -36,7 +36,9 @@ def test_a_leave_removes_the_server_or_stops_nothing(tmp_path, gateway_flags):
 
         whole.kill()
         done = split.run("leave")
-        assert (done.returncode, "Raft has not removed this server" in done.stderr) == (1, True), done.stdout + done.stderr
+        assert (done.returncode, "failed to remove this server from the Raft configuration" in done.stderr) == (1, True), (
+            done.stdout + done.stderr
+        )
         assert all(each.is_running for each in processes.values())
 
         whole.start()
@@ -75,7 +77,7 @@ def test_a_shared_probe_reports_the_vote_of_a_consensus_in_another_process(tmp_p
         second.start(roles=("consensus", "catalog", "dns", "gateway")).responds()
         eventually(lambda: {each["State"] for each in second.api.get("/v1/agent/processes").json()} == {"running"}, SOON_S)
         eventually(lambda: probe("").is_success, SOON_S)
-        assert (first.voters(), probe("?voter").text) == ({"first"}, "not ready: this server has no vote\n")
+        assert (first.voters(), probe("?voter").text) == ({"first"}, "not ready: this server is not a voter\n")
 
         first.cli("operator", "autopilot", "set-config", "-server-stabilization-time=1s")
         eventually(lambda: probe("?voter").is_success, SOON_S)

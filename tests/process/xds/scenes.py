@@ -197,7 +197,7 @@ def clients_fall_back_to_the_next_agent(agent, start_dev, dial, backends, tmp_pa
     first.kill()
     first.start_one("agent").wait_for_line("gRPC port listening")
     (error,) = dial(first).do("call", "web", 1)["errors"]
-    assert "reaches no server" in error
+    assert "no cluster leader is reachable" in error
     done = running.do("stop")
     assert (set(done["answers"]), done["errors"]) == ({"a"}, {})
 

@@ -20,10 +20,10 @@ var refused = map[string]string{
 	`Peerings\..*|Client\.(Ex|Im)portedServices`: "501.*cluster peering",
 	`Namespaces\..*`:                             "501.*namespaces",
 	`Partitions\..*`:                             "501.*admin partitions",
-	`Census\..*|Operator\.(Area|Audit|FeatureGate|License|Segment).*`: "501.*this operator command",
+	`Census\..*|Operator\.(Area|Audit|FeatureGate|License|Segment).*`: "501.*this operator endpoint",
 	`Debug\..*`:            "501.*Go's runtime profiles",
-	`Agent\.MetricsStream`: "501.*metrics as a stream",
-	`ACL\.(Clone|Create|Destroy|Info|List|Update)`: "410.*before 1.4",
+	`Agent\.MetricsStream`: "501.*metrics streaming",
+	`ACL\.(Clone|Create|Destroy|Info|List|Update)`: "410.*before Consul 1.4",
 }
 
 // refusalOf returns a pattern for the error of a method, or an empty string if rostra serves it.
