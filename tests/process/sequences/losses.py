@@ -54,7 +54,9 @@ class Loss(enum.Enum):
         "processes.md",
         "Services that were registered over its API must register again",
     )
-    ROLE_FORGOTTEN = Statement(Harm.STATUS_MISSES_DNS, "processes.md", "so `rostra status` does not miss one that is down at that time")
+    ROLE_FORGOTTEN = Statement(
+        Harm.STATUS_MISSES_DNS, "processes.md", "If DNS or the gateway is down at that time, `rostra status` does not report it as missing"
+    )
     TOKEN_NOT_PERSISTED = Statement(
         Harm.FORMER_DEFAULT_TOKEN,
         "processes.md",
@@ -63,7 +65,7 @@ class Loss(enum.Enum):
     TOKEN_UNKNOWN = Statement(
         Harm.FORMER_DEFAULT_TOKEN,
         "processes.md",
-        "A process cannot know that if it has no `ROLE.identity` file, or was down during the change: it then uses the former token",
+        "A process that has no `ROLE.identity` file, or was down when the token was replaced, starts with the old token",
     )
 
 
