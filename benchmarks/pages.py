@@ -46,7 +46,8 @@ HEADLINES: Final = {
     "Idle memory": ("anonymous memory", FOOTPRINT),
 }
 """The rows of README.md: the name and the measure in the part ``LAYOUTS``, by title."""
-HEADLINE_LAYOUTS: Final = (ONE_PROCESS, CONTAINERS)
+HEADLINE_LAYOUTS: Final = {ONE_PROCESS: "One process", CONTAINERS: "Five services"}
+"""The columns of README.md: the title of each layout."""
 
 
 class Part(msgspec.Struct):
@@ -109,7 +110,7 @@ def spring(found: spring_page.Results) -> str:
 
 
 def results(report: Report) -> str:
-    """Returns all rows and failures, followed by the environment."""
+    """Returns the rows and failures, followed by the environment."""
     texts = []
     for name, part in report.items():
         texts.append(f"## {_heading(name)}\n")
@@ -124,10 +125,12 @@ def results(report: Report) -> str:
 
 
 def _row_table(name: str, part: Part) -> str:
-    """The column is named after the usual baseline. A row with another one names it."""
+    """The column is named after the usual baseline. A row with another one names it. Single endpoints and methods that have no baseline
+    appear only in the samples."""
     baseline = statistics.mode(row.peer for row in part.rows)
+    shown = [row for row in part.rows if row.peers or not re.fullmatch("`[^`]+`", row.name)]
     heads = ["Benchmark", "rostra", baseline, "Ratio", "Samples", *(["Longest stall"] if name == LARGE else [])]
-    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in part.rows])
+    return _table(heads, [cells(row, name_baseline=row.peer != baseline) for row in shown])
 
 
 def _environment(report: Report) -> str:
@@ -173,7 +176,7 @@ def headlines(report: Report) -> str:
         [title, *(_comparison(report[LAYOUTS].find(layout_row(layout, name, measure))) for layout in HEADLINE_LAYOUTS)]
         for title, (name, measure) in HEADLINES.items()
     ]
-    return _table(("Benchmark", *map(_heading, HEADLINE_LAYOUTS)), lines)
+    return _table(("Benchmark", *HEADLINE_LAYOUTS.values()), lines)
 
 
 def _comparison(row: Row | None) -> str:
@@ -190,10 +193,7 @@ def _comparison(row: Row | None) -> str:
 
 
 def _figure(samples: Sequence[float], unit: str) -> str:
-    """The median, and the range if the samples differ."""
-    if not samples:
-        return ""
-    return f"{_number(statistics.median(samples))} {unit}{_range([_number(min(samples)), _number(max(samples))])}"
+    return f"{_number(statistics.median(samples))} {unit}" if samples else ""
 
 
 def _ratio(row: Row) -> str:

@@ -89,7 +89,7 @@ def test_the_readme_shows_each_layout_in_its_own_column(benchmarks, found):
 def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
     row, cells = benchmarks.rows.cost_row, benchmarks.pages.cells
     assert cells(row("a", "µs", [1200.0, 1263.0, 1259.0], [2067.0, 1776.0, 3966.0]))[:5] == [
-        "a", "1,260 µs (1,200 to 1,260)", "2,070 µs (1,780 to 3,970)", "0.61 (0.32 to 0.71)", "3",
+        "a", "1,260 µs", "2,070 µs", "0.61 (0.32 to 0.71)", "3",
     ]  # fmt: skip
     assert cells(row("b", "MB", [84.0], [56.0]))[:5] == ["b", "84 MB", "56 MB", "**1.5**", "1"]
 
