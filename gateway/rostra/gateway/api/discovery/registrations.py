@@ -202,7 +202,7 @@ def refuse_session_type(check: Check) -> None:
     """Raises 400 for a check of the type "session". In Consul, such a check fails when its session is invalidated. Here it would never
     fail, and would show a dead instance as healthy."""
     if check.type == "session":
-        raise HttpError(400, f'Check type "session" is not supported: {NO_SESSION_CHECKS}')
+        raise HttpError(400, f'A check with "Type": "session" is not supported: {NO_SESSION_CHECKS}')
 
 
 def _refuse_session_name(body: DefinitionBody) -> None:
