@@ -127,7 +127,7 @@ def _check_service(service: Definition, origin: str, diagnostics: Diagnostics) -
     elif not _LABEL.fullmatch(name):
         diagnostics.warn(
             origin,
-            f"service {shown(name)} is not discoverable via DNS: a DNS label may contain only letters, digits and dashes, at most 63",
+            f"service {shown(name)} is not discoverable via DNS: a DNS label may contain at most 63 letters, digits and dashes",
         )
     for tag in service.get("tags", ()):
         if not _LABEL.fullmatch(tag):
