@@ -169,9 +169,9 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
     for name, service in services.items():
         role, *words = (word.replace("/secrets", str(tmp_path)).replace("-bind=0.0.0.0", "-bind=10.0.0.7") for word in service["command"])
         warnings = load(words, {}, role=None if role == "agent" else role).warnings
-        assert [each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (answers without|is not encrypted)|only server", each)] == [], (
-            name
-        )
+        assert [
+            each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (is accessible without|is not encrypted)|only server", each)
+        ] == [], name
 
 
 @pytest.mark.parametrize("is_upgrade", [False, True])
@@ -287,7 +287,7 @@ def test_docker_asks_for_health_where_the_command_opens_it(command: str, variabl
 
 
 @pytest.mark.parametrize(
-    ("response", "reason"), [(b"HTTP/1.1 200 OK\r\n", ""), (b"HTTP/1.1 503 No\r\n", "HTTP/1.1 503 No"), (b"", "no answer")]
+    ("response", "reason"), [(b"HTTP/1.1 200 OK\r\n", ""), (b"HTTP/1.1 503 No\r\n", "HTTP/1.1 503 No"), (b"", "no response")]
 )
 def test_only_status_200_is_healthy_for_docker(response: bytes, reason: str) -> None:
     problem = runpy.run_path(str(DEPLOY / "docker" / "health.py"))["problem"]

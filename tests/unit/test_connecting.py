@@ -236,8 +236,8 @@ async def test_the_certificate_is_verified_in_a_tunnel(site: Site, monkeypatch: 
 
 
 FAILURES = {
-    "answered 407 Proxy Authentication Required": b"HTTP/1.1 407 s3cret\r\n\r\n<html>",
-    "gave no answer in HTTP": b"SSH-2.0 s3cret\r\n\r\n",
+    "returned status 407 Proxy Authentication Required": b"HTTP/1.1 407 s3cret\r\n\r\n<html>",
+    "did not send an HTTP response": b"SSH-2.0 s3cret\r\n\r\n",
     "sent data before the TLS handshake": TUNNEL + RESPONSE,
 }
 
@@ -246,7 +246,7 @@ FAILURES = {
 async def test_a_failure_names_the_request_and_the_proxy(site: Site, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
     monkeypatch.setenv("HTTPS_PROXY", await site.proxy(FAILURES[text]))
     url = f"https://{NAME}:{free_port(OPEN)}"
-    with pytest.raises(Unavailable, match=f"^{url}/ cannot be read: the proxy {NAME} {text}; without the proxy: "):
+    with pytest.raises(Unavailable, match=f"^cannot fetch {url}/: the proxy {NAME} {text}; without the proxy: "):
         await login(site, url)
 
 

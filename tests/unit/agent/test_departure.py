@@ -61,7 +61,7 @@ class SlowToTakeOver(Servers):
     async def transfer_leadership(self, node_id: str = "", timeout_s: float = 1.0) -> str:
         self.transfers += 1
         if self.transfers == 1:
-            raise Timeout("leadership was not taken over in time")
+            raise Timeout("leadership transfer timed out")
         self._leads = False
         return "n2"
 
@@ -119,7 +119,7 @@ class Broken(Servers):
         (Servers(OWN, OTHER, leads=False), 0),
         (Servers(OWN, LEARNER), 0),
         (Servers(OWN), 0),
-        (Servers(OWN, OTHER, error=NotReady("this server belongs to no cluster yet")), 0),
+        (Servers(OWN, OTHER, error=NotReady("this server does not belong to a cluster yet")), 0),
     ],
 )
 async def test_leadership_is_handed_over_only_by_who_has_it_to_who_can_take_it(servers: Servers, transfers: int) -> None:
@@ -241,7 +241,7 @@ def consensus_process(servers):
 @in_virtual_time
 async def test_a_leave_stops_nothing_unless_a_running_consensus_confirms_it(servers, direct):
     async with gateway_beside(process := consensus_process(servers), direct) as (control, gossip):
-        with pytest.raises(RemovalRefused, match=f"{servers.refusal if servers else 'not confirmed'}.*SIGTERM"):
+        with pytest.raises(RemovalRefused, match=f"{servers.refusal if servers else 'did not confirm the removal'}.*SIGTERM"):
             await control.leave()
         assert (control.is_leaving, process.is_leaving, gossip.left) == (False, False, None)
 

@@ -25,7 +25,7 @@ def test_it_is_made_for_its_owner_only(tmp_path: Path) -> None:
 
 def test_what_is_no_directory_is_said_to_be_none(tmp_path: Path) -> None:
     (tmp_path / "data").touch()
-    with pytest.raises(RostraError, match="data: it is a file, not a directory"):
+    with pytest.raises(RostraError, match="data is a file, not a directory"):
         DataDirectory(tmp_path / "data", [])
 
 
@@ -47,7 +47,7 @@ def test_one_that_everybody_can_write_to_causes_a_warning(tmp_path: Path, caplog
 
 def test_one_that_cannot_be_written_to_names_the_user_that_must_be_able_to(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "access", lambda *_, **__: False)
-    with pytest.raises(RostraError, match=r"Permission denied: the user that rostra runs as \(\w+\) must be able to write there"):
+    with pytest.raises(RostraError, match=r"Permission denied: the user that rostra runs as \(\w+\) needs write permission"):
         DataDirectory(tmp_path, [])
 
 
@@ -65,7 +65,7 @@ def test_a_file_system_without_locks_is_not_another_process(
 
 def test_a_second_process_with_the_same_role_is_refused_by_name(tmp_path: Path) -> None:
     first = DataDirectory(tmp_path, ["gossip", "dns"])
-    with pytest.raises(RostraError, match=r"another process \(\d+\) runs the role dns on it"):
+    with pytest.raises(RostraError, match=r"the dns role is already running in another process \(\d+\)"):
         DataDirectory(tmp_path, ["catalog", "dns"])
     first.release()
     DataDirectory(tmp_path, ["dns"]).release()
@@ -103,7 +103,7 @@ def test_gateways_share_the_sockets_of_their_ports_and_what_waits_there(tmp_path
         accepted.close()
         assert peer == client.getsockname()
         assert not second.ports("gateway").is_shared()
-    with pytest.raises(RostraError, match="runs the role gateway"):
+    with pytest.raises(RostraError, match="the gateway role is already running"):
         DataDirectory(tmp_path, ["local", "gateway"])
     second.release()
 

@@ -39,7 +39,7 @@ def test_a_flag_that_cannot_work_is_named(flag):
 
 @pytest.mark.parametrize(("role", "flags"), [(None, []), (None, ["-roles=dns,local"]), ("catalog", []), ("dns", ["-dev"])])
 def test_only_dns_and_the_gateway_can_be_replicas(role, flags):
-    with pytest.raises(ConfigError, match="-servers: servers is only for rostra dns"):
+    with pytest.raises(ConfigError, match="-servers: servers is only valid for rostra dns"):
         load(["-servers=a", *flags], {}, role=role)
 
 
@@ -107,7 +107,7 @@ async def test_a_name_is_resolved_again_to_all_addresses_while_no_server_answers
     former.check_cluster("11111111")
     assert await after("127.0.0.3") == ["127.0.0.3:8300"]
     assert await after() == ["127.0.0.3:8300"]
-    with pytest.raises(NotServed, match="of cluster 22222222"):
+    with pytest.raises(NotServed, match="belongs to cluster 22222222"):
         former.check_cluster("22222222")
     world.is_served = True
     assert await after("127.0.0.4") == ["127.0.0.3:8300"]

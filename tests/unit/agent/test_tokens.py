@@ -126,7 +126,7 @@ async def test_a_token_that_cannot_be_stored_is_not_taken(tmp_path: Path) -> Non
 
 def test_a_recovery_token_with_the_secret_of_another_one_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
     AgentTokens(acl(agent="same", agent_recovery="same"), None)
-    assert "the recovery token has the secret of another token" in caplog.text
+    assert "the recovery token has the same secret as another token" in caplog.text
 
 
 async def test_a_process_that_has_missed_a_token_does_not_remove_it_from_the_shared_file(tmp_path: Path) -> None:

@@ -63,7 +63,7 @@ async def test_a_configuration_that_could_not_be_written_is_written_later(tmp_pa
     workers._changed.set()  # as ``configure`` does while a worker runs
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(workers.run())
-        await until(lambda: "keep their former configuration" in caplog.text)
+        await until(lambda: "failed to update dns worker configuration" in caplog.text)
         (tmp_path / "dns-workers.json.new").rmdir()
         await until((tmp_path / "dns-workers.json").exists)
         running.cancel()
@@ -155,11 +155,11 @@ async def test_the_agent_starts_on_a_full_disk_and_its_workers_follow(tmp_path, 
     obstacle.mkdir()
     workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
     await workers.start()
-    assert "dns workers wait" in caplog.text
+    assert "workers start once it is written" in caplog.text
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(workers.run())
         workers._changed.set()
-        await until(lambda: "keep their former configuration" in caplog.text)
+        await until(lambda: "failed to update dns worker configuration" in caplog.text)
         assert not file.exists()
         assert workers.stats()["dns_workers"] == {"running": "0", "restarts": "0"}
         obstacle.rmdir()
@@ -173,7 +173,7 @@ async def test_a_worker_that_cannot_be_started_is_tried_again(tmp_path, monkeypa
     workers = DnsWorkers(1, Identity("n1", "", "dc1"), tmp_path, [], random.Random(1))
     async with asyncio.TaskGroup() as tasks:
         running = tasks.create_task(workers.run())
-        await until(lambda: "cannot be started" in caplog.text)
+        await until(lambda: "failed to start dns worker" in caplog.text)
         assert not workers.ready
         (tmp_path / "missing").symlink_to(shutil.which("false"))
         await until(lambda: workers.stats()["dns_workers"]["restarts"] != "0")

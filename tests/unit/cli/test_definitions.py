@@ -50,4 +50,4 @@ def test_a_directory_and_a_pipe_are_read_as_the_agent_reads_files(tmp_path: Path
     assert json.dumps(found) == json.dumps(
         [{"Name": "db", "Checks": [{"TTL": "5s", "CheckID": "c"}]}, {"Name": "web", "Port": 8080}, {"Name": "web", "Port": 80}]
     )
-    assert "a.hcl:2: checks outside of a service are left out" in capsys.readouterr().err
+    assert "a.hcl:2: checks outside a service are ignored" in capsys.readouterr().err

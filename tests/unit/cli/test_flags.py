@@ -105,7 +105,7 @@ def test_words_that_consul_ignores_are_ignored_with_a_warning_that_does_not_repe
     options = parser.parse(["-reason", "new", "kernel", "-enable"])
     assert (options.reason, options.enable, options.arguments) == ("new", False, [])
     warning = capsys.readouterr().err
-    assert "the last 2 words of the line are ignored" in warning
+    assert "the last 2 words are ignored" in warning
     assert "kernel" not in warning
     with pytest.raises(BadRequest, match="too many arguments"):
         Parser("leave", "Does it.").parse(["other-node"])

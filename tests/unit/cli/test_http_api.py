@@ -73,7 +73,7 @@ def test_a_token_file_goes_before_a_token_as_in_consul(
 
 @pytest.mark.parametrize("token", ["abc\n", "a\rb", "a\0b"])
 def test_a_token_that_no_header_can_hold_is_refused_and_not_shown(agent: FakeAgent, token: str) -> None:
-    with pytest.raises(BadRequest, match=r"the token has a line end or another control character in it$"):
+    with pytest.raises(BadRequest, match=r"the token contains a line break or another control character$"):
         api(agent.address, {"CONSUL_HTTP_TOKEN": token})
 
 
@@ -238,7 +238,7 @@ def test_https_checks_the_certificate_against_authority_and_name(tls_agent: tupl
     variables = {"CONSUL_HTTP_SSL": "true", "CONSUL_CACERT": file, "CONSUL_TLS_SERVER_NAME": "server.dc1.rostra"}
     assert api(address, variables).get("/v1/x", DOING, list) == ["secure"]
     for authority, name in (("", "server.dc1.rostra"), (file, ""), (file, "server.dc2.rostra")):
-        with pytest.raises(Unavailable, match="certificate that fits -ca-file and -tls-server-name"):
+        with pytest.raises(Unavailable, match="certificate that matches -ca-file and -tls-server-name"):
             api(f"https://{address}", ca_file=authority, tls_server_name=name).get("/v1/x", DOING, list)
 
 
@@ -247,7 +247,7 @@ def test_tls_that_is_asked_for_is_used_whatever_the_scheme_and_the_token_stays_s
     asked = {"CONSUL_HTTP_SSL": "true", "CONSUL_HTTP_TOKEN": "secret", "CONSUL_TLS_SERVER_NAME": "server.dc1.rostra"}
     assert api(f"http://{address}", {**asked, "CONSUL_CACERT": authority}).get("/v1/x", DOING, list) == ["secure"]
     agent.requests.clear()
-    with pytest.raises(Unavailable, match="does that port speak HTTPS"):
+    with pytest.raises(Unavailable, match="does that port serve HTTPS"):
         api(f"http://{agent.address}", asked).get("/v1/x", DOING, list)
     assert not agent.requests
 
@@ -267,7 +267,7 @@ def test_https_is_not_checked_where_the_variable_says_so(tls_agent: tuple[str, s
 
 
 def test_https_to_a_plain_port_says_what_to_check(agent: FakeAgent) -> None:
-    with pytest.raises(Unavailable, match="does that port speak HTTPS"):
+    with pytest.raises(Unavailable, match="does that port serve HTTPS"):
         api(f"https://{agent.address}").get("/v1/x", DOING, list)
 
 

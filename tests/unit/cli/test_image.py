@@ -159,7 +159,7 @@ def test_interface_variables_yield_to_flags() -> None:
     write("config/a.json", client_addr="127.0.0.5")
     assert start("agent", CONSUL_CLIENT_INTERFACE="lo").addresses.client == ("127.0.0.1",)
     assert start("agent -client 127.0.0.2", CONSUL_CLIENT_INTERFACE="lo").addresses.client == ("127.0.0.2",)
-    with pytest.raises(RostraError, match=r"CONSUL_BIND_INTERFACE: no interface 'absent0'.*lo"):
+    with pytest.raises(RostraError, match=r"CONSUL_BIND_INTERFACE: interface 'absent0' does not exist.*lo"):
         start("agent", CONSUL_BIND_INTERFACE="absent0")
 
 
@@ -169,7 +169,7 @@ def test_interface_variables_prefer_a_routable_address(first: str, second: str, 
     monkeypatch.setattr(configuration, "this_machine", lambda: machine)
     addresses = start("agent", CONSUL_BIND_INTERFACE="eth0", CONSUL_CLIENT_INTERFACE="eth0").addresses
     assert (addresses.bind, addresses.client) == (second, (second,))
-    with pytest.raises(RostraError, match=r"no interface 'eth1' has an address, other than fe80::. Use one of: eth0$"):
+    with pytest.raises(RostraError, match=r"interface 'eth1' does not exist, or has no address other than fe80::. Use one of: eth0$"):
         start("agent", CONSUL_BIND_INTERFACE="eth1")
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import types
@@ -56,6 +57,33 @@ def test_without_a_command_an_overview_with_commands_and_exit_codes_goes_to_stan
     shown = {"acl" if command.startswith("acl ") else command for command in (*COMMANDS, *SERVERS)}
     assert all(f"  {command} " in outcome.err for command in shown)
     assert all(f"  {code:<4} {meaning}\n" in outcome.err for code, meaning in exits.EXIT_CODES.items())
+
+
+RETURNING_2 = {
+    # Each module of rostra.cli that uses exit code 2, and the command that returns it.
+    "commands/acl_explain.py": "acl explain",
+    "commands/explain.py": "explain",
+    "commands/lock.py": "lock -child-exit-code",
+    "commands/members.py": "members",
+    "commands/move_check.py": "move check",
+    "commands/move_diff.py": "move diff",
+    "commands/query.py": "query execute",
+    "commands/status.py": "status",
+    "explain/dns_names.py": "explain",
+    "operations/restart_wait.py": "operator autopilot state -wait",
+}
+
+
+def test_help_explains_exit_code_2_for_every_command_that_can_return_it(rostra):
+    names = "|".join(name for name, code in vars(exits).items() if code == 2)
+    uses = re.compile(rf"\bexits\.(?:{names})\b|\bexits import .*\b(?:{names})\b|\breturn 2$|\bexit\(2\)", re.MULTILINE)
+    package = Path(exits.__file__).parent
+    assert {path.relative_to(package).as_posix() for path in package.rglob("*.py") if uses.search(path.read_text())} == set(RETURNING_2)
+
+    table = rostra("-h").out.partition("Exit code 2, by command:\n\n")[2]
+    explained = re.findall(r"(?m)^  (\S.*?)  +\S", table)
+    assert explained == sorted(set(RETURNING_2.values()))
+    assert {command.partition(" -")[0] for command in explained} <= set(COMMANDS)
 
 
 @pytest.mark.parametrize("word", ["-h", "-help", "--help"])

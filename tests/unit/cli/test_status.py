@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -17,7 +18,7 @@ PATH = "GET /v1/console/status"
 
 
 def status(state: str, advice: str = "") -> dict[str, object]:
-    verdict = {"subject": "backups", "state": state, "text": "The last one is old.", "advice": advice}
+    verdict = {"subject": "backups", "state": state, "text": "The last backup is old.", "advice": advice}
     return {"node": "n1", "datacenter": "dc1", "state": state, "verdicts": [verdict], "services": [], "hidden": []}
 
 
@@ -50,7 +51,7 @@ def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent
         "n1 in dc1 is not well.",
         "",
         "Subject  State    Details",
-        "backups  warning  The last one is old.",
+        "backups  warning  The last backup is old.",
         "                  To do: Save one.",
     ]
 
@@ -58,7 +59,7 @@ def test_a_verdict_of_any_subject_is_shown_with_its_advice(rostra: Rostra, agent
 @pytest.mark.parametrize(
     ("response", "subject", "state", "said"),
     [
-        ((404, ""), "services", "unknown", "rostra 0.3"),
+        ((404, ""), "services", "unknown", "may be Consul"),
         ((403, "ACL not found"), "access", "unknown", "ACL not found"),
         ((403, UNREACHABLE), "servers", "critical", "catalog"),
         (b"<html>", "services", "unknown", "-http-addr"),
@@ -73,7 +74,16 @@ def test_an_agent_without_verdicts_is_not_well(
     (verdict,) = json.loads(outcome.out)["verdicts"]
     assert (outcome.code, verdict["subject"], verdict["state"]) == (2, subject, state)
     assert said in verdict["text"] + verdict["advice"]
-    assert "Nothing else could be asked." in rostra("status").out
+    assert "The other checks were skipped." in rostra("status").out
+
+
+def test_a_missing_endpoint_is_not_blamed_on_an_old_version(rostra, agent):
+    """Consul responds with 404 too."""
+    agent.responses[PATH] = (404, "")
+    (verdict,) = json.loads(rostra("status", "-format=json").out)["verdicts"]
+    assert "/v1/console/status" in verdict["text"]
+    assert "-http-addr" in verdict["advice"]
+    assert not re.search(r"(?i)\d\.\d|version|upgrade", verdict["text"] + verdict["advice"])
 
 
 @pytest.mark.parametrize(("saved_after_s", "code", "waited_s"), [(10, 0, 10), (60, 2, 15)])
@@ -86,7 +96,7 @@ def test_a_backup_that_is_due_is_waited_for(rostra, agent, monkeypatch, saved_af
     pauses = []
     monkeypatch.setattr(command, "time", SimpleNamespace(sleep=pause))
     agent.responses[PATH] = due = status("warning")
-    due["verdicts"][0]["text"] = "No backup with the present members and secrets is known yet on s0."
+    due["verdicts"][0]["text"] = "No backup with the current members and secrets is known yet on s0."
     assert (rostra("status").code, sum(pauses)) == (code, waited_s)
 
 

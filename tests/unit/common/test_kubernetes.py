@@ -119,8 +119,8 @@ async def test_a_watch_passes_on_changes_and_ends_with_the_version_of_a_bookmark
         (stream(("ERROR", {"code": 410, "message": "too old"}), end=SILENCE), Expired, "410: too old"),
         (b'HTTP/1.1 410 Gone\r\n\r\n{"message": "too old"}', Expired, "410: too old"),
         (b"HTTP/1.1 502 Bad Gateway\r\n\r\n<html>", Unavailable, "502: Bad Gateway"),
-        (stream(("ADDED", 5)), Unavailable, "not one of Kubernetes"),
-        (stream(("ADDED", "x" * 2000)), Unavailable, "more than 1000 bytes"),
+        (stream(("ADDED", 5)), Unavailable, "invalid response from Kubernetes"),
+        (stream(("ADDED", "x" * 2000)), Unavailable, "exceeds the limit of 1000 bytes"),
         (b"SSH-2.0\r\n", Unavailable, "malformed"),
     ],
 )
@@ -136,7 +136,7 @@ async def test_a_silent_connection_is_a_failure(server: Server, monkeypatch: pyt
     monkeypatch.setattr(api, "WATCH_S", 0)
     monkeypatch.setattr(api, "TIMEOUT_S", 0.3)
     server.responses = [stream(end=SILENCE)]
-    with pytest.raises(Unavailable, match="did not answer within"):
+    with pytest.raises(Unavailable, match="did not respond within"):
         await server.client().watch("/things", {}, dict, "1", lambda *_: None)
 
 
@@ -163,7 +163,7 @@ async def test_a_plugin_gets_the_cluster_and_runs_again_only_when_its_token_is_r
 async def test_the_proxy_of_a_kubeconfig_gets_its_password_and_never_the_token(server: Server) -> None:
     proxy = server.url.replace("//", "//me:p%40ss@")
     server.responses = [b"HTTP/1.1 403 Forbidden\r\n\r\n"]
-    with pytest.raises(Unavailable, match=r"the proxy 127\.0\.0\.1 answered 403 Forbidden"):
+    with pytest.raises(Unavailable, match=r"the proxy 127\.0\.0\.1 returned status 403 Forbidden"):
         await listed(server.client({"token": "s3cret"}, server="https://api.test", **{"proxy-url": proxy}))
     (request,) = server.requests
     assert request.startswith("CONNECT api.test:443 ")
@@ -174,8 +174,8 @@ async def test_the_proxy_of_a_kubeconfig_gets_its_password_and_never_the_token(s
     ("user", "cluster", "text"),
     [
         (None, {"proxy-url": "socks5://me:s3cret@127.0.0.1"}, "the proxy must be a URL"),
-        (None, {"server": "https://127.0.0.1:s3cret"}, "the server of the cluster must be a URL"),
-        ({"token": ["s3cret"]}, {}, "has a value of a wrong form"),
+        (None, {"server": "https://127.0.0.1:s3cret"}, "the cluster's server address must be a URL"),
+        ({"token": ["s3cret"]}, {}, "contains a malformed value"),
     ],
 )
 async def test_a_wrong_kubeconfig_is_named_without_its_secrets(server: Server, user: Any, cluster: dict[str, str], text: str) -> None:
@@ -188,5 +188,5 @@ async def test_a_wrong_kubeconfig_is_named_without_its_secrets(server: Server, u
 async def test_a_cut_watch_resumes_after_its_last_whole_event_but_a_cut_list_fails(server: Server, end: bytes) -> None:
     server.responses = [stream(("ADDED", thing(2)), end=end)] * 2
     assert await server.client().watch("/things", {}, dict, "1", lambda *_: None) == "2"
-    with pytest.raises(Unavailable, match="cut off"):
+    with pytest.raises(Unavailable, match="truncated"):
         await anext(server.client().pages("/things", {}, dict))

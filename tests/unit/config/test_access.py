@@ -59,7 +59,7 @@ def test_a_token_may_have_its_old_name(old: str, new: str, loaded: Load) -> None
 def test_the_new_name_decides_as_in_consul_and_the_other_one_is_warned_of() -> None:
     values, warnings = settled(**{"acl.enabled": True, "acl_master_token": "s3cret-a", "acl.tokens.initial_management": "s3cret-b"})
     assert values["acl.tokens.initial_management"] == "s3cret-b"
-    assert warnings == ["a.hcl:2: acl_master_token is not used: a.hcl:3 has another value for acl.tokens.initial_management"]
+    assert warnings == ["a.hcl:2: acl_master_token is ignored: a.hcl:3 sets a different value for acl.tokens.initial_management"]
     assert settled(**{"acl.enabled": True, "acl_token": "s", "acl.tokens.default": "s"})[1] == []
 
 
@@ -76,7 +76,7 @@ def test_an_empty_policy_is_none_and_does_not_open_what_the_old_name_closes() ->
 
 @pytest.mark.parametrize("path", ["default_policy", "down_policy"])
 def test_another_policy_is_an_error_that_names_the_key(path: str, problems: Problems) -> None:
-    assert problems("-dev", f'-hcl=acl {{ {path} = "permit" }}')[0].startswith(f'-hcl:1: acl.{path}: "permit" is not one of ')
+    assert problems("-dev", f'-hcl=acl {{ {path} = "permit" }}')[0].startswith(f'-hcl:1: acl.{path}: "permit" must be one of: ')
 
 
 @pytest.mark.parametrize("secret", [" s3cret", "s3cret ", "s3cr\\u00e9t", "s3cret\\n", "s3cret" * 200])
@@ -88,7 +88,7 @@ def test_a_secret_that_cannot_be_sent_is_an_error_that_names_the_key_only(secret
 
 def test_settings_that_look_as_if_access_control_were_on_are_warned_of(loaded: Load) -> None:
     text = '-hcl=acl { default_policy = "deny" tokens { agent = "s3cret" } }'
-    expected = "-hcl:1: acl.default_policy, acl.tokens.agent: not used, because acl.enabled is not true"
+    expected = "-hcl:1: acl.default_policy, acl.tokens.agent: ignored, because acl.enabled is not true"
     assert loaded("-dev", text).warnings == (expected,)
     assert loaded("-dev", "-hcl=acl { enabled = false }").warnings == ()
 

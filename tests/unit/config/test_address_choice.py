@@ -62,21 +62,23 @@ def test_a_template_keeps_a_working_address_that_consul_would_not_choose(action:
     assert expand_template(f"{{{{ {action} }}}}", host(lo=WSL_LOOPBACK, eth0=eth0)).text == chosen
 
 
-@pytest.mark.parametrize("flag", ["-advertise", "-bind"])
-def test_an_agent_does_not_start_before_dhcp(flag: str) -> None:
-    with pytest.raises(ConfigError, match="this machine has no"):
+@pytest.mark.parametrize(
+    ("flag", "problem"), [("-advertise", "this machine has no private address"), ("-bind", "no address on this machine matches")]
+)
+def test_an_agent_does_not_start_before_dhcp(flag: str, problem: str) -> None:
+    with pytest.raises(ConfigError, match=problem):
         start(host(eth0="fe80::1/64"), flag, "{{ GetInterfaceIP `eth0` }}")
 
 
 def test_advertising_a_link_local_address_warns() -> None:
     result = start(host(eth0="169.254.7.7/16"), "-advertise={{ GetInterfaceIP `eth0` }}")
-    assert "-advertise: the link-local address 169.254.7.7 is advertised: other nodes may not reach it" in result.warnings
+    assert "-advertise: advertising the link-local address 169.254.7.7: other nodes may be unable to reach it" in result.warnings
 
 
 def test_a_private_address_on_loopback_yields_to_another() -> None:
     machine = host(lo=WSL_LOOPBACK, eth0="172.20.1.5/20")
     assert start(machine).settings.addresses.advertise == "172.20.1.5"
-    assert any("and not 10.255.255.254" in warning for warning in start(machine).warnings)
+    assert any("instead of 10.255.255.254" in warning for warning in start(machine).warnings)
     assert load(["-servers=a"], {}, role="dns", machine=machine).settings.addresses.advertise == "172.20.1.5"
 
 
@@ -96,11 +98,11 @@ def test_a_node_that_binds_ipv6_keeps_its_address_beside_one_on_loopback() -> No
 def test_a_second_private_address_behind_hundreds_only_warns(address: str, flag: str) -> None:
     result = start(host(eth1=address, down0=HUNDREDS, cni0="10.244.0.1/16"), flag)
     assert result.settings.addresses.advertise == address
-    assert any(f"{address} is" in warning for warning in result.warnings)
+    assert any(f"{verb} {address}," in warning for warning in result.warnings for verb in ("advertising", "using"))
 
 
 def test_a_refusal_does_not_list_hundreds_of_addresses() -> None:
-    with pytest.raises(ConfigError, match=r"10.96.0.9 \(eth0\) and 290 more: choose one"):
+    with pytest.raises(ConfigError, match=r"10.96.0.9 \(eth0\) and 290 more\): choose one"):
         start(host(eth0=HUNDREDS))
 
 

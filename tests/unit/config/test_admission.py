@@ -51,21 +51,21 @@ def test_the_first_server_begins_no_log_once_it_knows_others(loaded: Load, tmp_p
     ("flags", "problem"),
     [
         (["-init"], "add -server"),
-        (["-init", "-dev"], "leave -dev out"),
+        (["-init", "-dev"], "do not use -dev"),
         (["-server", "-init-from=/nowhere"], "/nowhere: No such file"),
-        (["-server", "-init", f"-invite={INVITE.text}"], "contradicts init"),
-        (["-server", "-init", "-bootstrap-expect=3"], "leave bootstrap_expect out"),
-        (["-server", "-init", "-hcl=acl { enabled = false }"], "leave acl.enabled out"),
-        (["-server", "-init", "-hcl=tls { internal_rpc { verify_incoming = false } }"], "verify_incoming out"),
+        (["-server", "-init", f"-invite={INVITE.text}"], "conflicts with init"),
+        (["-server", "-init", "-bootstrap-expect=3"], "remove bootstrap_expect"),
+        (["-server", "-init", "-hcl=acl { enabled = false }"], "remove acl.enabled"),
+        (["-server", "-init", "-hcl=tls { internal_rpc { verify_incoming = false } }"], "remove tls.internal_rpc.verify_incoming"),
         (["-server", "-init", '-hcl=credential_lifetime = "143h"'], "at least twice certificate_lifetime"),
-        (["-invite=secret"], "this is no invitation"),
-        ([f"-invite={INVITE.text[:-1]}"], "damaged or incomplete"),
-        ([f"-invite={INVITE.text[:40]}A{INVITE.text[41:]}"], "damaged or incomplete"),
+        (["-invite=secret"], "invalid invitation"),
+        ([f"-invite={INVITE.text[:-1]}"], "corrupt or incomplete"),
+        ([f"-invite={INVITE.text[:40]}A{INVITE.text[41:]}"], "corrupt or incomplete"),
         (["-invite-file=/nowhere"], "/nowhere: No such file"),
         ([f"-invite={INVITE.text}", "-datacenter=west"], 'it is "east"'),
-        (["-server", f"-invite={replace(INVITE, for_servers=False).text}"], "invited as a client"),
+        (["-server", f"-invite={replace(INVITE, for_servers=False).text}"], "invitation is for a client"),
         (["-hcl=auto_encrypt { tls = true }"], "add ca_file"),
-        (["-server", "-hcl=auto_encrypt { tls = true }"], "is for clients"),
+        (["-server", "-hcl=auto_encrypt { tls = true }"], "is only valid on clients"),
         (['-hcl=ca_file = "a" auto_encrypt { tls = true ip_san = ["web"] }'], "not an IP address"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
@@ -78,9 +78,11 @@ def test_a_contradiction_is_refused(problems: Load, tmp_path: Path, flags: list[
 
 def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_path: Path) -> None:
     assert "node_name" in problems(admitted(tmp_path), "-node=other")[0]
-    assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other", datacenter="west"), f"-invite={INVITE.text}")[0]
+    assert (
+        "belong to different clusters" in problems(admitted(tmp_path, fingerprint=b"other", datacenter="west"), f"-invite={INVITE.text}")[0]
+    )
     AdmissionDirectory(tmp_path).credentials.write_text("{")
-    assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
+    assert "is corrupt" in problems(f"-data-dir={tmp_path}")[0]
 
 
 def test_auto_encrypt_gives_its_certificate_to_the_listeners_that_ask(loaded: Load, tmp_path: Path) -> None:
@@ -121,7 +123,7 @@ def test_on_etcd_a_server_needs_no_other_and_init_is_refused(loaded: Load, probl
 )
 def test_a_remote_etcd_needs_tls_and_a_login(problems: Load, tmp_path: Path, role: str | None, block: str, advice: str) -> None:
     (problem,) = problems(admitted(tmp_path), *ON_ETCD, "-etcd-endpoint=localhost.example", f"-hcl=etcd {{ {block} }}", role=role)
-    assert '"localhost.example:2379" is not on loopback' in problem
+    assert '"localhost.example:2379" is not a loopback address' in problem
     assert advice in problem
 
 

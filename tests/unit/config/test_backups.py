@@ -12,7 +12,7 @@ def test_only_a_cluster_with_init_has_them_by_default(loaded, tmp_path):
     assert loaded(*server, "-bootstrap").settings.backups.to == ""
     assert loaded(*server, "-init").settings.backups.to == str(tmp_path / "backups")
     assert loaded(*server, "-init", '-hcl=backup { to = "" }').settings.backups.to == ""
-    assert "no backups are made" in str(loaded(*server, "-bootstrap", "-hcl=backup { keep = 3 }").warnings)
+    assert "backups are disabled" in str(loaded(*server, "-bootstrap", "-hcl=backup { keep = 3 }").warnings)
 
 
 @pytest.mark.parametrize(("settings", "days"), [("", 7), ("keep = 3", 0), ("keep = 3 keep_daily = 2", 2)])

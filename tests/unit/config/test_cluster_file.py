@@ -65,13 +65,13 @@ def test_a_backup_implies_init(loaded: Load, tmp_path: Path, content: bytes | No
             (content, [], "neither a backup nor a complete cluster.json")
             for content in (b"", b"[]", b"1", b"{}", b"\xff", b"[" * 60000, FILE.text.encode()[:-20])
         ),
-        (FILE.text.replace("for-clients", "for-client5").encode(), [], "changed or damaged"),
-        (FILE.text.encode(), ["-init"], "leave init out"),
+        (FILE.text.replace("for-clients", "for-client5").encode(), [], "modified or corrupted"),
+        (FILE.text.encode(), ["-init"], "remove init"),
         (FILE.text.encode(), ["-datacenter=west"], 'it is "east"'),
-        (FILE.text.encode(), [f"-invite={FILE.invite(for_servers=True).text}"], "contradicts init_from"),
-        (FILE.text.encode(), ["-server=false"], "leave server out"),
+        (FILE.text.encode(), [f"-invite={FILE.invite(for_servers=True).text}"], "conflicts with init_from"),
+        (FILE.text.encode(), ["-server=false"], "remove server:"),
         (replace(FILE, servers=()).text.encode(), ["-bootstrap-expect=3"], "add -retry-join"),
-        (gzip.compress(b""), ["-bootstrap-expect=3"], "leave bootstrap_expect out"),
+        (gzip.compress(b""), ["-bootstrap-expect=3"], "remove bootstrap_expect"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -103,7 +103,7 @@ def test_a_later_start_needs_no_file_and_an_admitted_server_begins_no_log(
 
 def test_the_directory_of_another_cluster_or_of_a_client_is_refused(problems: Load, tmp_path: Path) -> None:
     admitted(tmp_path, authorities=(b"f" * 32,))
-    assert "is of another cluster" in problems(*flags(tmp_path))[0]
+    assert "belong to different clusters" in problems(*flags(tmp_path))[0]
     admitted(tmp_path, is_server=False, is_first=False, fingerprint=FINGERPRINT)
     assert "the data directory of a client" in problems(*flags(tmp_path))[0]
 
@@ -122,7 +122,7 @@ def test_a_server_that_was_off_starts_with_a_newer_file(loaded: Load, tmp_path: 
 def test_a_pipe_is_named_as_the_cause(problems: Load, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     (problem,) = problems(f"-data-dir={tmp_path}", f"-init-from={tmp_path}/pipe", "-bootstrap-expect=3")
-    assert "a pipe can bring only a backup" in problem
+    assert "only a backup can be read from a pipe" in problem
 
 
 def test_the_token_of_admin_env_is_a_first_token_and_no_configured_one(loaded: Load, tmp_path: Path) -> None:

@@ -37,10 +37,10 @@ def test_its_path_has_a_slash_at_each_end(given: str, path: str, loaded: Callabl
 @pytest.mark.parametrize(
     ("given", "reason"),
     [
-        ("/a b/", "has more than letters, digits, -, _ and /"),
-        ("/../", "has more than letters, digits, -, _ and /"),
-        ("/v1/ui/", "is the path of an API"),
-        ("dns-query", "is the path of an API"),
+        ("/a b/", "may contain only letters, digits, -, _ and /"),
+        ("/../", "may contain only letters, digits, -, _ and /"),
+        ("/v1/ui/", "conflicts with an API path"),
+        ("dns-query", "conflicts with an API path"),
     ],
 )
 def test_a_path_that_cannot_be_is_refused(given: str, reason: str, problems: Callable[..., Any]) -> None:
@@ -52,4 +52,4 @@ def test_a_dashboard_is_a_web_page(loaded: Callable[..., Any], problems: Callabl
     good = "https://dash.example/?name={{Service.Name}}&dc={{Datacenter}}"
     assert loaded("-dev", "-hcl", block.format(good)).settings.console.dashboards == {"service": good}
     (problem,) = problems("-dev", "-hcl", block.format("javascript:alert(1)"))
-    assert 'dashboard_url_templates: service: "javascript:alert(1)" does not begin with http:// or https://' in problem
+    assert 'dashboard_url_templates: service: "javascript:alert(1)" must start with http:// or https://' in problem

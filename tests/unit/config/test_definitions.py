@@ -43,33 +43,33 @@ def test_services_and_checks_are_handed_on_in_snake_case(write: Write, loaded: C
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("service { port = 80 }", "-hcl:1: a service needs a name"),
+        ("service { port = 80 }", "-hcl:1: service name is required"),
         ('service { name = "a" prot = 80 }', '-hcl:1: unknown key "service.prot" (did you mean "service.port"?)'),
-        ('service { name = "a" port = "80" }', '-hcl:1: service.port: expected a whole number, not "80"'),
-        ('service { name = "a" port = 70000 }', "-hcl:1: service.port: 70000 is too large: at most 65535"),
+        ('service { name = "a" port = "80" }', '-hcl:1: service.port: expected an integer, not "80"'),
+        ('service { name = "a" port = 70000 }', "-hcl:1: service.port: 70000 is too large: must be at most 65535"),
         ('service { name = "a" check { id = "c" ttl = "9s" } }\nservices { name = "b" check { id = "c" ttl = "9s" } }',
          '-hcl:2: the check ID "c" is defined twice'),
         ('service { name = "a" check { id = "c" ttl = "9s" } }\ncheck { name = "c" ttl = "9s" }',
          '-hcl:2: the check ID "c" is defined twice'),
         ('service { name = "a" weights = 3 }', "-hcl:1: service.weights: expected a table, not 3"),
         ('service { name = "a" tagged_addresses { lan = 3 } }',
-         "-hcl:1: service.tagged_addresses.lan: expected a table of address and port"),
+         "-hcl:1: service.tagged_addresses.lan: expected a table with the keys address and port"),
         ("service = 3", "-hcl:1: service: expected a table, not 3"),
         ("service { name = \"a\" token = 4711 }", "-hcl:1: service.token: expected a secret of at most 1024 printable ASCII characters, "
-             "without blanks at its ends"),
+             "without leading or trailing spaces"),
         ('service { name = "a" connect { sidecar_service {} } }', "-hcl:1: service.connect.sidecar_service is not "
          f"supported: {NO_SIDECAR}"),
-        ('service { name = "a" ports = [{ port = "80" }] }', "-hcl:1: service.ports: expected tables of name, port and default"),
+        ('service { name = "a" ports = [{ port = "80" }] }', "-hcl:1: service.ports: expected tables with the keys name, port and default"),
         ('service { name = "a" proxy { mode = 1 } }', '-hcl:1: service "a": Proxy.Mode must be a string'),
         ('service { name = "a" tags = ["b", 1] }', '-hcl:1: service.tags: item 2: expected a string, not 1: write "1"'),
         ('service { name = "a" meta { "b" = true } }', '-hcl:1: service.meta: "b": expected a string, not true: write "true"'),
-        ('check { name = "a" tcp = "x:1" interval = "0s" }', "-hcl:1: a needs an interval"),
-        ('check { name = "a" }', "-hcl:1: a needs exactly one of ttl, http, grpc, h2ping, tcp, udp, docker_container_id, args, "
+        ('check { name = "a" tcp = "x:1" interval = "0s" }', "-hcl:1: a requires an interval"),
+        ('check { name = "a" }', "-hcl:1: a requires exactly one of ttl, http, grpc, h2ping, tcp, udp, docker_container_id, args, "
          "alias_service, alias_node, os_service"),
         ('check { name = "a" ttl = "3s" interval = "3s" }',
-         "-hcl:1: a has a ttl and an interval: a check either receives heartbeats or is run"),
+         "-hcl:1: a cannot have both ttl and interval: a check either receives heartbeats or runs periodically"),
         ('check { name = "a" ttl = "3" }', '-hcl:1: check.ttl: "3" is not a duration: it needs a unit, as in 10s'),
-        ('check { name = "a" ttl = "3s" status = "ok" }', '-hcl:1: check.status: "ok" is not one of passing, warning, critical'),
+        ('check { name = "a" ttl = "3s" status = "ok" }', '-hcl:1: check.status: "ok" must be one of: passing, warning, critical'),
     ],
 )  # fmt: skip
 def test_a_bad_definition_is_refused_by_line_and_field(text: str, problem: str, problems: Callable[..., Any]) -> None:
@@ -85,8 +85,8 @@ def test_short_times_are_raised_with_a_warning_and_zero_means_never(loaded: Call
         {"name": "b", "ttl": "9s"},
     )
     assert result.warnings == (
-        "-hcl:1: check.interval: 500ms is too short: the minimum, 1s, is used",
-        "-hcl:2: check.deregister_critical_service_after: 30s is too short: the minimum, 1m, is used",
+        "-hcl:1: check.interval: 500ms is too short: using the minimum of 1s",
+        "-hcl:2: check.deregister_critical_service_after: 30s is too short: using the minimum of 1m",
     )
 
 
@@ -99,7 +99,10 @@ def test_definitions_for_another_agent_are_read_without_judging_what_this_versio
 
 def test_names_that_dns_cannot_ask_for_are_warned_of(loaded: Callable[..., Any]) -> None:
     warnings = loaded("-dev", "-hcl", 'service { name = "a b" tags = ["x_y"] }').warnings
-    assert [warning.split(" cannot")[0] for warning in warnings] == ['-hcl:1: service "a b"', '-hcl:1: tag "x_y" of service "a b"']
+    assert [warning.split(" is not discoverable")[0] for warning in warnings] == [
+        '-hcl:1: service "a b"',
+        '-hcl:1: tag "x_y" of service "a b"',
+    ]
 
 
 def test_a_tagged_address_in_a_list_and_an_unset_output_size_are_accepted(loaded: Callable[..., Any]) -> None:

@@ -69,21 +69,21 @@ def test_a_number_of_thousands_of_digits_is_read_but_cut() -> None:
 @pytest.mark.parametrize(
     ("text", "where", "message"),
     [
-        ("a = [1,\n2\n", (3, 1), "expected , or ], the file ends"),
+        ("a = [1,\n2\n", (3, 1), "expected , or ], found end of file"),
         ("a = [1 2]", (1, 8), "expected , or ], found 2"),
-        ('a = 1\nb = "x\n', (2, 5), "this string has no end: expected a closing quote on its line"),
-        ("a b", (1, 4), "expected = or { after b, the file ends"),
-        ("a = 10s", (1, 5), "expected a number: a value with a unit needs quotes"),
-        ("a = foo", (1, 5), "expected a value: a string needs quotes, found foo"),
+        ('a = 1\nb = "x\n', (2, 5), "unterminated string: expected a closing quote on the same line"),
+        ("a b", (1, 4), "expected = or { after b, found end of file"),
+        ("a = 10s", (1, 5), "expected a number: a value with a unit must be quoted"),
+        ("a = foo", (1, 5), "expected a value: strings must be quoted, found foo"),
         ('a = "\\q"', (1, 5), "unknown escape \\q in a string"),
-        ("/* x", (1, 1), "this comment has no end: expected */"),
-        ("a = <<E\nx", (1, 5), "<<E has no end: expected a line E"),
-        ("a {\n  b = 1\n", (3, 1), "expected a key or }, the file ends"),
+        ("/* x", (1, 1), "unterminated comment: expected */"),
+        ("a = <<E\nx", (1, 5), "unterminated heredoc <<E: expected a line with E"),
+        ("a {\n  b = 1\n", (3, 1), "expected a key or }, found end of file"),
         ("a = 1 }", (1, 7), "expected a key, found }"),
         ("a = ;", (1, 5), "unexpected character ';'"),
-        ("a = \u201cx\u201d", (1, 5), 'a typographic quote: write "'),
-        ("a\u00a0= 1", (1, 2), "a character that only looks like a space: write a space"),
-        ("{\u201ca\u201d: 1}", (1, 2), 'a typographic quote: write "'),
+        ("a = \u201cx\u201d", (1, 5), 'typographic quote: use a plain " instead'),
+        ("a\u00a0= 1", (1, 2), "non-ASCII or zero-width space: use a plain space instead"),
+        ("{\u201ca\u201d: 1}", (1, 2), 'typographic quote: use a plain " instead'),
     ],
 )
 def test_broken_hcl_is_reported_by_line_and_column(text: str, where: tuple[int, int], message: str) -> None:
@@ -101,7 +101,7 @@ def test_broken_json_is_reported_by_line_and_column(text: str) -> None:
 
 def test_nesting_has_a_limit() -> None:
     for text in ("a = " + "[" * (DEPTH_MAX + 1), "a " * (DEPTH_MAX + 2) + "{", '{"a": ' + "[" * 40 + "]" * 40 + "}"):
-        with pytest.raises(SyntaxProblem, match="nested deeper than 32 levels"):
+        with pytest.raises(SyntaxProblem, match="nesting exceeds the limit of 32 levels"):
             read_hcl(text)
 
 
@@ -133,7 +133,7 @@ def test_a_comma_too_many_in_json_is_called_so(text: str) -> None:
 
 def test_comments_in_json_are_called_so() -> None:
     for text in ("# x\n{}", "// x\n{}", "{/* x */}"):
-        with pytest.raises(SyntaxProblem, match=r"^JSON has no comments, HCL has: name the file \.hcl$"):
+        with pytest.raises(SyntaxProblem, match=r"^JSON has no comments: to use comments, write HCL and name the file \.hcl$"):
             read_json(text)
 
 
@@ -152,5 +152,5 @@ def test_no_text_breaks_the_reader(text: str) -> None:
 def test_json_with_comments_is_read_once_it_is_named_hcl() -> None:
     table = read_hcl('// "first\n{ /* a\nb */ "url": "http://a/#b/*\\"//", # c\n "port": 1 } // last')
     assert [(name, node.value, node.line) for name, node in table.entries] == [("url", 'http://a/#b/*"//', 3), ("port", 1, 4)]
-    with pytest.raises(SyntaxProblem, match=r"^this comment has no end"):
+    with pytest.raises(SyntaxProblem, match=r"^unterminated comment"):
         read_hcl("{ /* a // b }")

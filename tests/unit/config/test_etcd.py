@@ -15,7 +15,7 @@ def test_a_server_on_etcd_needs_neither_a_first_election_nor_a_directory(loaded:
     result = loaded("-server", "-consensus-engine=etcd", "-etcd-endpoint=10.0.0.1")
     assert result.settings.etcd.is_on
     assert result.settings.server.data_dir == ""
-    assert [warning for warning in result.warnings if "forgets the node ID" in warning]
+    assert [warning for warning in result.warnings if "the node ID and the locally registered services and checks are lost" in warning]
 
 
 def test_endpoints_add_up_and_have_a_port(loaded: Callable[..., Loaded]) -> None:
@@ -42,17 +42,17 @@ def test_the_block_of_a_file_has_everything(loaded: Callable[..., Loaded]) -> No
     ("arguments", "message"),
     [
         (("-server", "-data-dir=/tmp/x", "-consensus-engine=etcd"), "add -etcd-endpoint=HOST:PORT"),
-        (("-server", "-data-dir=/tmp/x", "-bootstrap", "-etcd-endpoint=a"), "etcd.endpoints is for a log on etcd"),
-        (("-server", "-data-dir=/tmp/x", "-consensus-engine=paxos"), '"paxos" is not one of raft, etcd'),
-        ((*ON_ETCD, "-etcd-endpoint=http://10.0.0.1:2379/v3"), "is not a port"),
-        ((*ON_ETCD, "-etcd-endpoint=ftp://10.0.0.1:2379"), "neither a host nor host:port"),
-        ((*ON_ETCD, "-etcd-endpoint=https://a:2379"), '"https://a:2379" needs etcd.ca_file'),
-        ((*ON_ETCD, "-etcd-endpoint=http://a", '-hcl=etcd { ca_file = "ca" }'), '"http://a" is without TLS'),
-        ((*ON_ETCD, "-etcd-endpoint=http://user:word@a"), "an address has no user and password"),
-        ((*ON_ETCD, "-etcd-prefix=//"), 'etcd.prefix: "//" has no name'),
-        ((*ON_ETCD, '-hcl=etcd { user = "a" }'), "etcd.user needs etcd.password_file too"),
-        ((*ON_ETCD, '-hcl=etcd { key_file = "a" }'), "etcd.key_file needs etcd.cert_file too"),
-        ((*ON_ETCD, '-hcl=etcd { key_file = "a" cert_file = "b" }'), "etcd.cert_file needs etcd.ca_file"),
+        (("-server", "-data-dir=/tmp/x", "-bootstrap", "-etcd-endpoint=a"), "etcd.endpoints requires the etcd backend"),
+        (("-server", "-data-dir=/tmp/x", "-consensus-engine=paxos"), '"paxos" must be one of: raft, etcd'),
+        ((*ON_ETCD, "-etcd-endpoint=http://10.0.0.1:2379/v3"), "is not a valid port"),
+        ((*ON_ETCD, "-etcd-endpoint=ftp://10.0.0.1:2379"), "must be host or host:port"),
+        ((*ON_ETCD, "-etcd-endpoint=https://a:2379"), '"https://a:2379" requires etcd.ca_file'),
+        ((*ON_ETCD, "-etcd-endpoint=http://a", '-hcl=etcd { ca_file = "ca" }'), '"http://a" does not use TLS'),
+        ((*ON_ETCD, "-etcd-endpoint=http://user:word@a"), "the address must not contain a user or password"),
+        ((*ON_ETCD, "-etcd-prefix=//"), 'etcd.prefix: "//" must contain a name'),
+        ((*ON_ETCD, '-hcl=etcd { user = "a" }'), "etcd.user requires etcd.password_file"),
+        ((*ON_ETCD, '-hcl=etcd { key_file = "a" }'), "etcd.key_file requires etcd.cert_file"),
+        ((*ON_ETCD, '-hcl=etcd { key_file = "a" cert_file = "b" }'), "etcd.cert_file requires etcd.ca_file"),
         ((*ON_ETCD, '-hcl=etcd { password = "a" }'), 'did you mean "etcd.password_file"?'),
     ],
 )
@@ -64,7 +64,7 @@ def test_a_mistake_is_named(arguments: Sequence[str], message: str, problems: Ca
 def test_settings_of_raft_are_named_once(loaded: Callable[..., Loaded]) -> None:
     warnings = loaded(*ON_ETCD, "-bootstrap-expect=3", "-hcl=performance { raft_multiplier = 1 }").warnings
     (warning,) = [each for each in warnings if "no effect" in each]
-    assert warning == "-consensus-engine: performance.raft_multiplier: no effect, because the log is on etcd"
+    assert warning == "-consensus-engine: performance.raft_multiplier: no effect with the etcd backend"
 
 
 def test_a_client_may_have_the_same_file(loaded: Callable[..., Loaded]) -> None:
@@ -78,4 +78,4 @@ def test_only_the_first_server_begins_the_log_of_raft_at_a_later_index(
     later = ("-server", "-data-dir=/tmp/x", "-hcl=raft_first_index = 1000")
     assert loaded(*later, "-bootstrap-expect=1").settings.server.raft_first_index == 1000
     (problem,) = problems(*later, "-bootstrap-expect=3")
-    assert "raft_first_index is for a server that starts a cluster alone" in problem
+    assert "raft_first_index is only valid on a server that bootstraps a cluster alone" in problem

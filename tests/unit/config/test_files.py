@@ -35,22 +35,22 @@ def test_a_file_of_a_directory_that_is_not_read_is_named(write: Write, loaded: C
     for name in ("web", "web.JSON", "web.json.txt"):
         write(f"conf/{name}", '{"service": {"name": "web"}}')
     (tmp_path / "conf" / "old.json").symlink_to("gone")
-    why = "its name ends in neither .hcl nor .json; -config-format says which it is"
+    why = "the file name must end in .hcl or .json, unless -config-format is set"
     result = loaded("-dev", "-config-dir", "conf")
     assert result.settings.discovery.services == ()
     assert result.warnings == (
-        "-config-dir conf: old.json is not read: it is a link to nothing, or no file",
-        f"-config-dir conf: web is not read: {why}",
-        f"-config-dir conf: web.JSON is not read: {why}",
-        f"-config-dir conf: web.json.txt is not read: {why}",
+        "-config-dir conf: skipping old.json: broken symbolic link, or not a regular file",
+        f"-config-dir conf: skipping web: {why}",
+        f"-config-dir conf: skipping web.JSON: {why}",
+        f"-config-dir conf: skipping web.json.txt: {why}",
     )
 
 
 def test_a_file_that_is_not_read_may_explain_a_problem(write: Write, problems: Callable[..., Any]) -> None:
     write("conf/agent", '{"data_dir": "/data"}')
     missing, unread = problems("-config-dir", "conf")
-    assert missing.startswith("-data-dir: the agent needs a directory")
-    assert unread.startswith("-config-dir conf: agent is not read: ")
+    assert missing.startswith("-data-dir: the agent requires a data directory")
+    assert unread.startswith("-config-dir conf: skipping agent: ")
 
 
 def test_the_format_that_is_said_reaches_directories(write: Write, loaded: Callable[..., Any]) -> None:
@@ -102,19 +102,19 @@ bootstrap_expect = 2.5
 """,
     )
     assert problems("-dev", "-config-file", "agent.hcl", "-http-port=x", "-bogus") == (
-        "-bogus: unknown flag; -h lists all",
+        "-bogus: unknown flag; use -h to list all flags",
         'agent.hcl:1: unknown key "datacentre" (did you mean "datacenter"?)',
-        "agent.hcl:3: ports.dns: 70000 is not a port: 1 to 65535, or -1 to turn it off",
+        "agent.hcl:3: ports.dns: 70000 is not a valid port: must be 1 to 65535, or -1 to disable it",
         'agent.hcl:4: unknown key "ports.htp" (did you mean "ports.http"?)',
         'agent.hcl:6: server: expected true or false, not "true"',
         "agent.hcl:7: retry_join: expected a list of strings, not a string",
         "agent.hcl:8: domain: expected a string, not 5",
         "agent.hcl:9: reconnect_timeout: expected a string, not 5",
-        "agent.hcl:10: reconnect_timeout_wan: -3h is too short: at least 0s",
+        "agent.hcl:10: reconnect_timeout_wan: -3h must not be negative",
         "agent.hcl:11: dns_config: expected a table, not 3",
         "agent.hcl:12: ports: expected a table, not a list",
-        "agent.hcl:13: bootstrap_expect: expected a whole number, not 2.5",
-        '-http-port: "x" is not a whole number',
+        "agent.hcl:13: bootstrap_expect: expected an integer, not 2.5",
+        '-http-port: "x" is not an integer',
     )
 
 
@@ -124,7 +124,7 @@ def test_broken_syntax_is_reported_by_file_line_and_column_and_nothing_is_said_t
     write("a.hcl", 'server = true\ndata_dir = "x\n')
     write("b.json", '{\n  "server": true,\n}')
     assert problems("-server", "-config-file=a.hcl", "-config-file=b.json") == (
-        "a.hcl:2:12: this string has no end: expected a closing quote on its line",
+        "a.hcl:2:12: unterminated string: expected a closing quote on the same line",
         "b.json:2:17: a comma with nothing after it, which JSON does not allow",
     )
 
@@ -134,11 +134,11 @@ def test_files_that_cannot_be_read_are_named(write: Write, problems: Callable[..
     (tmp_path / "latin.hcl").write_bytes(b'node_name = "\xe9"')
     assert problems("-dev", "-config-file=none.hcl", "-config-file=a.txt", "-config-dir=nowhere", "-config-file=latin.hcl") == (
         "-config-file none.hcl: no such file or directory",
-        "-config-file a.txt: its name ends in neither .hcl nor .json; -config-format says which it is",
+        "-config-file a.txt: the file name must end in .hcl or .json, unless -config-format is set",
         "-config-dir nowhere: no such file or directory",
         "-config-file latin.hcl: not UTF-8 at byte 13 (line 1): save it as UTF-8",
     )
-    assert problems("-dev", "-config-format=toml") == ('-config-format: "toml" is not one of json, hcl',)
+    assert problems("-dev", "-config-format=toml") == ('-config-format: "toml" must be one of: json, hcl',)
 
 
 def test_the_format_can_be_said_for_files_of_any_name(write: Write, loaded: Callable[..., Any]) -> None:

@@ -26,8 +26,8 @@ def test_a_value_follows_its_flag_or_an_equals_sign_after_one_dash_or_two(argv: 
 def test_a_bool_flag_needs_no_value_and_takes_one_after_an_equals_sign(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     assert loaded("-dev", "-log-json").settings.logs.json is True
     assert loaded("-dev", "-log-json=false").settings.logs.json is False
-    assert problems("-dev", "-log-json=maybe") == ('-log-json: "maybe" is neither true nor false',)
-    assert problems("-dev", "-log-json", "true") == ('"true": unexpected argument: the agent takes flags only',)
+    assert problems("-dev", "-log-json=maybe") == ('-log-json: "maybe" must be true or false',)
+    assert problems("-dev", "-log-json", "true") == ('"true": unexpected argument: the agent accepts only flags',)
 
 
 def test_a_flag_given_again_wins_and_a_list_grows(loaded: Callable[..., Any]) -> None:
@@ -42,13 +42,13 @@ def test_a_flag_given_again_wins_and_a_list_grows(loaded: Callable[..., Any]) ->
 def test_an_unknown_flag_is_named_with_the_nearest_one_and_the_rest_is_still_read(problems: Callable[..., Any]) -> None:
     assert problems("-dev", "-dns-prt", "9", "-http-port=x", "--bogus=1") == (
         '-dns-prt: unknown flag (did you mean "-dns-port"?)',
-        "--bogus: unknown flag; -h lists all",
-        '-http-port: "x" is not a whole number',
+        "--bogus: unknown flag; use -h to list all flags",
+        '-http-port: "x" is not an integer',
     )
 
 
 def test_a_flag_at_the_end_without_its_value_is_reported_with_what_it_needs(problems: Callable[..., Any]) -> None:
-    assert problems("-dev", "-retry-interval") == ("-retry-interval: needs a value (duration)",)
+    assert problems("-dev", "-retry-interval") == ("-retry-interval: requires a value (duration)",)
 
 
 def test_help_is_found_anywhere_in_the_arguments() -> None:
@@ -71,8 +71,8 @@ def test_variables_are_named_after_keys_and_an_unknown_one_is_warned_of(loaded: 
     assert result.settings.join.retry_join == ("10.0.0.1", "10.0.0.2")
     assert result.settings.identity.node_meta == {"a": "1", "b": "2"}
     assert result.settings.identity.node_name == "host-1"
-    assert result.warnings == ('ROSTRA_PORTS_DN: this variable is not known (did you mean "ROSTRA_PORTS_DNS"?)',)
-    assert problems("-dev", env={"ROSTRA_LOG_JSON": "x"}) == ('ROSTRA_LOG_JSON: "x" is neither true nor false',)
+    assert result.warnings == ('ROSTRA_PORTS_DN: unknown environment variable (did you mean "ROSTRA_PORTS_DNS"?)',)
+    assert problems("-dev", env={"ROSTRA_LOG_JSON": "x"}) == ('ROSTRA_LOG_JSON: "x" must be true or false',)
 
 
 def test_what_kubernetes_says_of_its_services_is_no_misspelt_setting(loaded: Callable[..., Any]) -> None:

@@ -41,7 +41,7 @@ def test_the_only_private_address_is_advertised(loaded: Callable[..., Any]) -> N
 
 def test_several_private_addresses_are_listed_and_none_is_guessed(problems: Callable[..., Any]) -> None:
     assert problems(CLIENT, machine=SEVERAL) == (
-        "-advertise: this machine has several private addresses, 10.0.0.1 (eth0), 172.17.0.1 (docker0): choose one with -advertise or "
+        "-advertise: this machine has multiple private addresses (10.0.0.1 (eth0), 172.17.0.1 (docker0)): choose one with -advertise or "
         "-bind",
     )
     assert problems(CLIENT, machine=PUBLIC_ONLY) == (
@@ -60,8 +60,11 @@ def test_what_is_advertised_can_be_said(argv: list[str], advertised: str, loaded
 
 
 def test_an_address_that_nobody_can_reach_is_not_advertised(problems: Callable[..., Any]) -> None:
-    assert problems(CLIENT, "-advertise=0.0.0.0")[0] == "-advertise: advertise_addr: 0.0.0.0 is not an address that other nodes can reach"
-    assert "other IP version" in problems(CLIENT, "-hcl", 'advertise_addr_ipv6 = "10.0.0.1"')[0]
+    assert (
+        problems(CLIENT, "-advertise=0.0.0.0")[0]
+        == "-advertise: advertise_addr: cannot advertise 0.0.0.0: other nodes cannot connect to this address"
+    )
+    assert "is not an IPv6 address" in problems(CLIENT, "-hcl", 'advertise_addr_ipv6 = "10.0.0.1"')[0]
 
 
 def test_templates_are_filled_in_by_the_machine(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
@@ -70,18 +73,18 @@ def test_templates_are_filled_in_by_the_machine(loaded: Callable[..., Any], prob
     ).settings.addresses
     assert (addresses.bind, addresses.client, addresses.advertise_wan) == ("10.1.2.3", ("198.51.100.7",), "198.51.100.7")
     assert problems(CLIENT, "-bind={{ GetAllInterfaces }}") == (
-        '-bind: bind_addr: GetAllInterfaces gives interfaces, not an address: add | attr "address"',
+        '-bind: bind_addr: GetAllInterfaces returns interfaces, not an address: add | attr "address"',
     )
     assert problems(CLIENT, "-bind={{ GetPrivateIP }}x") == ('-bind: bind_addr: "10.1.2.3x" is not an IP address',)
     assert problems(CLIENT, '-bind={{ GetInterfaceIP "eth9" }}') == (
-        '-bind: bind_addr: {{ GetInterfaceIP "eth9" }}: this machine has no such address',
+        '-bind: bind_addr: {{ GetInterfaceIP "eth9" }}: no address on this machine matches',
     )
 
 
 def test_a_template_that_finds_nothing_is_as_if_it_were_not_given(loaded: Callable[..., Any]) -> None:
     result = loaded(CLIENT, "-bind=127.0.0.5", "-advertise={{ GetInterfaceIP `eth9` }}", "-client={{ GetInterfaceIP `eth9` }}")
     assert (result.settings.addresses.advertise, result.settings.addresses.client) == ("127.0.0.5", ("127.0.0.1",))
-    assert sum("this machine has no such address" in warning for warning in result.warnings) == 2
+    assert sum("no address on this machine matches" in warning for warning in result.warnings) == 2
 
 
 def test_addresses_and_templates_can_stand_together(loaded: Callable[..., Any]) -> None:
@@ -90,15 +93,15 @@ def test_addresses_and_templates_can_stand_together(loaded: Callable[..., Any]) 
     )
     assert result.settings.addresses.client == ("127.0.0.1", "198.51.100.7")
     assert result.settings.join.retry_join == ("10.1.2.3:81",)
-    assert "-client: client_addr: {{ GetInterfaceIP `eth9` }}: this machine has no such address" in result.warnings
+    assert "-client: client_addr: {{ GetInterfaceIP `eth9` }}: no address on this machine matches" in result.warnings
     every = '-client={{ GetAllInterfaces | include "type" "ipv4" | join "address" " " }}'
     assert loaded(CLIENT, every).settings.addresses.client == ("127.0.0.1", "10.1.2.3", "198.51.100.7")
 
 
 def test_two_listeners_on_one_address_are_refused(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
-    assert problems("-dev", "-http-port=8600") == ("-http-port: ports.dns and ports.http are both 8600 on 127.0.0.1",)
+    assert problems("-dev", "-http-port=8600") == ("-http-port: ports.dns and ports.http both use port 8600 on 127.0.0.1",)
     assert problems("-dev", "-dns-port=8300", "-bind=0.0.0.0", "-advertise=127.0.0.1") == (
-        "-dns-port: ports.dns and ports.server are both 8300 on 127.0.0.1",
+        "-dns-port: ports.dns and ports.server both use port 8300 on 127.0.0.1",
     )
     assert loaded("-dev", "-dns-port=8300", "-bind=127.0.0.2").warnings == ()
     assert loaded("-dev", "-dns-port=-1", "-http-port=-1").settings.ports.dns == -1
@@ -113,11 +116,11 @@ def test_clients_can_be_served_on_unix_sockets(loaded: Callable[..., Any], probl
     assert (addresses.http, addresses.grpc) == (("unix:///run/http.sock", "127.0.0.2"), ("unix:///run/grpc.sock",))
     assert (addresses.socket_mode, addresses.socket_group, result.warnings) == ("0660", "0", ())
     for wrong, problem in {
-        'client_addr = "unix:///a"': 'client_addr: "unix:///a": a unix socket cannot be here, only in addresses.http, https, grpc and dns',
-        'addresses { http = "unix:/a" }': 'addresses.http: "unix:/a" has no path: write unix:///run/rostra/http.sock',
-        'addresses { http = "unix:///a" https = "unix:///a" }': "addresses.http and addresses.https are both at unix:///a",
-        'addresses { http = "unix:///a" } unix_sockets { mode = "rw" }': 'unix_sockets.mode: "rw" is not an octal number, as in 0660',
-        'addresses { http = "unix:///a" } unix_sockets { user = "nosuch" }': 'unix_sockets.user: this machine has no user "nosuch"',
+        'client_addr = "unix:///a"': 'client_addr: "unix:///a": unix sockets are supported only in addresses.http, https, grpc and dns',
+        'addresses { http = "unix:/a" }': 'addresses.http: "unix:/a" has no path: use the form unix:///run/rostra/http.sock',
+        'addresses { http = "unix:///a" https = "unix:///a" }': "addresses.http and addresses.https use the same socket unix:///a",
+        'addresses { http = "unix:///a" } unix_sockets { mode = "rw" }': 'unix_sockets.mode: "rw" is not an octal number such as 0660',
+        'addresses { http = "unix:///a" } unix_sockets { user = "nosuch" }': 'unix_sockets.user: unknown user "nosuch" on this host',
     }.items():
         assert problems("-dev", f"-hcl={wrong}") == (f"-hcl:1: {problem}",)
     assert loaded("-dev", '-hcl=unix_sockets { mode = "rw" }').warnings == ()
@@ -188,7 +191,7 @@ def test_ports_for_agents_open_ipv6_only_if_it_is_advertised(
 def test_the_start_says_why_it_does_not_listen_on_what_it_advertises(loaded: Callable[..., Any]) -> None:
     assert loaded(CLIENT, "-advertise=fd00::1", machine=SEVERAL).warnings == ()
     (warning,) = loaded(CLIENT, "-advertise=fd00::1", "-bind=10.0.0.1", machine=SEVERAL).warnings
-    assert "cannot reach this one at fd00::1: gossip listens only on 10.0.0.1" in warning
+    assert "cannot reach this node at fd00::1: gossip listens only on 10.0.0.1" in warning
     (warning,) = loaded(CLIENT, "-advertise=fd00::1", machine=PUBLIC_ONLY).warnings
     assert warning.endswith("this machine has no IPv6 address")
 

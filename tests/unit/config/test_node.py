@@ -10,7 +10,7 @@ import pytest
 from rostra.config.addresses.machine import Machine
 
 SERVER = ("-server", "-data-dir=/data", "-bootstrap-expect=3")
-NO_DIRECTORY = "-data-dir: the agent needs a directory for its data: add -data-dir=FOLDER, or -dev to try it out"
+NO_DIRECTORY = "-data-dir: the agent requires a data directory: add -data-dir=DIR, or use -dev for development"
 
 
 def test_a_development_agent_is_a_quick_server_of_its_own_that_keeps_nothing(loaded: Callable[..., Any]) -> None:
@@ -38,9 +38,9 @@ def test_a_development_agent_is_a_quick_server_of_its_own_that_keeps_nothing(loa
 def test_a_development_agent_takes_no_directory_and_no_other_servers(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     result = loaded("-dev", "-data-dir=/data")
     assert result.settings.server.data_dir == ""
-    assert result.warnings == ("-data-dir: data_dir is not used: with -dev nothing is stored",)
+    assert result.warnings == ("-data-dir: data_dir is ignored: -dev does not persist any data",)
     assert problems("-dev", "-bootstrap-expect=3") == (
-        "-bootstrap-expect: bootstrap_expect: with -dev there is one server, and it elects itself",
+        "-bootstrap-expect: bootstrap_expect: cannot be greater than 1 with -dev, which runs a single server that elects itself",
     )
 
 
@@ -59,15 +59,15 @@ def test_a_server_starts_with_a_bootstrap_setting_or_an_address_to_host(extra: s
 @pytest.mark.parametrize("extra", ["-bootstrap", "-bootstrap-expect=1"])
 def test_a_single_durable_server_is_warned_that_its_disk_is_the_catalog(extra: str, loaded: Callable[..., Any]) -> None:
     (warning,) = loaded("-server", "-data-dir=/data", "-bind=127.0.0.1", extra).warnings
-    expected = "this is the only server: if its disk is lost, the catalog is lost; three servers survive the loss of one"
+    expected = "this is the only server: if its disk is lost, the catalog is lost; three servers tolerate the loss of one"
     assert warning == f"{extra.partition('=')[0]}: {expected}"
 
 
 def test_bootstrap_settings_must_agree_and_are_for_servers(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
-    assert problems("-bootstrap", "-data-dir=/data") == ("-bootstrap: bootstrap is for servers: add -server",)
-    assert problems("-bootstrap", *SERVER) == ("-bootstrap: bootstrap contradicts bootstrap_expect = 3: leave one of them out",)
+    assert problems("-bootstrap", "-data-dir=/data") == ("-bootstrap: bootstrap is only valid on servers: add -server",)
+    assert problems("-bootstrap", *SERVER) == ("-bootstrap: bootstrap conflicts with bootstrap_expect = 3: remove one of them",)
     assert loaded("-server", "-data-dir=/data", "-bind=127.0.0.1", "-bootstrap-expect=4").warnings == (
-        "-bootstrap-expect: 4 servers survive no more failures than 3",
+        "-bootstrap-expect: 4 servers tolerate no more failures than 3",
     )
 
 
@@ -79,21 +79,23 @@ def test_a_client_leaves_on_sigterm_and_a_server_does_not_unless_configured(load
 
 
 def test_a_data_directory_whose_sockets_would_have_too_long_a_name_is_refused(problems: Callable[..., Any]) -> None:
-    assert problems("-data-dir=/" + "d" * 100) == ("-data-dir: data_dir: the path is too long for the sockets in it, at most 92 bytes",)
+    assert problems("-data-dir=/" + "d" * 100) == (
+        "-data-dir: data_dir: the path is too long for the unix sockets in it: must be at most 92 bytes",
+    )
 
 
 @pytest.mark.parametrize(
     ("name", "fault"),
-    [("a.b", "has a dot"), ("a_b", "has an underscore"), ("a" * 64, "is over 63 characters"),
-     ("a!", "has more than letters, digits and inner dashes"),
-     ("-a", "has more than letters, digits and inner dashes"), ("a.b_c", "has a dot and has an underscore")],
+    [("a.b", "contains a dot"), ("a_b", "contains an underscore"), ("a" * 64, "is longer than 63 characters"),
+     ("a!", "is not a valid DNS label (only letters, digits and inner dashes)"),
+     ("-a", "is not a valid DNS label (only letters, digits and inner dashes)"), ("a.b_c", "contains a dot and contains an underscore")],
 )  # fmt: skip
 def test_a_name_that_dns_has_trouble_with_is_warned_of(name: str, fault: str, loaded: Callable[..., Any]) -> None:
     for result in (loaded("-dev", f"-node={name}"), loaded("-dev", machine=Machine(name, ()))):
         (warning,) = result.warnings
         assert (
-            warning
-            == f'-node: the node name "{name}" {fault}: DNS look-ups of it can fail, and NS answers leave it out; choose another with -node'
+            warning == f'-node: the node name "{name}" {fault}: DNS lookups for it may fail, and NS responses omit it; '
+            "choose another name with -node"
         )
 
 
@@ -118,7 +120,7 @@ def test_the_node_id_is_a_uuid(loaded: Callable[..., Any], problems: Callable[..
 
 def test_the_datacenter_is_in_lower_case(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     assert loaded("-dev", "-datacenter=DC_1").settings.identity.datacenter == "dc_1"
-    assert "more than letters" in problems("-dev", "-datacenter=dc 1")[0]
+    assert "must be 1 to 64 letters" in problems("-dev", "-datacenter=dc 1")[0]
 
 
 def test_metadata_keeps_within_its_limits(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
@@ -126,30 +128,28 @@ def test_metadata_keeps_within_its_limits(loaded: Callable[..., Any], problems: 
         return [f"-node-meta=k{number}:v" for number in range(count)]
 
     assert len(loaded("-dev", *meta(64)).settings.identity.node_meta) == 64
-    assert problems("-dev", *meta(65)) == ("-node-meta: node_meta: 65 pairs, at most 64",)
+    assert problems("-dev", *meta(65)) == ("-node-meta: node_meta: 65 pairs exceed the limit of 64",)
     assert loaded("-dev", "-node-meta=" + "k" * 128 + ":" + "v" * 512).settings.identity.node_meta
     assert problems("-dev", "-node-meta=" + "k" * 129 + ":v")
     assert problems("-dev", "-node-meta=k:" + "v" * 513)
-    assert problems("-dev", "-node-meta=consul-x:v") == (
-        '-node-meta: node_meta: the key "consul-x" begins with consul-, which is reserved',
-    )
+    assert problems("-dev", "-node-meta=consul-x:v") == ('-node-meta: node_meta: the key "consul-x" uses the reserved prefix consul-',)
 
 
 def test_domains_end_with_a_dot_and_are_in_lower_case(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     dns = loaded("-dev", "-domain=Example.COM", "-alt-domain=alt.").settings.dns
     assert (dns.domain, dns.alt_domain) == ("example.com.", "alt.")
-    assert problems("-dev", "-domain=a..b") == ('-domain: domain: "a..b" is not a domain name',)
+    assert problems("-dev", "-domain=a..b") == ('-domain: domain: "a..b" is not a valid domain name',)
     assert loaded("-dev", "-domain=").settings.dns.domain == "consul."
 
 
 def test_what_could_not_be_read_is_not_said_to_be_missing_too(problems: Callable[..., Any]) -> None:
-    assert problems("-server", "-data-dir=/data", "-bootstrap-expect=x") == ('-bootstrap-expect: "x" is not a whole number',)
+    assert problems("-server", "-data-dir=/data", "-bootstrap-expect=x") == ('-bootstrap-expect: "x" is not an integer',)
 
 
 @pytest.mark.parametrize("origin", ["ops.example", "https://ops.example/ui", "https://*.example", "null", "ftp://ops.example"])
 def test_what_is_no_origin_of_a_web_page_is_refused(origin: str, problems: Callable[..., Any]) -> None:
     (problem,) = problems("-dev", "-hcl", f'http_config {{ web_origins = ["{origin}"] }}')
-    assert "is not a web origin, such as https://ops.example" in problem
+    assert "is not a valid web origin, such as https://ops.example" in problem
 
 
 def test_a_node_name_that_is_not_utf_8_is_refused(problems: Callable[..., Any]) -> None:

@@ -34,4 +34,4 @@ def test_https_for_other_machines_leaves_the_plain_ports_on_loopback(loaded: Loa
 
 def test_the_warning_for_plain_ports_names_the_tokens(loaded: Load, tmp_path: Path) -> None:
     warnings = loaded(admitted(tmp_path), "-client=0.0.0.0").warnings
-    assert [each.endswith("anyone who can read its traffic gets the tokens that callers send") for each in warnings] == [True, True]
+    assert [each.endswith("anyone who can read its traffic can obtain the tokens that clients send") for each in warnings] == [True, True]

@@ -142,7 +142,7 @@ def test_flags_and_variables_count_as_files_do(loaded: Load) -> None:
     assert listens(loaded("-dev", "-client=0.0.0.0", env={"ROSTRA_ADDRESSES_HTTP": "127.0.0.1"})) == "127.0.0.1"
     assert listens(loaded("-dev", "-http-port=-1", "-grpc-port=8502")) == "127.0.0.1"
     assert listens(loaded("-dev", "-http-port=-1", env={"ROSTRA_PORTS_GRPC": "8502"})) == "127.0.0.1"
-    assert "obeys http_config.allow_write_http_from" in loaded("-dev", "-allow-write-http-from=10.0.0.0/8").settings.public_grpc.note
+    assert "enforces http_config.allow_write_http_from" in loaded("-dev", "-allow-write-http-from=10.0.0.0/8").settings.public_grpc.note
 
 
 def test_nothing_is_said_if_nothing_differs_or_the_process_has_no_such_port(loaded: Load) -> None:

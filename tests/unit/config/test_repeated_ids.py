@@ -17,7 +17,7 @@ def test_the_last_definition_wins_with_one_warning(first: str, last: str, as_ser
     flags = ["-data-dir=/data", "-bind=127.0.0.1", f'-hcl={first} {{ name = "a" port = 1 }}', f'-hcl={last} {{ id = "a" name = "web" }}']
     result = load_node(Sources(flags, {}), as_services=as_services)
     assert result.settings.discovery.services == ({"id": "a", "name": "web"},)
-    assert result.warnings == ('-hcl[2]:1: the service ID "a" is defined twice: this definition replaces that of -hcl[1]:1',)
+    assert result.warnings == ('-hcl[2]:1: the service ID "a" is defined twice: this definition replaces the one in -hcl[1]:1',)
 
 
 def test_within_a_file_service_follows_services(loaded: Callable[..., Any]) -> None:

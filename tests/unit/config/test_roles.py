@@ -54,7 +54,7 @@ def test_a_role_alone_needs_a_listener(role: str, problems: Callable[..., Any], 
         loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", "-data-dir=/data", role=role)
     else:
         assert problems(*upstreams, role=role) == (
-            f"-data-dir: the role {role} has no address to listen on: add -data-dir for a socket in that directory, or -grpc-addr for TCP",
+            f"-data-dir: the {role} role has no address to listen on: add -data-dir for a socket in that directory, or -grpc-addr for TCP",
         )
         assert loaded(*upstreams, "-grpc-addr=127.0.0.1:9001", role=role).settings.roles.grpc_addr == "127.0.0.1:9001"
 
@@ -62,7 +62,7 @@ def test_a_role_alone_needs_a_listener(role: str, problems: Callable[..., Any], 
 def test_consensus_alone_needs_a_directory_for_its_log(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     argv = ("-gossip=127.0.0.1:9000", "-grpc-addr=127.0.0.1:9001")
     assert problems(*argv, role="consensus") == (
-        "-data-dir: the role consensus needs a directory for its log: add -data-dir=FOLDER, or -dev to try it out",
+        "-data-dir: the consensus role requires a data directory: add -data-dir=DIR, or use -dev for development",
     )
     settings = loaded("-gossip=127.0.0.1:9000", CLIENT, "-bootstrap", role="consensus").settings
     assert settings.server.enabled
@@ -71,7 +71,7 @@ def test_consensus_alone_needs_a_directory_for_its_log(problems: Callable[..., A
 
 def test_a_role_that_forgets_at_a_restart_says_so(loaded: Callable[..., Any]) -> None:
     assert loaded("-grpc-addr=127.0.0.1:9001", role="gossip").warnings == (
-        "-data-dir: without a data directory the node ID and the known members are forgotten at a restart",
+        "-data-dir: without a data directory, the node ID and the known members are lost on restart",
     )
 
 
@@ -93,11 +93,13 @@ def test_an_edge_process_runs_dns_and_gateway_only(loaded: Callable[..., Any]) -
 
 def test_settings_of_roles_that_contradict_each_other_are_refused(problems: Callable[..., Any], loaded: Callable[..., Any]) -> None:
     assert problems("-dev", "-gossip=127.0.0.1:9000") == (
-        "-gossip: the role gossip runs in this process: change -roles, or leave this setting out",
+        "-gossip: the gossip role runs in this process: change -roles, or remove this setting",
     )
-    assert problems("-roles=gossip,consensus", CLIENT) == ("-roles: the role consensus is for servers: add -server",)
-    assert problems("-roles=dns", CLIENT, role="dns") == ("-roles: this process is the role dns; -roles belongs to the agent",)
-    assert problems("-dev", "-roles=gossip", "-observer") == ("-observer: only the role catalog can be an observer",)
+    assert problems("-roles=gossip,consensus", CLIENT) == ("-roles: the consensus role runs only on servers: add -server",)
+    assert problems("-roles=dns", CLIENT, role="dns") == (
+        "-roles: this process runs only the dns role; -roles is only valid for rostra agent",
+    )
+    assert problems("-dev", "-roles=gossip", "-observer") == ("-observer: only the catalog role can be an observer",)
     assert loaded(CLIENT, "-observer", role="catalog").settings.roles.observer
 
 

@@ -71,4 +71,4 @@ def test_the_effective_configuration_has_no_secret(loaded: Callable[..., Loaded]
 )
 def test_metrics_without_a_token_are_warned_of(loaded: Callable[..., Loaded], address: str, is_on: str, warns: bool) -> None:
     warnings = loaded("-dev", f"-metrics-addr={address}", f"-hcl=acl {{ enabled = {is_on} }}").warnings
-    assert any(f"{address} answers without a token" in each for each in warnings) == warns
+    assert any(f"{address} is accessible without a token" in each for each in warnings) == warns

@@ -56,15 +56,15 @@ def test_a_full_gateway_runs_local_and_by_default_the_console(flags, has_console
 @pytest.mark.parametrize(
     ("role", "flags", "problem"),
     [
-        (None, "-grpc-addr=127.0.0.1", "-grpc-addr.*not host:port"),
-        ("gateway", "-local=checks", "-local.*not host:port"),
-        ("dns", "-gossip=8511", "-gossip.*not host:port"),
-        ("dns", "-metrics-addr=127.0.0.1", "not host:port"),
-        ("local", "-full-gateway", "rostra gateway runs local"),
-        ("gateway", "-full-gateway -servers=a", "contradicts -servers"),
+        (None, "-grpc-addr=127.0.0.1", "-grpc-addr.*must be host:port"),
+        ("gateway", "-local=checks", "-local.*must be host:port"),
+        ("dns", "-gossip=8511", "-gossip.*must be host:port"),
+        ("dns", "-metrics-addr=127.0.0.1", "must be host:port"),
+        ("local", "-full-gateway", "rostra gateway already runs the local role"),
+        ("gateway", "-full-gateway -servers=a", "conflicts with -servers"),
         ("gateway", "-roles=gateway,local", "use -full-gateway"),
-        ("gossip", "-bootstrap -server=false", "is for servers"),
-        (None, "-bootstrap", "is for servers"),
+        ("gossip", "-bootstrap -server=false", "is only valid on servers"),
+        (None, "-bootstrap", "is only valid on servers"),
         (None, "-gossip=gossip", "runs in this process"),
     ],
 )
@@ -109,12 +109,12 @@ def test_a_server_is_valid_if_each_service_accepts_it(shared, more):
 def test_a_problem_names_its_services_once():
     with pytest.raises(ConfigError) as refusal:
         node_of("-full-gateway -server -observer -dns-port=x")
-    assert [each.partition("refused by ")[2] for each in refusal.value.problems] == ["", "gossip, consensus, dns, gateway)"]
+    assert [each.partition("rejected by ")[2] for each in refusal.value.problems] == ["", "gossip, consensus, dns, gateway)"]
 
 
 def test_two_services_can_have_one_port_only_on_separate_hosts():
     assert accepts(node_of, "-full-gateway -dns-port=8500 -gossip=a")
-    with pytest.raises(ConfigError, match="are both 8500"):
+    with pytest.raises(ConfigError, match="both use port 8500"):
         node_of("-full-gateway -dns-port=8500")
 
 

@@ -143,4 +143,4 @@ def test_the_description_has_addresses_and_ports_under_consuls_names(loaded: Cal
 def test_the_help_marks_each_flag_that_a_replica_refuses(role):
     entries = {each.split()[0][1:]: " ".join(each.split()) for each in help_text(role).split("\n\n") if each.startswith("  -")}
     for flag in ("dev", "catalog", "gossip", "init", "grpc-addr", "full-gateway"):
-        assert "Not with -servers" in entries[flag]
+        assert "Cannot be used with -servers" in entries[flag]

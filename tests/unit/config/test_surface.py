@@ -1,5 +1,5 @@
 """Both lists of the Consul surface (its sections 2.2 and 2.3, and the DNS settings of 3.5), written down manually: every flag and key
-works, is accepted with one warning, or is refused by its name."""
+works, is accepted with one warning, or is rejected by its name."""
 
 from __future__ import annotations
 
@@ -208,7 +208,7 @@ def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Suppor
     try:
         result = load([*beside, *argv], {}, machine=machine)
     except ConfigError as error:
-        refusals = [problem for problem in error.problems if culprit in problem and "not in this version" in problem]
+        refusals = [problem for problem in error.problems if culprit in problem and "not supported in this version" in problem]
     else:
         reported = [warning for warning in result.warnings if culprit in warning and "no effect" in warning]
         assert len(reported) <= 1

@@ -65,23 +65,23 @@ def test_a_listener_can_be_left_out_of_the_defaults(loaded: Load) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ('tls { https { cert_file = "a" } }', "tls.https.cert_file needs key_file too"),
-        ('tls { grpc { key_file = "a" } }', "tls.grpc.key_file needs cert_file too"),
-        ('tls { internal_rpc { ca_file = "a" } }', "tls.internal_rpc.ca_file asks for TLS between agents: add cert_file and key_file"),
-        ('tls { defaults { ca_file = "a" verify_outgoing = true } }', "verify_outgoing asks for TLS between agents: add cert_file and"),
-        ('tls { internal_rpc { cert_file = "a" key_file = "b" } }', "cert_file asks for TLS between agents: add ca_file (or ca_path) to"),
+        ('tls { https { cert_file = "a" } }', "tls.https.cert_file requires key_file"),
+        ('tls { grpc { key_file = "a" } }', "tls.grpc.key_file requires cert_file"),
+        ('tls { internal_rpc { ca_file = "a" } }', "tls.internal_rpc.ca_file requires TLS between agents: add cert_file and key_file"),
+        ('tls { defaults { ca_file = "a" verify_outgoing = true } }', "verify_outgoing requires TLS between agents: add cert_file and"),
+        ('tls { internal_rpc { cert_file = "a" key_file = "b" } }', "cert_file requires TLS between agents: add ca_file (or ca_path) to"),
         ('tls { defaults { cert_file = "a" key_file = "b" verify_outgoing = true } }', "between agents: add ca_file (or ca_path) to"),
-        ("tls { internal_rpc { verify_outgoing = true } }", "tls.internal_rpc.verify_outgoing asks for TLS between agents"),
-        ("tls { defaults { verify_server_hostname = true } }", "tls.defaults.verify_server_hostname asks for TLS between agents"),
-        ("verify_incoming = true", "verify_incoming asks for TLS between agents: add ca_file (or ca_path), cert_file and key_file"),
-        ("verify_outgoing = true", "verify_outgoing asks for TLS between agents"),
-        ("verify_server_hostname = true", "verify_server_hostname asks for TLS between agents"),
-        ("tls { grpc { verify_incoming = true } }", "tls.grpc.verify_incoming asks for TLS: add cert_file and key_file to tls.grpc"),
-        ('tls { https { cert_file = "a" key_file = "b" verify_incoming = true } }', "tls.https.verify_incoming needs a ca_file"),
-        ('tls { defaults { tls_min_version = "TLSv2" } }', 'tls.defaults.tls_min_version: "TLSv2" is not one of'),
-        ('tls { https { tls_cipher_suites = "A" } }', 'tls.https.tls_cipher_suites: "A" is not a cipher suite'),
-        ('tls_cipher_suites = "TLS_RSA_WITH_AES_128_CBC_SHA"', "is not a cipher suite of TLS 1.2 with ECDHE"),
-        ("auto_encrypt { tls = true }", "keeps a certificate in the data directory"),
+        ("tls { internal_rpc { verify_outgoing = true } }", "tls.internal_rpc.verify_outgoing requires TLS between agents"),
+        ("tls { defaults { verify_server_hostname = true } }", "tls.defaults.verify_server_hostname requires TLS between agents"),
+        ("verify_incoming = true", "verify_incoming requires TLS between agents: add ca_file (or ca_path), cert_file and key_file"),
+        ("verify_outgoing = true", "verify_outgoing requires TLS between agents"),
+        ("verify_server_hostname = true", "verify_server_hostname requires TLS between agents"),
+        ("tls { grpc { verify_incoming = true } }", "tls.grpc.verify_incoming requires TLS: add cert_file and key_file to tls.grpc"),
+        ('tls { https { cert_file = "a" key_file = "b" verify_incoming = true } }', "tls.https.verify_incoming requires ca_file"),
+        ('tls { defaults { tls_min_version = "TLSv2" } }', 'tls.defaults.tls_min_version: "TLSv2" must be one of:'),
+        ('tls { https { tls_cipher_suites = "A" } }', 'tls.https.tls_cipher_suites: "A" is not a TLS 1.2 ECDHE cipher suite'),
+        ('tls_cipher_suites = "TLS_RSA_WITH_AES_128_CBC_SHA"', "is not a TLS 1.2 ECDHE cipher suite"),
+        ("auto_encrypt { tls = true }", "stores a certificate in the data directory"),
     ],
 )
 def test_what_cannot_be_meant_or_done_is_refused(text: str, problem: str, problems: Load) -> None:
@@ -95,7 +95,7 @@ def test_a_port_for_tls_stays_closed_without_a_certificate(name: str, loaded: Lo
     result = loaded("-dev", f"-hcl=ports {{ {name} = 8501 }}")
     assert getattr(result.settings.ports, name) == -1
     assert result.warnings == (
-        f"-hcl:1: ports.{name}: there is no certificate for it, so it stays closed: add tls.https.cert_file and key_file",
+        f"-hcl:1: ports.{name}: the port is disabled, because it has no certificate: add tls.https.cert_file and key_file",
     )
 
 
@@ -126,7 +126,7 @@ def test_a_role_listener_needs_a_certificate_for_tls(problems: Load) -> None:
 def test_a_certificate_without_an_authority_is_for_the_ports_of_clients(loaded: Load) -> None:
     found = loaded("-dev", "-https-port=8501", '-hcl=tls { defaults { cert_file = "a" key_file = "b" } }')
     assert [section(found.settings, name).is_on for name in SECTIONS] == [True, True, False]
-    assert found.warnings == ("-hcl:1: connections between agents have no TLS: for that, add ca_file (or ca_path) to tls.defaults",)
+    assert found.warnings == ("-hcl:1: connections between agents do not use TLS: to enable it, add ca_file (or ca_path) to tls.defaults",)
 
 
 @pytest.mark.parametrize(
@@ -146,13 +146,13 @@ def test_what_opens_nothing_without_a_certificate_is_warned_of(text: str, loaded
 def test_a_version_below_1_2_is_raised(loaded: Load) -> None:
     found = loaded("-dev", f"-hcl={ALL}", '-hcl=tls_min_version = "tls10"')
     assert {section(found.settings, name).tls_min_version for name in SECTIONS} == {"tlsv1_2"}
-    assert "the oldest version that this agent speaks is TLS 1.2" in found.warnings[-1]
+    assert "the minimum version that this agent supports is TLS 1.2" in found.warnings[-1]
 
 
 def test_the_two_sections_for_grpc_share_their_restrictions(loaded: Load) -> None:
     newest = '-hcl=tls { %s { tls_min_version = "TLSv1_3" } }'
     assert loaded("-dev", f"-hcl={ALL}", newest % "defaults").warnings == ()
-    assert "both accept only what both settings permit" in loaded("-dev", f"-hcl={ALL}", newest % "internal_rpc").warnings[0]
+    assert "both ports accept only what both settings permit" in loaded("-dev", f"-hcl={ALL}", newest % "internal_rpc").warnings[0]
 
 
 def test_a_grpc_port_that_no_setting_mentions_offers_no_suite_that_https_lacks(loaded: Load) -> None:
@@ -164,7 +164,7 @@ def test_a_grpc_port_that_no_setting_mentions_offers_no_suite_that_https_lacks(l
 def test_names_cannot_be_checked_without_a_datacenter_to_have_in_them(problems: Load, loaded: Load) -> None:
     strict = [f"-hcl={ALL}", "-hcl=tls { internal_rpc { verify_server_hostname = true } }"]
     upstreams = ["-consensus=127.0.0.1:1", "-gossip=127.0.0.1:2", "-grpc-addr=127.0.0.1:3"]
-    assert "set it here too" in problems(*upstreams, *strict, role="catalog")[0]
+    assert "set the datacenter for this process too" in problems(*upstreams, *strict, role="catalog")[0]
     loaded(*upstreams, *strict, "-datacenter=dc1", role="catalog")
 
 
@@ -195,7 +195,7 @@ def test_https_listens_where_clients_are_unless_configured_otherwise(loaded: Loa
 
 
 def test_https_and_http_cannot_share_a_port(problems: Load) -> None:
-    assert "both 8500" in problems("-dev", f"-hcl={ALL}", "-https-port=8500")[0]
+    assert "both use port 8500" in problems("-dev", f"-hcl={ALL}", "-https-port=8500")[0]
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_https_and_http_cannot_share_a_port(problems: Load) -> None:
 def test_a_listener_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, loaded: Load, tmp_path: Path) -> None:
     warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", flag).warnings
     (warning,) = (each for each in warnings if "the HTTP port at" in each)
-    assert ("can read and write the catalog" in warning, "gets the tokens" in warning) == (is_open, not is_open)
+    assert ("can read and write the catalog" in warning, "can obtain the tokens" in warning) == (is_open, not is_open)
 
 
 @pytest.mark.parametrize(("name", "older"), [("https", "verify_incoming_https"), ("internal_rpc", "verify_incoming_rpc")])

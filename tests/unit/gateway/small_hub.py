@@ -222,7 +222,7 @@ class SmallGossip:
 
     async def list_members(self, pool: str = "lan", *, name: str = "") -> tuple[Sequence[Member], bool]:
         if pool not in self.pools:
-            raise BadRequest("a client is not in the WAN pool")
+            raise BadRequest("client agents are not members of the WAN pool")
         return self.pools[pool], True
 
     async def join(self, addresses: Sequence[str], pool: str = "lan") -> int:
@@ -390,7 +390,7 @@ class SmallDns:
 
     async def query_for(self, message: bytes, client: str) -> DnsAnswer:
         if not message:
-            raise BadRequest("message is no DNS question", field="message")
+            raise BadRequest("message is not a valid DNS query", field="message")
         self.asked.append((message, client))
         return self.response
 

@@ -32,7 +32,7 @@ def test_what_is_no_flag_is_refused(request: pytest.FixtureRequest) -> None:
 
 def test_a_long_log_is_shown_from_its_end() -> None:
     lines = [str(number) for number in range(LINES_MAX + 3)]
-    assert log_tail("\n".join(lines)).splitlines() == ["(3 earlier lines)", *lines[3:]]
+    assert log_tail("\n".join(lines)).splitlines() == ["(3 earlier lines omitted)", *lines[3:]]
     assert log_tail("one\ntwo") == "one\ntwo"
 
 

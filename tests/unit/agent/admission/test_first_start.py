@@ -7,7 +7,7 @@ from tests.support.virtual_time import skip
 
 from .site import Site, new_file
 
-REFUSAL = PermissionDenied("n1 is no member of the cluster: it was removed, or its credential has ended")
+REFUSAL = PermissionDenied("n1 is not a member of the cluster: it was removed, or its credential has expired")
 
 
 async def test_the_first_refusal_after_a_long_wait_for_a_leader_is_no_warning(tmp_path, caplog, monkeypatch):

@@ -45,8 +45,8 @@ def test_a_sealed_backup_is_copied_as_a_plain_one_that_only_its_owner_reads(tmp_
     ("file", "flags", "problem"),
     [
         (FILE[:-20], (), "the snapshot"),
-        (b"".join(Backup(CatalogState(), "open", "east").file()), (), "has no authority"),
-        (FILE, ("-datacenter=west",), "has the datacenter east"),
+        (b"".join(Backup(CatalogState(), "open", "east").file()), (), "contains no CA"),
+        (FILE, ("-datacenter=west",), "was saved with datacenter east"),
     ],
     ids=["cut off", "no secrets", "datacenter"],
 )

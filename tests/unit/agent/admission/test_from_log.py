@@ -127,7 +127,7 @@ async def test_the_log_of_an_open_cluster_is_refused_and_stays_as_it_is() -> Non
         await write(cluster, Registration(Node("web", "10.0.0.1")))
         before = cluster.last_index
         for attempt in (start(cluster), LogReader(visitor(cluster)).check(credentials(OURS))):
-            with pytest.raises(RostraError, match="did not begin with rostra init"):
+            with pytest.raises(RostraError, match="was not created with rostra init"):
                 await attempt
         assert cluster.last_index == before
 
@@ -160,7 +160,7 @@ async def test_a_server_takes_the_name_of_no_client_and_no_external_node() -> No
     async with Cluster() as cluster:
         await start(cluster)
         await write(cluster, *member("web", is_server=False), Registration(Node("printer", "10.0.0.2")))
-        for name, problem in (("web", "a client has the name"), ("printer", "deregister that node")):
+        for name, problem in (("web", "a client agent already uses the name"), ("printer", "deregister that node")):
             with pytest.raises(RostraError, match=problem):
                 await start(cluster, name=name)
 
@@ -196,8 +196,8 @@ async def test_a_backup_needs_an_empty_log_or_one_that_an_interrupted_start_has_
         for _ in range(2):
             await LogReader(visitor(cluster)).initialize_with(saved)
         assert (await start(cluster)).secrets.epoch == 8
-        with pytest.raises(RostraError, match="has a cluster already"):
+        with pytest.raises(RostraError, match="a cluster already exists"):
             await LogReader(visitor(cluster)).initialize_with(THEIRS)
         await write(cluster, BeginAccess(Token(str(uuid.uuid4()), str(uuid.uuid4()))))
-        with pytest.raises(RostraError, match="has a cluster already"):
+        with pytest.raises(RostraError, match="a cluster already exists"):
             await LogReader(visitor(cluster)).initialize_with(saved)

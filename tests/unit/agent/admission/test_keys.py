@@ -145,5 +145,5 @@ def test_a_server_gets_further_names_at_its_next_start(tmp_path: Path) -> None:
     extensions = x509.load_pem_x509_certificate(before.directory.certificate.read_bytes()).extensions
     names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
     assert names == [NAMES.server, "localhost", "one.node.consul", "rostra", "rostra.example"]
-    with pytest.raises(RostraError, match=r"certificate_names: .* is not a DNS name"):
+    with pytest.raises(RostraError, match=r"certificate_names: .* is not a valid DNS name"):
         keys("https://rostra.example")

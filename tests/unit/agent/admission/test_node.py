@@ -78,7 +78,7 @@ async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site
     report = Renew("web", client.keys.public_key().decode(), client.keys.directory.read_credentials().token, epoch=1)
     send = partial(send_request, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
     for request in (report, partial(signed, report, other), partial(signed, replace(report, key=public_part(other).decode()), other)):
-        with pytest.raises(PermissionDenied, match="another private key"):
+        with pytest.raises(PermissionDenied, match="a different private key"):
             await send(request)
     assert (await send(partial(signed, report, client.keys.directory.key.read_bytes()))).gossip_keys
 
@@ -114,7 +114,7 @@ async def test_the_token_of_a_living_node_admits_no_other_key(site):
     site.world.gossip.change(node_in_gossip)
     await until(lambda: "second" in site.world.role.members.members)
     for flag in (other, own):
-        with pytest.raises(Unavailable, match="a living node"):
+        with pytest.raises(Unavailable, match="in use by a live node"):
             await admit(flag, make_key())
     assert (await admit(own, node.keys.directory.key.read_bytes())).cluster_secrets
 
@@ -143,7 +143,7 @@ async def test_a_server_renews_its_certificate_without_another(tmp_path, hangs):
 
 async def test_init_begins_no_second_cluster(site):
     second = site.node("second")
-    with pytest.raises(RostraError, match="a cluster exists already"):
+    with pytest.raises(RostraError, match="a cluster already exists"):
         await second.start("-server", "-init")
     assert not (second.data / "admission").exists()
 
@@ -199,7 +199,7 @@ async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
 async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, cluster_secrets):
     async with site_in(tmp_path, after_changes(MAX_FORMER + 1)) as site:
         late = site.node("late")
-        with pytest.raises(RostraError, match=r"cluster\.json is outdated.*rostra secrets export writes a present one"):
+        with pytest.raises(RostraError, match=r"cluster\.json is outdated.*run rostra secrets export to write a current one"):
             await late.begin(new_file(cluster_secrets))
         assert not (late.data / "admission").exists()
 
@@ -220,7 +220,7 @@ async def test_cluster_json_in_a_pipe_gets_its_cause(tmp_path):
     read, write = os.pipe()
     os.write(write, FILE.text.encode())
     os.close(write)
-    with pytest.raises(RostraError, match="a pipe can bring only a backup"):
+    with pytest.raises(RostraError, match="only a backup can be read from a pipe"):
         await Site(tmp_path).server.start(f"-init-from=/dev/fd/{read}")
     os.close(read)
 
@@ -239,4 +239,4 @@ async def test_a_renewed_certificate_is_loaded_after_a_failed_read(tmp_path, mon
             await part._load_changed_files()
     await part._load_changed_files()
     assert server.own.material.chain == server.keys.directory.certificate.read_bytes()
-    assert caplog.text.count("the new certificate cannot be used") == 1
+    assert caplog.text.count("failed to load new certificate") == 1

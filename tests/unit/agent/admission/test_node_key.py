@@ -82,15 +82,15 @@ def test_the_token_and_the_id_are_those_of_rfc_5869_however_the_file_is_saved(tm
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
-        ([KEY, "-node=s1", "-server"], "for a server of a secure cluster"),
+        ([KEY, "-node=s1", "-server"], "only valid on a server in a secure cluster"),
         ([KEY, "-node=s1", "-server", "-init"], "run rostra init"),
         ([KEY, *BEGINS], "add -node"),
         ([KEY, "-node=s1", *BEGINS, "-roles=catalog"], "add -gossip"),
         ([KEY, "-node=s1", *BEGINS, "-bootstrap-expect=3"], "add -retry-join"),
-        ([KEY, "-node=s1", *BEGINS, f"-node-id={uuid.UUID(int=1)}"], "leave node_id out"),
+        ([KEY, "-node=s1", *BEGINS, f"-node-id={uuid.UUID(int=1)}"], "remove node_id"),
         ([KEY, "-node=s1", *BEGINS, '-hcl=consensus_engine = "etcd"'], "on etcd must share a data directory"),
         ([KEY, "-node=s1", "-server", "-hcl=auto_encrypt { allow_tls = true }"], "with auto_encrypt"),
-        (["-node-key-file=cluster.json", "-node=s1", *BEGINS], "holds no private key"),
+        (["-node-key-file=cluster.json", "-node=s1", *BEGINS], "does not contain a PEM-encoded P-256 private key"),
         (["-node-key-file=absent", "-node=s1", *BEGINS], "absent: No such file"),
     ],
 )
@@ -106,10 +106,10 @@ async def test_the_directory_keeps_its_key_and_refuses_another():
     later = loaded(*APART).settings
     assert (later.admission.is_apart, later.identity.node_id) == (True, first.settings.identity.node_id)
     assert "PRIVATE KEY" not in repr(later)
-    with pytest.raises(ConfigError, match="has another key than other"):
+    with pytest.raises(ConfigError, match="does not match other"):
         loaded("-node-key-file=other", *APART)
     await ensure_admitted(loaded("-node=s1", *BEGINS, "-data-dir=whole"))
-    with pytest.raises(ConfigError, match="has a key of its own"):
+    with pytest.raises(ConfigError, match="already has its own key"):
         loaded(KEY, "-data-dir=whole")
 
 
@@ -121,7 +121,7 @@ async def test_a_role_without_files_exits_with_advice_when_gossip_answers_elsewh
         ([await site.invitation(), "-roles=dns"], "-servers"),
         (["-server", by_hand, "-hcl=auto_encrypt { allow_tls = true }", "-roles=catalog"], "with auto_encrypt"),
     ):
-        with pytest.raises(RostraError, match=f"has another data directory.*{words}"):
+        with pytest.raises(RostraError, match=f"does not use the data directory.*{words}"):
             await ensure_admitted(loaded(listener, *flags))
 
 

@@ -50,7 +50,7 @@ async def test_the_secret_goes_only_to_a_server_of_the_authority(server: Server,
     issuer, name = (other, NAMES.server) if impostor == "another authority" else (server.authority, NAMES.client)
     server.pose_with(make_certificate(issuer, "server", utc_now(), 1, [name]))
     invite = Invite((server.address,), fingerprint(server.authority.certificate), "secret", False, 1, "dc1", "consul.")
-    with pytest.raises(RostraError, match="its certificate is refused"):
+    with pytest.raises(RostraError, match="certificate verification failed"):
         await JoiningNode(server.settings, invite).request_admission(Admit("secret", 1, "n", "key", "token"))
     assert server.requests == [ShowAuthority()]
 

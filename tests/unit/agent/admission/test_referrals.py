@@ -46,7 +46,7 @@ def test_only_a_few_valid_addresses_of_the_first_referral_are_tried():
         ports = ("no address\n", *(f"127.0.{len(asked)}.{number}:8303" for number in range(1, 50)))
         return raise_for_error(address, ShowAuthority(), AdmissionResponse(error="elsewhere", issuers=ports))
 
-    with pytest.raises(NoAnswer, match="its catalog runs on another host"):
+    with pytest.raises(NoAnswer, match="the catalog of this server runs on another host"):
         asyncio.run(first_response(["127.0.0.1:8303"], ask))
     assert sorted(asked[1:]) == [f"127.0.1.{number}:8303" for number in range(1, MAX_REFERRALS)]
 
@@ -60,7 +60,7 @@ async def test_a_server_with_cluster_json_joins_the_cluster_behind_a_referral(si
 
 @pytest.mark.ci
 async def test_a_server_begins_no_cluster_beside_one_behind_a_referral(site):
-    with pytest.raises(RostraError, match="a cluster exists already"):
+    with pytest.raises(RostraError, match="a cluster already exists"):
         await referred_node(site).start("-server", "-init")
     with pytest.raises(RostraError, match="a server of another cluster"):
         await referred_node(site).begin(new_file())

@@ -121,7 +121,7 @@ async def test_a_client_waits_for_a_server_and_names_the_file(site, caplog):
     client.ask = nobody
     starting = asyncio.create_task(client.start())
     try:
-        await until(lambda: "no server has sent a new one" in caplog.text)
+        await until(lambda: "no server has sent a replacement" in caplog.text)
         assert files_of(caplog, "no server has sent") == [str(client.keys.directory.certificate)]
         client.ask = send_request
         await starting
@@ -138,7 +138,7 @@ async def test_without_its_ca_a_client_shows_its_token_only_to_a_server_of_the_n
     directory.authority.write_bytes(b"")
     client.ask = lambda *arguments: sent.append(arguments[-1]) or send_request(*arguments)
     starting = asyncio.create_task(client.start())
-    await until(lambda: "no server has sent a new one" in caplog.text)
+    await until(lambda: "no server has sent a replacement" in caplog.text)
     await stop(starting)
     assert not any(callable(each) or isinstance(each, Renew) for each in sent)
 
@@ -149,7 +149,7 @@ async def test_a_client_that_is_no_member_gets_advice_on_how_to_rejoin(site):
     directory = client.keys.directory
     directory.write_credentials(replace(directory.read_credentials(), token=FILE.tokens.client_invitation))
     directory.certificate.write_bytes(b"")
-    with pytest.raises(RostraError, match=r"node\.pem: damaged.*no member.*move the directory .*admission away.*new invitation"):
+    with pytest.raises(RostraError, match=r"node\.pem: corrupt.*not a member.*move the directory .*admission elsewhere.*new invitation"):
         await client.start()
 
 
@@ -171,9 +171,9 @@ async def test_the_key_file_of_a_server_replaces_its_key_and_no_other_key_does(t
     (tmp_path / "cluster.json").write_text(FILE.text)
     await server.start(f"-init-from={tmp_path}/cluster.json", "-bootstrap-expect=1", f"-node-key-file={key}")
     for file in each_damage(server.data, ["admission/node-key.pem"]):
-        with pytest.raises(RostraError, match=r"node-key\.pem is missing or damaged: start with the key"):
+        with pytest.raises(RostraError, match=r"node-key\.pem is missing or corrupt: pass this server's key"):
             await server.start()
-        with pytest.raises(RostraError, match="has another key"):
+        with pytest.raises(RostraError, match=r"the key in .* does not match"):
             await server.start(f"-node-key-file={other}")
         await server.start(f"-node-key-file={key}")
         assert file.read_bytes() == read_node_key(key)
@@ -196,7 +196,7 @@ async def test_with_auto_encrypt_only_the_ca_of_a_server_needs_the_operator(tmp_
             await start(*node)
             assert files_of(caplog, repair.REPAIRED) == [file]
     for file in each_damage(tmp_path / "server" / "admission", ["authority.pem", "authority-key.pem"]):
-        with pytest.raises(RostraError, match=f"{file} is damaged: move the directory {file.parent} away"):
+        with pytest.raises(RostraError, match=f"{file} is corrupt: move the directory {file.parent} away"):
             await start(*server)
         shutil.rmtree(file.parent)
         await start(*server)

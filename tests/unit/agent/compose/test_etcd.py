@@ -53,7 +53,7 @@ async def test_the_raft_log_is_put_aside_once_the_log_is_on_etcd(directory: Path
 
 async def test_a_former_log_is_not_overwritten(directory: Path) -> None:
     (directory / FORMER_LOG_DIRECTORY).mkdir()
-    with pytest.raises(RostraError, match="is there already"):
+    with pytest.raises(RostraError, match="already exists"):
         await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=False).set_aside()
 
 
@@ -61,7 +61,7 @@ async def test_a_former_log_is_not_overwritten(directory: Path) -> None:
 async def test_a_recovery_of_raft_is_refused(directory: Path, subdirectory: str) -> None:
     (directory / subdirectory).mkdir(exist_ok=True)
     (directory / subdirectory / "peers.json").write_text("[]")
-    with pytest.raises(ConfigError, match=r"peers.json: is for the built-in Raft"):
+    with pytest.raises(ConfigError, match=r"peers.json: applies only to the built-in Raft"):
         await FormerLog(directory, Members(has_log=True), "/ours/", may_create_log=True).set_aside()
 
 

@@ -119,9 +119,9 @@ def test_what_cannot_be_taken_is_named_without_its_token(directory: Path, caplog
     (directory / files.SERVICES / "torn").write_text('{"Token":"root","Serv')
     (directory / files.SERVICES / "unfinished.tmp").write_text("")
     start(directory)
-    reasons = [vars(record)["reason"] for record in caplog.records if record.message == "not taken over from Consul"]
-    assert "service 'web-1': it would look healthy without one of its checks" in reasons
-    assert {"its field Port cannot be read", "it is damaged, or has an unknown format"} < set(reasons)
+    reasons = [vars(record)["reason"] for record in caplog.records if record.message == "skipped a Consul registration"]
+    assert "service 'web-1': one of its checks cannot be imported, so it could wrongly appear healthy" in reasons
+    assert {"cannot read field Port", "the file is corrupt, or has an unknown format"} < set(reasons)
     assert (len(reasons), "root" in str(reasons)) == (9, False)
     assert not [name for name in stored(directory) if "web" in name]
     give_back(directory)
@@ -129,10 +129,10 @@ def test_what_cannot_be_taken_is_named_without_its_token(directory: Path, caplog
 
 
 def test_nothing_is_taken_or_given_back_while_consul_runs(directory: Path) -> None:
-    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
+    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent is running on"):
         start(directory)
     start(directory)
-    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent runs on"):
+    with (directory / "serf" / "local.snapshot").open("a"), pytest.raises(RostraError, match="a Consul agent is running on"):
         give_back(directory)
 
 
@@ -160,7 +160,7 @@ def test_a_corrupt_receipt_is_named_and_the_operator_decides(directory: Path, ho
     start(directory)
     receipt = directory / SUBDIRECTORY / RECEIPT
     receipt.write_bytes(DAMAGES[how](receipt.read_bytes()))
-    with pytest.raises(RostraError, match=f"{receipt} is damaged.*To continue with rostra's data, remove"):
+    with pytest.raises(RostraError, match=f"{receipt} is corrupt.*To continue with rostra's data, remove"):
         start(directory)
 
 
@@ -182,7 +182,7 @@ def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(dire
     stored(directory, changes)
     now = stored(directory)
     running = DataDirectory(directory / SUBDIRECTORY, ["local"])
-    with pytest.raises(RostraError, match="runs the role local"):
+    with pytest.raises(RostraError, match="the local role is already running"):
         give_back(directory)
     running.release()
     *_, kept_at, newer = give_back(directory)
@@ -193,7 +193,7 @@ def test_the_way_back_has_the_registrations_of_now_and_permits_another_move(dire
         name: record.entry.definition for name, record in now.items() if isinstance(record.entry, Check)
     }
     assert (kept_at / "consul-before" / files.SERVICES / files.file_name("plain")).exists()
-    with pytest.raises(RostraError, match="given back already"):
+    with pytest.raises(RostraError, match="already rolled back"):
         give_back(directory)
     start(directory)
     assert stored(directory).keys() == now.keys()

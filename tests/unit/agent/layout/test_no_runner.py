@@ -26,13 +26,13 @@ async def warnings(caplog, listed_at, *, is_replica=False):
 
 @in_virtual_time
 async def test_a_node_without_local_warns_once(caplog):
-    assert await warnings(caplog, lambda _: [process("gossip")]) == ["only local runs them, and this node has no local role"]
+    assert await warnings(caplog, lambda _: [process("gossip")]) == ["only the local role runs them, and this node has no local role"]
 
 
 @in_virtual_time
 async def test_a_replica_warns(caplog):
     found = await warnings(caplog, lambda _: [process("gateway")], is_replica=True)
-    assert found == ["only local runs them, and a replica has no local role"]
+    assert found == ["only the local role runs them, and a replica has no local role"]
 
 
 @in_virtual_time

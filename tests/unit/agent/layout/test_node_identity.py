@@ -190,7 +190,7 @@ async def test_a_process_without_data_starts_beside_a_rebuilt_server(tmp_path, c
 async def test_the_log_of_another_cluster_is_refused_once_the_name_cannot_be_stale(tmp_path):
     search = Process(tmp_path, "consensus", stored=NodeFacts(NODE, has_log=True, cluster="former")).find()
     assert not await ends(search, STALE_NAME_S - 1)
-    with pytest.raises(RostraError, match=r"belongs to .* cluster former.*To return to the cluster.*leads to .* cluster ours"):
+    with pytest.raises(RostraError, match=r"belongs to .* cluster former.*To return to the cluster.*points to .* cluster ours"):
         await search
 
 

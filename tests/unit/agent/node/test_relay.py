@@ -32,7 +32,9 @@ async def test_a_reload_returns_the_keys_of_all_and_names_a_process_that_hangs_o
         assert await local.reload_others(["services"], ["log_level"]) == (["services", "log_level"], ["ports.dns"])
         await world.node(own("dns", asyncio.Event().wait))
         await world.node(own("dns", refuses))
-        with pytest.raises(RostraError, match=r"not reloaded: dns-2 \(bad file\); dns \(it did not answer in time\)$"):
+        with pytest.raises(
+            RostraError, match=r"failed to reload these processes of the node: dns-2 \(bad file\); dns \(it did not answer in time\)$"
+        ):
             await local.reload_others([], [])
 
 
@@ -54,7 +56,7 @@ async def test_an_older_gossip_is_not_called_down_and_commands_fail_until_it_is_
     async with running() as world:
         local = await world.node(own("local"))
         assert [(each.name, each.state.value) for each in local.processes()] == [("gossip", "unknown"), ("local", "running")]
-        with pytest.raises(RostraError, match="gossip is of an older version"):
+        with pytest.raises(RostraError, match="gossip does not support this request"):
             await local.reload_others([], [])
         await world.gossip()
         await until(lambda: local.processes()[0].state.is_up)
@@ -132,7 +134,7 @@ async def test_a_second_process_is_refused_until_the_first_has_gone(role) -> Non
         relay = await world.gossip()
         first, second = Link(own(role), world.channel), own(role)
         await first.start()
-        with pytest.raises(Conflict, match=f"{role} already runs.*replicas"):
+        with pytest.raises(Conflict, match=f"{role} is already running.*replicas"):
             await world.node(second)
         assert "doubled" in [each.kind for each in relay.processes()[0].troubles]
         await first.stop()
@@ -149,6 +151,6 @@ async def test_hints_count_only_while_gossip_lists_their_processes() -> None:
         assert process.publishers.ids == {each.roles[0]: each.id for each in relay.processes()}
         seen = []
         process.publishers.listeners.append(lambda: seen.append(process.publishers.ids.get("consensus")))
-        relay._drop_stream(process.id, "its connection has broken")
+        relay._drop_stream(process.id, "its connection was lost")
         await asyncio.sleep(5)
         assert (seen[0], seen[-1]) == (None, process.id)

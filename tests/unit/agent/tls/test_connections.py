@@ -101,19 +101,19 @@ async def test_a_peer_of_another_authority_is_refused_by_server_and_by_client(
 ) -> None:
     server = await serve(only("internal_rpc", pki.settings()))
     assert not await try_out(agent(only("internal_rpc", stranger.settings())), server.address)
-    assert "not from an authority that this agent trusts" in reasons(caplog)[0]
+    assert "not signed by a CA that this agent trusts" in reasons(caplog)[0]
     # One that trusts the server, but is of another authority itself: only the server can refuse it.
     both = pki.directory / "both.pem"
     both.write_bytes(pki.ca_file.read_bytes() + stranger.ca_file.read_bytes())
     caplog.clear()
     assert not await try_out(agent(only("internal_rpc", stranger.settings(ca_file=both))), server.address)
-    assert reasons(caplog) == ["it ends the connection after the handshake: it probably does not trust our certificate"]
+    assert reasons(caplog) == ["the peer closed the connection after the handshake: it probably does not trust this agent's certificate"]
 
 
 async def test_a_peer_without_a_certificate_is_refused_with_the_reason(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
     server = await serve(only("internal_rpc", pki.settings()))
     assert not await try_out(agent(PLAIN), server.address)
-    assert reasons(caplog) == ["it speaks TLS, and this agent has no certificate (tls.internal_rpc)"]
+    assert reasons(caplog) == ["the peer uses TLS, but this agent has no certificate (tls.internal_rpc)"]
     async with aio.secure_channel(server.address, grpc.ssl_channel_credentials(pki.ca_file.read_bytes())) as channel:
         assert not await is_let_in(channel)
 
@@ -122,7 +122,7 @@ async def test_an_agent_with_certificates_never_falls_back_to_plaintext(pki: Pki
     server = await serve(PLAIN)
     assert await try_out(agent(PLAIN), server.address)
     assert not await try_out(agent(only("internal_rpc", pki.settings())), server.address)
-    assert reasons(caplog) == ["it does not speak TLS"]
+    assert reasons(caplog) == ["the peer does not use TLS"]
 
 
 async def test_a_client_needs_no_certificate_where_the_server_is_configured_so(pki: Pki, serve: Serve) -> None:
@@ -138,7 +138,7 @@ async def test_any_name_will_do_unless_configured_otherwise(pki: Pki, serve: Ser
     assert await try_out(agent(only("internal_rpc", pki.settings())), server.address)
     assert not await try_out(agent(only("internal_rpc", pki.settings(verify_server_hostname=True))), server.address)
     assert reasons(caplog) == [
-        "its certificate is for any.example.org, n7.example.net, 127.0.0.1, not for server.dc1.consul (verify_server_hostname)"
+        "the peer's certificate is valid for any.example.org, n7.example.net, 127.0.0.1, not for server.dc1.consul (verify_server_hostname)"
     ]
 
 
@@ -231,7 +231,7 @@ async def test_a_unix_socket_needs_no_certificate(pki: Pki) -> None:
 
 def reasons(caplog: pytest.LogCaptureFixture) -> list[str]:
     """Each once, as an operator reads them."""
-    return [record.__dict__["reason"] for record in caplog.records if record.message == "no secure connection"]
+    return [record.__dict__["reason"] for record in caplog.records if record.message == "failed to establish a TLS connection"]
 
 
 @pytest.fixture(autouse=True)

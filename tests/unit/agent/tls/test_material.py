@@ -72,7 +72,7 @@ def test_a_key_may_be_shared_with_a_group(pki: Pki, mode: int, caplog: pytest.Lo
 def test_a_key_of_another_certificate_is_refused(pki: Pki) -> None:
     (pki.directory / "server.pem").write_bytes(pki.make("other").certificate)
     (problem,) = problems(pki.settings())
-    assert problem.startswith(f"tls.internal_rpc.key_file {pki.directory}/server-key.pem: is not the key of tls.internal_rpc.cert_file")
+    assert problem.startswith(f"tls.internal_rpc.key_file {pki.directory}/server-key.pem: does not match tls.internal_rpc.cert_file")
 
 
 def test_an_expired_certificate_is_refused(pki: Pki) -> None:
@@ -84,12 +84,12 @@ def test_an_expired_certificate_is_refused(pki: Pki) -> None:
 def test_a_certificate_of_the_future_is_refused(pki: Pki) -> None:
     pki.make(ago_days=-3)
     (problem,) = problems(pki.settings())
-    assert "is valid only from 20" in problem
+    assert "is not valid before 20" in problem
 
 
 def test_a_certificate_that_no_other_agent_would_take_is_refused(pki: Pki, stranger: Pki) -> None:
     (problem,) = problems(pki.settings(ca_file=stranger.ca_file))
-    assert problem.endswith("server.pem: is not from an authority that this agent trusts: other agents would reject it")
+    assert problem.endswith("server.pem: is not signed by a CA that this agent trusts: other agents would reject it")
 
 
 def test_for_https_any_authority_will_do(pki: Pki, stranger: Pki) -> None:
@@ -100,14 +100,14 @@ def test_for_https_any_authority_will_do(pki: Pki, stranger: Pki) -> None:
                                                    ("server-key.pem", "key_file", "private key")])  # fmt: skip
 def test_a_file_with_something_else_in_it_is_refused(pki: Pki, name: str, key: str, what: str) -> None:
     (pki.directory / name).write_text("no PEM\n")
-    assert problems(pki.settings()) == (f"tls.internal_rpc.{key} {pki.directory}/{name}: holds no {what} in PEM",)
+    assert problems(pki.settings()) == (f"tls.internal_rpc.{key} {pki.directory}/{name}: contains no PEM-encoded {what}",)
 
 
 def test_a_key_with_a_password_is_refused(pki: Pki) -> None:
     path = pki.directory / "server-key.pem"
     key = load_pem_private_key(path.read_bytes(), None)
     path.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret")))
-    assert problems(pki.settings()) == (f"tls.internal_rpc.key_file {path}: is encrypted; keys with a password are not supported",)
+    assert problems(pki.settings()) == (f"tls.internal_rpc.key_file {path}: is encrypted; password-protected keys are not supported",)
 
 
 def test_a_ca_whose_key_cannot_sign_has_issued_nothing(pki):
@@ -144,7 +144,7 @@ def test_a_directory_of_authorities_counts_whole(pki: Pki, stranger: Pki) -> Non
 def test_an_empty_directory_of_authorities_is_refused(pki: Pki) -> None:
     (pki.directory / "none").mkdir()
     settings = msgspec.structs.replace(pki.settings(), ca_file="", ca_path=str(pki.directory / "none"))
-    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.directory}/none: the directory contains no file",)
+    assert problems(settings) == (f"tls.internal_rpc.ca_path {pki.directory}/none: the directory contains no files",)
 
 
 def test_a_reload_that_fails_changes_nothing(pki: Pki) -> None:

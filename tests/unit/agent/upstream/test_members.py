@@ -135,7 +135,7 @@ async def test_servers_of_another_cluster_are_left_out_and_a_hello_counts_more_t
     await world.send(change(of_cluster(CLIENT, "a")), change(of_cluster(server(1, FAILED), "a")))
     assert world.found == ["10.0.0.3:8300"]
     for upstream in (stranger, starting):
-        with pytest.raises(NotServed, match="is of cluster b, this node is of cluster a"):
+        with pytest.raises(NotServed, match="belongs to cluster b, but this node belongs to cluster a"):
             upstream.check_cluster("b")
     starting.check_cluster("a")
 

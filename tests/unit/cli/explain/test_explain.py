@@ -73,7 +73,7 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
         (reason("critical", "_node_maintenance"), [check("_node_maintenance", of_node=True)], "no its node is in maintenance"),
         (reason("critical", "gone"), [], "no critical"),
         (reason("no_address", "a{b}"), [], 'no the address "a{b}" is neither an IP address nor a host name'),
-        (reason("name"), [], "no no DNS question can name the service"),
+        (reason("name"), [], "no the service name is not a valid DNS name"),
         (reason("hidden"), [], "no the agent's token for DNS may not read it, or the agent has yet to hear of it"),
         (None, [], "unknown the agent's DNS did not tell"),
         (reason("address_type", "A", answered=True), [], "partly it has no A record, and others have one"),

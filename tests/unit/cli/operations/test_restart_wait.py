@@ -25,11 +25,11 @@ def cluster(count=3, *, expected=3, tolerance=1, in_gossip=(), **of_last):
 WELL = cluster()
 NO_LEADER = {**by_gossip([], has_leader=False, shows_servers=True), "members_known": True, "hidden": []}
 FAULTS = {
-    "s3: its catalog does not run.": cluster(healthy=False, reason="its catalog does not run"),
-    "s5: gossip has lost it.": cluster(5, healthy=False, serf_status="failed"),
-    "s4: it has no vote yet.": cluster(4, voter=False),
-    "Only 4 of 5 expected servers vote.": cluster(4, expected=5),
-    "No leader answers.": NO_LEADER,
+    "s3: its catalog role is not running.": cluster(healthy=False, reason="its catalog role is not running"),
+    "s5: gossip reports it as failed.": cluster(5, healthy=False, serf_status="failed"),
+    "s4: not yet a voter.": cluster(4, voter=False),
+    "Only 4 of 5 expected servers are voters.": cluster(4, expected=5),
+    "No leader is responding.": NO_LEADER,
     "expected number of servers is unknown": {**WELL, "members_known": False},
     "code: 500": (500, "No known servers"),
 }
@@ -60,7 +60,7 @@ def test_a_fault_that_the_leader_notices_late_is_named_and_waited_out(wait, reas
     outcome, took_s = wait(lambda now: FAULTS[reason] if 16 <= now < 25 else WELL)
     assert (outcome.code, took_s) == (0, 25 + STEADY_S)
     assert reason in outcome.err
-    assert outcome.out == "All 3 servers vote, are healthy and have caught up. The next server may be restarted.\n"
+    assert outcome.out == "All 3 servers are voters, are healthy and have caught up. The next server may be restarted.\n"
 
 
 @pytest.mark.ci
@@ -79,12 +79,12 @@ def test_the_asked_node_must_be_ready_itself(wait):
 @pytest.mark.parametrize(
     ("response", "code", "after_s", "text"),
     [
-        (NO_LEADER, 2, 60, "Do not restart the next server. No leader answers."),
+        (NO_LEADER, 2, 60, "Do not restart the next server. No leader is responding."),
         (cluster(2, expected=2, tolerance=0), 2, STEADY_S, "a cluster of 2 tolerates no failure"),
         ({**NO_LEADER, "hidden": ["operator"]}, 1, STEADY_S, "operator:read"),
         ((403, "ACL not found"), 1, STEADY_S, "ACL not found"),
-        ((404, ""), 1, STEADY_S, "0.5 or later"),
-        (b"<html>", 1, STEADY_S, "not that of an agent"),
+        ((404, ""), 1, STEADY_S, "may be Consul. Use a rostra agent that supports -wait."),
+        (b"<html>", 1, STEADY_S, "not from a rostra agent"),
     ],
 )
 def test_it_fails_with_the_reason(wait, response, code, after_s, text):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -27,16 +28,22 @@ def test_the_progress_outlasts_an_election_and_says_what_an_older_client_needs(c
     rotate.rotate_secret(Agent(status(2), status(1, OLDER), Refused("reading", 500, "No cluster leader"), status(2)), "authority")
     printed = capsys.readouterr()
     assert "Version 0.3 runs on old: upgrade it, or wait until 2027-01-02 03:04 UTC." in printed.out
-    assert ("Changed the authority on 2 nodes" in printed.out, "trust the old authority" in printed.err) == (True, True)
+    assert ("Changed the CA on 2 nodes" in printed.out, "trust the old CA" in printed.err) == (True, True)
 
 
 def test_a_change_names_the_clients_that_it_has_treated_as_off(capsys: pytest.CaptureFixture[str]) -> None:
     rotate.rotate_secret(Agent(status(2), {**status(2), "SkippedClients": ["web", "db"]}), "authority")
-    assert "in time: web, db. Such a client is cut off until it has them. It must reach the admission port" in capsys.readouterr().err
+    assert re.search(
+        r"in time, .*: web, db\. They are disconnected until .* must be able to reach the admission port", capsys.readouterr().err
+    )
 
 
 def test_a_command_that_is_refused_meanwhile_says_that_the_change_goes_on(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(Refused):
         rotate.rotate_secret(Agent(status(1), status(1, OLDER), Refused("reading", 403, "ACL not found")), "authority")
     printed = capsys.readouterr()
-    assert ("Following the change under way" in printed.err, "goes on" in printed.err, "Changed" in printed.out) == (True, True, False)
+    assert (
+        "Waiting for the rotation that is already in progress" in printed.err,
+        "continues in the background" in printed.err,
+        "Changed" in printed.out,
+    ) == (True, True, False)

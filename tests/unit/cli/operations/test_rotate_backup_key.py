@@ -50,11 +50,11 @@ def test_a_private_key_is_not_sent():
 @pytest.mark.parametrize(
     ("last", "said"),
     [
-        (status(Current=True), "has the present members"),
+        (status(Current=True), "contains the current members"),
         (status(Saves=False), "No server has -backup-to"),
-        (status(Failing=True), "Backups fail on s1"),
+        (status(Failing=True), "Backups are failing on s1"),
         (status(Older=True), "Version 0.4 runs on s1"),
-        ({"Nodes": 1}, "only by the clock"),
+        ({"Nodes": 1}, "only on a schedule"),
     ],
 )
 def test_the_advice_to_save_by_hand_comes_only_if_the_servers_do_not(monkeypatch, capsys, last, said):
@@ -62,4 +62,4 @@ def test_the_advice_to_save_by_hand_comes_only_if_the_servers_do_not(monkeypatch
     is_saved = rotate.wait_for_backup(Agent(status(), last))
     printed = capsys.readouterr().out
     assert said in printed
-    assert is_saved == ("present" in said) == ("Save a backup now" not in printed)
+    assert is_saved == ("current" in said) == ("Save a backup now" not in printed)

@@ -83,8 +83,8 @@ def test_the_command_gives_up_if_grants_never_stop():
 
 def test_a_plan_refuses_an_unknown_name_and_a_kept_server_that_is_off():
     seen = cluster()
-    with pytest.raises(BadRequest, match="wbe is no member"):
+    with pytest.raises(BadRequest, match="wbe is not a member"):
         plan(seen, (), {"a", "wbe"})
     seen["Holders"][0]["Alive"] = False
-    with pytest.raises(Conflict, match="server a does not run"):
+    with pytest.raises(Conflict, match="server a is not running"):
         plan(seen, {"thief"}, None)

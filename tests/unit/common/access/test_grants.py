@@ -44,7 +44,7 @@ def test_a_token_with_an_unreadable_policy_has_no_permissions_even_if_the_defaul
     granted = Grants("dc1", Level.WRITE, lines.append).permissions(Token("t"), [READER, Policy("3", "broken", rules="key {{")], [])
     assert not any(granted.allows(resource, Level.READ, "b") for resource in Resource)
     assert len(lines) == 1
-    assert lines[0].startswith("token t has no rights: policy broken: Failed to parse ACL rules: At 1:")
+    assert lines[0].startswith("token t has no permissions: policy broken: Failed to parse ACL rules: At 1:")
 
 
 def test_a_long_policy_is_read_in_a_thread_and_kept():
@@ -69,7 +69,7 @@ def test_a_token_with_too_many_rules_has_no_permissions():
         policies = [long_policy(number) for number in range(5)]
         granted = await grants.prepare(Token("t"), policies, [], asyncio.to_thread)
         assert not granted.allows(Resource.KEY, Level.READ, "0/0")
-        assert "at most 16384 rules" in lines[0]
+        assert "rules in total, which exceeds the limit of 16384" in lines[0]
 
     asyncio.run(scenario())
 

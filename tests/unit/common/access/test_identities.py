@@ -53,7 +53,7 @@ def test_any_name_is_only_a_name(name: str) -> None:
 
 def test_a_missing_name_and_an_unknown_template_are_refused() -> None:
     assert all(render(template, "web") for template in TEMPLATES)
-    with pytest.raises(BadRequest, match="builtin/service needs a name"):
+    with pytest.raises(BadRequest, match="builtin/service requires a name"):
         render(SERVICE)
-    with pytest.raises(BadRequest, match=r'no templated policy is called "x": there are builtin/service, builtin/node, builtin/dns'):
+    with pytest.raises(BadRequest, match=r'unknown templated policy "x": must be one of: builtin/service, builtin/node, builtin/dns'):
         render("x")

@@ -124,10 +124,10 @@ def test_a_recursive_deletion_needs_write_on_all_names_with_the_prefix(text: str
 def test_a_decision_names_its_rule_and_policy() -> None:
     granted = permissions('key_prefix "a" {policy="write"}', '\nkey_prefix "ab" {policy="deny"}\noperator = "read"')
     keys = granted[Resource.KEY]
-    assert str(keys.decide("ax")) == 'write, by key_prefix "a" { policy = "write" } in line 1 of p0'
-    assert str(keys.lowest("a")) == 'deny, by key_prefix "ab" { policy = "deny" } in line 2 of p1'
+    assert str(keys.decide("ax")) == 'write, by key_prefix "a" { policy = "write" } on line 1 of p0'
+    assert str(keys.lowest("a")) == 'deny, by key_prefix "ab" { policy = "deny" } on line 2 of p1'
     assert str(keys.decide("b")) == "deny, by the default policy"
-    assert str(granted[Resource.OPERATOR].decide("")) == 'read, by operator = "read" in line 3 of p1'
+    assert str(granted[Resource.OPERATOR].decide("")) == 'read, by operator = "read" on line 3 of p1'
 
 
 def test_permissions_that_decide_alike_have_the_same_digest() -> None:
@@ -144,7 +144,7 @@ def test_permissions_that_decide_alike_have_the_same_digest() -> None:
 def test_the_rules_of_a_token_have_a_limit() -> None:
     rules = [Rule(Resource.KEY, str(number), False, READ) for number in range(MAX_RULES)]
     assert Permissions([Policy("p", rules)], datacenter="dc1", default=DENY).allows(Resource.KEY, READ, "7")
-    with pytest.raises(BadRequest, match=f"at most {MAX_RULES} rules together, not {MAX_RULES + 1}"):
+    with pytest.raises(BadRequest, match=f"contain {MAX_RULES + 1} rules in total, which exceeds the limit of {MAX_RULES}"):
         Permissions([Policy("p", rules), Policy("q", rules[:1])], datacenter="dc1", default=DENY)
 
 

@@ -83,7 +83,7 @@ def test_intentions_are_part_of_a_service_rule() -> None:
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        ('namespace "x" { policy = "read" }', 'At 1:1: "namespace" is not a resource that rostra knows: it grants nothing'),
+        ('namespace "x" { policy = "read" }', 'At 1:1: "namespace" is not a known resource: it grants nothing'),
         ('key "a" { policy = "read" intentions = "x" }', 'At 1:27: "intentions" is not a field of a key rule: it has no effect'),
         ('key { policy = "read" }', "At 1:7: a key rule without a name grants nothing"),
     ],
@@ -99,7 +99,7 @@ def test_what_has_no_effect_gives_a_warning(text: str, warning: str) -> None:
         ('\nkey_prefix "a" { }', 'Invalid key_prefix policy: "a" has no policy (at 2:12)'),
         (
             '\n  servce_prefix "" { policy = "read" }',
-            'Failed to parse ACL rules: At 2:3: "servce_prefix" is not a resource that rostra knows (did you mean service_prefix?)',
+            'Failed to parse ACL rules: At 2:3: "servce_prefix" is not a known resource (did you mean service_prefix?)',
         ),
         (
             'service "a" { policy = "read" intention = "read" }',
@@ -111,9 +111,9 @@ def test_what_has_no_effect_gives_a_warning(text: str, warning: str) -> None:
         ('service "a" { intentions = "read" }', 'Invalid service policy: "a" has no policy (at 1:9)'),
         ('service "a" { policy = "read" intentions = "list" }', 'Invalid service intentions policy: "list", expected one of'),
         ('acl = "foo"', 'Invalid acl policy: "foo", expected one of deny, read, write (at 1:1)'),
-        ('operator { policy = "read" }', 'Failed to parse ACL rules: At 1:1: expected a text such as "read" as operator policy'),
-        ('key = "read"', "Failed to parse ACL rules: At 1:1: key needs a name and a block"),
-        ('key "a" { policy = "read"', "Failed to parse ACL rules: At 1:26: expected a key or }, the file ends"),
+        ('operator { policy = "read" }', 'Failed to parse ACL rules: At 1:1: expected a string such as "read" for operator policy'),
+        ('key = "read"', "Failed to parse ACL rules: At 1:1: key requires a name and a block"),
+        ('key "a" { policy = "read"', "Failed to parse ACL rules: At 1:26: expected a key or }, found end of file"),
         ('{"key": {"a": {"policy": "read"}}} x', "Failed to parse ACL rules: At 1:36: "),
         ('key "\\ud800" { }', 'Invalid key policy: "\\ud800" has no policy'),
         ('"\\ud800" = ;', "Failed to parse ACL rules: At 1:12: "),

@@ -81,21 +81,21 @@ CONSULS = b'{"Version":1,"ID":"2-12-1795831098451","Index":12,"Term":2,"Peers":"
     [
         (b"", "is empty"),
         (b"hello", "not compressed by gzip"),
-        (gzip.compress(b"hello" * 200), "no tar archive"),
-        (gzip.compress(b"hello"), "cut off"),
-        (tar(other=b"x"), "begins with other, not with meta.json"),
-        (tar(meta__json=CONSULS, state__bin=b"x"), "cut off: it has no SHA256SUMS"),
-        (tar(meta__json=CONSULS, other=b"x"), "it has other instead of state.bin or SHA256SUMS"),
+        (gzip.compress(b"hello" * 200), "not a tar archive"),
+        (gzip.compress(b"hello"), "truncated"),
+        (tar(other=b"x"), "its first entry is other, expected meta.json"),
+        (tar(meta__json=CONSULS, state__bin=b"x"), "truncated: missing SHA256SUMS"),
+        (tar(meta__json=CONSULS, other=b"x"), "found other instead of state.bin or SHA256SUMS"),
         (tar(meta__json=CONSULS.replace(b":1,", b":2,")), "format version 2"),
-        (tar(meta__json=b'{"Format": "else"}'), "a snapshot of another program: its Format is else"),
-        (tar(meta__json=b'{"Format": "rostra-snapshot", "Version": 9}'), "format version 9; this version of rostra reads 1"),
-        (tar(meta__json=b'{"Format": "rostra-snapshot", "Version": 1}'), "damaged: meta.json: Object missing required field"),
-        (tar(meta__json=b"\xff"), "damaged: meta.json"),
-        (changed("state/000000", b"STATE"), "state/000000 has changed"),
-        (changed("summary.json", b"{}"), "damaged: summary.json"),
-        (changed("state/000002", b""), "state/000002 comes after the end"),
-        (changed("SHA256SUMS", b"x"), "meta.json has changed"),
-        (write(b"state") + b"x", "bytes after its end"),
+        (tar(meta__json=b'{"Format": "else"}'), "a snapshot from another application: its Format is else"),
+        (tar(meta__json=b'{"Format": "rostra-snapshot", "Version": 9}'), "format version 9; this version of rostra supports version 1"),
+        (tar(meta__json=b'{"Format": "rostra-snapshot", "Version": 1}'), "corrupt: meta.json: Object missing required field"),
+        (tar(meta__json=b"\xff"), "corrupt: meta.json"),
+        (changed("state/000000", b"STATE"), "checksum mismatch for state/000000"),
+        (changed("summary.json", b"{}"), "corrupt: summary.json"),
+        (changed("state/000002", b""), "unexpected trailing entry state/000002"),
+        (changed("SHA256SUMS", b"x"), "checksum mismatch for meta.json"),
+        (write(b"state") + b"x", "unexpected trailing data"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",  # not the bytes: gzip writes the time into them
 )
@@ -125,6 +125,6 @@ def test_no_damage_goes_unseen(data: st.DataObject) -> None:
 def test_a_file_that_expands_without_end_costs_no_memory() -> None:
     reader = ArchiveReader()
     bomb = gzip.compress(bytes(64 << 20))
-    with pytest.raises(BadSnapshot, match="cut off"):
+    with pytest.raises(BadSnapshot, match="truncated"):
         list(reader.feed(bomb))
     assert len(reader._buffer) < 1 << 20

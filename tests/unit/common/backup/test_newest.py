@@ -47,7 +47,7 @@ def test_the_newest_backup_counts_however_it_was_saved(destination, name):
 
 def test_a_destination_without_backups_says_so(destination):
     (destination.path / "notes").write_text("no backup")
-    destination.offered("has no file that is a backup")
+    destination.offered("no backups found")
 
 
 @pytest.mark.parametrize("name", ["", "by-hand.snap"])
@@ -85,7 +85,7 @@ def test_an_older_file_is_not_taken_because_the_newest_cannot_be_read(destinatio
     older = destination.save(A, 10, 0, server="s2", to="")
     newest = destination.save(A, 20, 60, name, to=OTHER)
     assert destination.offered(f"{newest} may be the newest.*sealed to another key") == [older]
-    assert destination.offered("is sealed: name the file with its key", key="") == [older]
+    assert destination.offered("is encrypted: specify the key file", key="") == [older]
     Path(newest).write_bytes(b"")
     assert destination.offered("is empty") == [older]
 
@@ -112,7 +112,7 @@ def test_damage_behind_the_description_names_the_file_too(destination):
             list(reader.feed(b"".join(parts)))
             reader.finish()
 
-    with pytest.raises(BadRequest, match=f"{newest}: the snapshot is cut off"):
+    with pytest.raises(BadRequest, match=f"{newest}: the snapshot is truncated"):
         read()
 
 
@@ -162,21 +162,21 @@ def test_an_older_file_with_a_lost_key_is_not_in_the_way(destination):
     assert destination.chosen() == (newest,)
     os.utime(unknown := destination.save(B, 10, 0, "old.snap", to=OTHER), (START_S, START_S))
     name, note = destination.chosen()
-    assert (name, note.startswith(f"{unknown} is passed over")) == (newest, True)
-    assert destination.offered("is sealed", key="") == [newest]
+    assert (name, note.startswith(f"skipped {unknown}: it is not newer")) == (newest, True)
+    assert destination.offered("is encrypted", key="") == [newest]
 
 
 def test_a_cluster_begins_from_the_newest_file_with_its_secrets(destination):
     sealed, plain = destination.save(A, 10, 0), destination.save(A, 20, 60, "plain.snap", to="", cluster_secrets=UNSET)
     assert destination.chosen() == (plain,)
     name, note = destination.chosen(needs_secrets=True)
-    assert (name, note.startswith(f"{plain} is newer")) == (sealed, True)
+    assert (name, note.startswith(f"skipped {plain}: it is newer")) == (sealed, True)
 
 
 def test_a_wrong_clock_or_a_log_that_went_back_decides_nothing(destination):
     ahead, right = destination.save(A, 10, FUTURE_S), destination.save(A, 20, 0)
     name, note = destination.chosen()
-    assert (name, note.startswith(f"{ahead} is passed over")) == (right, True)
+    assert (name, note.startswith(f"skipped {ahead}: its timestamp is in the future")) == (right, True)
     set_back = destination.save(A, 15, 60, server="s2")
     assert destination.offered("set back") == [right, set_back]
 

@@ -59,9 +59,9 @@ def destination(tmp_path):
 @pytest.mark.parametrize("name", OTHER_FILES)
 def test_a_newer_file_of_another_program_is_skipped_with_a_note(destination, name):
     (destination.path / name).write_bytes(OTHER_FILES[name])
-    destination.offered("has no file that is a backup")
+    destination.offered("no backups found")
     backup = destination.save(A, 10, 0)
-    assert destination.chosen() == (backup, f"{destination.path / name} is passed over: it is not a backup")
+    assert destination.chosen() == (backup, f"skipped {destination.path / name}: not a backup")
     assert [each.source for each in list_backups(str(destination.path), str(destination.key))] == [backup]
 
 

@@ -25,13 +25,13 @@ def test_a_sealed_file_needs_one_of_the_keys_in_the_key_file(tmp_path, monkeypat
     file, key = tmp_path / "file", tmp_path / "key"
     file.write_bytes(SEALED)
     monkeypatch.delenv(KEY_VARIABLE, raising=False)
-    with pytest.raises(BadRequest, match=f"is sealed: .*{KEY_VARIABLE}"):
+    with pytest.raises(BadRequest, match=f"is encrypted: .*{KEY_VARIABLE}"):
         read(file)
     with pytest.raises(BadRequest, match="no such file"):
         read(file, key)
     with pytest.raises(BadRequest, match=r"not the key itself$"):
         read(file, KEY.split()[-1])
-    for text, problem in (("", "has no key"), (RECIPIENT, "line 1"), (KEY[:-2], "line 2"), (new_key()[0], "sealed to another key")):
+    for text, problem in (("", "contains no key"), (RECIPIENT, "line 1"), (KEY[:-2], "line 2"), (new_key()[0], "sealed to another key")):
         key.write_text(text)
         with pytest.raises(BadRequest, match=problem):
             read(file, key)
@@ -54,12 +54,12 @@ def test_every_cut_and_every_changed_byte_is_refused():
     "text", ["", "age1", RECIPIENT[:-1], RECIPIENT + "q", RECIPIENT.capitalize(), KEY.split()[-1], "age1" + "é" * 58], ids=range(7)
 )
 def test_a_mistake_in_a_recipient_is_found(text):
-    with pytest.raises(ValueError, match="begins with age1"):
+    with pytest.raises(ValueError, match="starts with age1"):
         public_key(text)
 
 
 def test_a_server_says_that_it_cannot_open_a_sealed_file():
-    with pytest.raises(BadSnapshot, match=r"is sealed.*-key-file"):
+    with pytest.raises(BadSnapshot, match=r"is encrypted.*-key-file"):
         list(ArchiveReader().feed(SEALED))
 
 

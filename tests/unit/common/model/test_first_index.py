@@ -57,7 +57,7 @@ def test_a_clock_that_is_behind_leaves_room_and_causes_a_warning(backup: BackupP
     index = recovery_index(backup, wall_s)
     assert index >= backup.last_index + 50_000_000
     assert is_clear_of(index, backup)
-    assert "Check the clock" in recovery_warnings(backup, wall_s, index)[0]
+    assert "Check the server's clock" in recovery_warnings(backup, wall_s, index)[0]
 
 
 def test_large_indexes_do_not_depend_on_the_backup() -> None:

@@ -58,7 +58,7 @@ def test_every_text_of_the_service_is_filled_in_and_empty_tags_can_be_dropped():
 def test_a_long_name_cannot_make_a_text_grow_without_end():
     query = template("${name.full}" * 80)
     check_template(query)
-    with pytest.raises(BadRequest, match="becomes too long for this name"):
+    with pytest.raises(BadRequest, match="is too long after expansion for this name"):
         fill_template(query, "geo-" + "x" * 1000)
 
 

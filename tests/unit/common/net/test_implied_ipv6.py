@@ -38,4 +38,4 @@ def test_a_port_that_is_taken_on_ipv6_is_only_a_warning(monkeypatch: pytest.Monk
     monkeypatch.setattr(listening, "has_ipv6", lambda: True)
     monkeypatch.setattr(listening, "bind_port", taken)
     assert listening.OWN_PORTS.implied_port("HTTP port", ["0.0.0.0"], 8500, socket.SOCK_STREAM) is None
-    assert caplog.messages == ["in use; it serves IPv4 only"]
+    assert caplog.messages == ["in use; serving IPv4 only"]

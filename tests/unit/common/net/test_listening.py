@@ -30,7 +30,7 @@ def test_a_dead_socket_is_replaced_and_nothing_else_is(tmp_path: Path) -> None:
     bind_path("HTTP socket", path, Ownership()).close()
     with bind_path("HTTP socket", path, Ownership()) as living:
         living.listen()
-        with pytest.raises(AddressTaken, match=r"^HTTP socket .*/a\.sock: another process listens on it$"):
+        with pytest.raises(AddressTaken, match=r"^HTTP socket .*/a\.sock: another process is listening on it$"):
             bind_path("HTTP socket", path, Ownership())
     (tmp_path / "b.sock").write_text("precious")
     with pytest.raises(Unavailable, match="the path exists and is not a socket"):
@@ -38,7 +38,7 @@ def test_a_dead_socket_is_replaced_and_nothing_else_is(tmp_path: Path) -> None:
     assert (tmp_path / "b.sock").read_text() == "precious"
     with pytest.raises(Unavailable, match="No such file or directory"):
         bind_path("HTTP socket", str(tmp_path / "none" / "a.sock"), Ownership())
-    with pytest.raises(Unavailable, match="at most 107 bytes"):
+    with pytest.raises(Unavailable, match="exceeds the limit of 107 bytes"):
         bind_path("HTTP socket", "/" + "a" * 107, Ownership())
 
 

@@ -36,13 +36,13 @@ TOO_LONG = {
 
 @pytest.mark.parametrize("field", TOO_LONG)
 def test_the_refusal_names_the_list(field: str) -> None:
-    with pytest.raises(BadRequest, match=r"items; at most \d+ are allowed") as refusal:
+    with pytest.raises(BadRequest, match=r"items, which exceeds the limit of \d+") as refusal:
         count_lists(TOO_LONG[field]())
     assert refusal.value.field == field
 
 
 def test_many_lists_have_a_limit_together() -> None:
-    with pytest.raises(BadRequest, match=f"more than {MAX_ALL_ITEMS} items in all"):
+    with pytest.raises(BadRequest, match=f"exceeds the limit of {MAX_ALL_ITEMS} items in total"):
         count_lists(register(checks=[{"service_tags": [""] * MAX_ITEMS}] * 8))
 
 

@@ -35,7 +35,7 @@ def test_a_request_that_was_not_served_is_a_missing_leader_to_an_older_agent_and
             "UNAVAILABLE",
             "Socket closed",
             Unavailable,
-            "the server was lost during the call: connection reset (gRPC says: Socket closed)",
+            "lost contact with the server during the call: connection reset (gRPC: Socket closed)",
         ),
         (
             "UNAVAILABLE",

@@ -49,7 +49,7 @@ async def test_a_request_that_cannot_be_read_is_the_callers_error(method: str, t
         with pytest.raises(aio.AioRpcError) as refused:
             await call.read()
     assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-    assert "cannot be read" in str(refused.value.details())
+    assert "cannot decode the request" in str(refused.value.details())
     assert not [record for record in caplog.records if record.levelno >= logging.ERROR]
 
 
@@ -64,14 +64,14 @@ async def test_an_answer_that_cannot_be_read_is_unavailable(tmp_path: Path) -> N
     handlers = Handlers({f"/rostra.v1.{path}": grpc.unary_unary_rpc_method_handler(each) for path, each in paths.items()})
     handlers.methods["/rostra.v1.GossipService/WatchMembers"] = grpc.unary_stream_rpc_method_handler(stream)
     async with channel_to(handlers, tmp_path) as channel:
-        with pytest.raises(Unavailable, match="cannot be read"):
+        with pytest.raises(Unavailable, match="cannot decode the response"):
             await DnsClient(channel).query(b"")
-        with pytest.raises(Unavailable, match="cannot be read"):
+        with pytest.raises(Unavailable, match="cannot decode the response"):
             await ListingClient(channel).list_nodes()
-        with pytest.raises(Unavailable, match="cannot be read"):
+        with pytest.raises(Unavailable, match="cannot decode the response"):
             await anext(aiter(GossipClient(channel).watch_members()))
 
 
 def test_a_refusal_whose_details_cannot_be_read_is_identified_by_its_status() -> None:
     refusal = aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata((DETAIL_KEY, GARBAGE)), details="gone")
-    assert str(error_from_rpc(refusal)) == "the server was lost during the call: connection reset (gRPC says: gone)"
+    assert str(error_from_rpc(refusal)) == "lost contact with the server during the call: connection reset (gRPC: gone)"

@@ -42,6 +42,6 @@ def test_each_name_is_said_once_as_one_line(caplog: pytest.LogCaptureFixture) ->
         warn_about_dns_names(Service("2", "fine"))
     said = [(record.levelname, record.message, vars(record).get("service"), vars(record).get("tag")) for record in caplog.records]
     assert said == [
-        ("WARNING", "service cannot be found by DNS", "a\\nb", None),
+        ("WARNING", "service is not discoverable via DNS", "a\\nb", None),
         ("DEBUG", "tag cannot be used in DNS", None, "a..b"),
     ]

@@ -65,7 +65,7 @@ async def test_a_missing_server_is_counted_and_logged_once(caplog: pytest.LogCap
     before = failures.get()
     await sender.send()
     await sender.send()
-    assert (failures.get() - before, caplog.text.count("cannot be sent")) == (2, 1)
+    assert (failures.get() - before, caplog.text.count("failed to send metrics")) == (2, 1)
 
 
 def test_the_longest_rule_decides() -> None:

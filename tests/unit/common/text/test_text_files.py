@@ -19,6 +19,6 @@ def test_a_text_is_the_same_however_it_was_saved(encoding: str, line_end: str) -
 def test_what_is_no_text_is_reported_with_its_location_and_what_to_do() -> None:
     with pytest.raises(ValueError, match=r"^not UTF-8 at byte 6 \(line 2\): save it as UTF-8$"):
         decode(b"a = 1\n\xe9")
-    with pytest.raises(ValueError, match=r"^not UTF-16"):
+    with pytest.raises(ValueError, match=r"^not valid UTF-16"):
         decode(b"\xff\xfea")
     assert decode(b"") == ""

@@ -23,36 +23,36 @@ def test_healthy_servers_say_how_many_may_fail():
     assert (found["state"], found["can_lose"], found["needed"]) == ("passing", 1, 2)
     assert found["text"] == "The cluster of 3 servers tolerates 1 failure."
     assert (found["term"], found["leader"], found["commit_index"], found["reasons"]) == (4, "s1", 81_204, [])
-    assert by_autopilot(state())["text"] == "There is one server. While it is down, nothing can be written."
+    assert by_autopilot(state())["text"] == "The cluster has only one server. Writes fail whenever it is down."
 
 
 @pytest.mark.parametrize(
     ("fields", "reason"),
     [
         ({"last_index": 80_110}, "1,094 entries behind (limit 250)"),
-        ({"serf_status": "failed", "last_index": 0}, "gossip has lost it"),
-        ({"serf_status": "none"}, "gossip does not know it"),
-        ({"last_contact_ms": None}, "it has not answered the leader yet"),
-        ({"last_contact_ms": 12_541}, "no answer to the leader for 12.5s"),
+        ({"serf_status": "failed", "last_index": 0}, "gossip reports it as failed"),
+        ({"serf_status": "none"}, "it is not a gossip member"),
+        ({"last_contact_ms": None}, "it has not responded to the leader yet"),
+        ({"last_contact_ms": 12_541}, "no response to the leader for 12.5s"),
     ],
 )
 def test_an_unhealthy_server_has_a_reason(fields, reason):
     found = by_autopilot(state(server("s2"), server("s3", healthy=False, **fields)))
     assert (found["state"], found["healthy_voters"], found["reasons"]) == ("warning", 2, [f"s3: {reason}"])
-    assert found["text"] == "2 of 3 servers are well, and 2 are needed. The cluster tolerates no failure."
+    assert found["text"] == "2 of 3 servers are healthy, and 2 are needed. The cluster cannot tolerate a failure."
 
 
 def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():
     row = by_autopilot(state(server("s2", healthy=False, voter=False, last_index=0, last_contact_ms=None)))["servers"][1]
-    assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not answered the leader yet")
+    assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not responded to the leader yet")
 
 
 def test_without_a_leader_gossip_says_which_servers_are_alive():
     servers = [member("s1"), member("s2", MemberStatus.FAILED), member("s3", MemberStatus.FAILED), member("s4", MemberStatus.LEFT)]
     found = by_gossip(servers, has_leader=False, shows_servers=True)
     assert (found["state"], found["can_lose"], found["voters"]) == ("critical", 0, 3)
-    assert found["text"] == "No leader is known here, so nothing can be written. Alive: 1 of 3 servers. Needed: 2."
-    assert found["reasons"] == ["s2: gossip has lost it", "s3: gossip has lost it"]
+    assert found["text"] == "This node sees no cluster leader, so writes fail. Alive: 1 of 3 servers. Needed: 2."
+    assert found["reasons"] == ["s2: gossip reports it as failed", "s3: gossip reports it as failed"]
 
 
 async def test_both_kinds_of_answer_have_the_same_fields(world):
@@ -129,7 +129,7 @@ async def test_a_server_whose_certificate_has_ended_is_not_well(world, tag, can_
     world.gossip.pools["lan"] = [with_tags("s2", cert_consensus=tag)]
     found = (await world.get("/v1/console/cluster")).json
     assert (found["can_lose"], found["state"]) == (can_lose, "passing" if can_lose else "warning")
-    assert found["reasons"] == ([] if can_lose else ["s2: its certificate has ended"])
+    assert found["reasons"] == ([] if can_lose else ["s2: its certificate has expired"])
 
 
 async def test_now_has_the_cluster_in_a_line(world):
@@ -143,7 +143,7 @@ async def test_now_has_the_cluster_in_a_line(world):
         "can_lose": 0,
         "servers": 1,
         "from_leader": True,
-        "text": "There is one server. While it is down, nothing can be written.",
+        "text": "The cluster has only one server. Writes fail whenever it is down.",
     }
     assert (found["node"], found["datacenter"], found["datacenters"]) == ("n1", "dc1", ["dc1", "dc2"])
 

@@ -1,5 +1,7 @@
 """``/v1/console``: the servers' answers as JSON."""
 
+import re
+
 import pytest
 
 from rostra.errors import Unavailable, Unsupported
@@ -121,10 +123,10 @@ async def test_the_other_requests_are_passed_on(world):
 
 
 @pytest.mark.ci
-async def test_older_servers_are_named_as_the_reason(world):
+async def test_servers_that_lack_a_call_are_named_as_the_reason(world):
     world.console.failure = Unsupported("no such method")
     response = await world.get("/v1/console/nodes")
-    assert (response.status, "older version" in response.text) == (501, True)
+    assert (response.status, "do not support this request yet" in response.text) == (501, True)
 
 
 @pytest.mark.ci
@@ -156,5 +158,5 @@ async def test_older_servers_are_named_as_the_reason(world):
 async def test_a_bad_parameter_is_named(world, target, name):
     response = await world.get(f"/v1/console/{target}")
     assert response.status == 400
-    assert f"parameter {name} " in response.text or f"parameters {name} " in response.text
+    assert re.search(rf"parameters? {name}[ :]", response.text)
     assert world.console.asked == []

@@ -48,7 +48,7 @@ def test_a_page_that_another_one_imports_is_there_once() -> None:
 
 
 def test_modules_that_import_each_other_cannot_be_joined() -> None:
-    with pytest.raises(ValueError, match=r"import each other: .*one.js, app.js"):
+    with pytest.raises(ValueError, match=r"circular import between console modules: .*one.js, app.js"):
         bundle({**MODULES, "app.js": 'import { one } from "./one.js";\n', "one.js": 'import { go } from "./app.js";\n'})
 
 

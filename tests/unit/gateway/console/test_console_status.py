@@ -1,11 +1,14 @@
 """The verdicts of ``rostra status``."""
 
 import asyncio
+import re
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
+from rostra.catalog.backup import schedule
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
@@ -39,12 +42,17 @@ def seen(cluster, hidden=()):
     ("cluster", "unreached", "expected", "said"),
     [
         (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "of 3 servers tolerates 1 failure."),
-        (seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))), "", "warning", "s3: gossip has lost"),
+        (
+            seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))),
+            "",
+            "warning",
+            "s3: gossip reports it as failed",
+        ),
         (seen(by_gossip([member("s1", MemberStatus.FAILED)], has_leader=False, shows_servers=True)), "", "critical", "Start the servers"),
-        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "", "critical", "may not know all voters"),
+        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "", "critical", "may not list all voters"),
         (seen(by_gossip([], has_leader=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
-        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "refused", "critical", "reaches no server: refused"),
-        (seen(by_gossip([member("s1")], has_leader=True, shows_servers=True)), "", "unknown", "leader does not answer"),
+        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "refused", "critical", "cannot reach any server: refused"),
+        (seen(by_gossip([member("s1")], has_leader=True, shows_servers=True)), "", "unknown", "leader does not respond"),
         (seen(by_gossip([member("s1")], has_leader=True, shows_servers=False), ["operator"]), "", "unknown", "operator:read"),
     ],
 )
@@ -58,8 +66,8 @@ def test_fewer_well_servers_than_a_write_needs_are_critical():
     full = [server(name, healthy=False, reason="its disk is full") for name in ("s2", "s3")]
     verdict = verdicts.servers_verdict(seen(by_autopilot(state(*full))), "")
     assert verdict.state == "critical"
-    assert verdict.text.startswith("Too few servers are well: at most 1 of 3, and 2 are needed. Writes fail")
-    assert ("s3: its disk is full" in verdict.text, "free space" in verdict.advice) == (True, True)
+    assert verdict.text.startswith("Too few servers are healthy: at most 1 of 3, and 2 are needed. Writes are failing")
+    assert ("s3: its disk is full" in verdict.text, "free up space" in verdict.advice) == (True, True)
 
 
 @pytest.mark.parametrize(
@@ -82,7 +90,9 @@ def test_two_healthy_voters_are_too_few_if_more_are_expected(in_gossip, min_quor
 @pytest.mark.parametrize(("is_secure", "command"), [(False, "force-leave"), (True, "node remove")])
 def test_the_advice_for_a_lost_server_is_the_command_that_removes_it(is_secure, command):
     cluster = seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed"))))
-    assert verdicts.servers_verdict(cluster, "", is_secure=is_secure).advice.endswith(f"Remove a lost one: rostra {command} NAME.")
+    assert verdicts.servers_verdict(cluster, "", is_secure=is_secure).advice.endswith(
+        f"To remove a permanently lost server: rostra {command} NAME."
+    )
 
 
 @pytest.mark.parametrize(("status", "expected"), [(MemberStatus.ALIVE, "warning"), (MemberStatus.LEFT, "passing")])
@@ -90,7 +100,7 @@ def test_on_etcd_a_live_server_without_a_lease_is_unhealthy(status, expected):
     servers = [with_tags("s1", engine="etcd", port="8300"), with_tags("s2", status, engine="etcd", port="8300")]
     verdict = verdicts.servers_verdict(seen(by_autopilot(state(), (), servers)), "")
     assert verdict.state == expected
-    assert ("s2: its consensus is down" if expected == "warning" else "There is one server") in verdict.text
+    assert ("s2: its consensus role is down" if expected == "warning" else "The cluster has only one server") in verdict.text
 
 
 def test_a_server_that_does_not_vote_yet_does_not_count():
@@ -117,9 +127,9 @@ def test_a_trouble_outweighs_good_news_about_its_subject_and_joins_bad_news():
     [
         ([member("a")], True, "passing", "No node"),
         ([member("a")], False, "unknown", "node:read"),
-        ([with_tags("a", build="0.2.0")], True, "unknown", "does not report certificates: 1"),
-        ([with_tags("a", cert_gossip="86400:https")], False, "warning", "a: the certificate for https ends on 1970-01-02 00:00 UTC."),
-        ([with_tags(f"n{n}", cert_gossip=f"{n * 60}:grpc") for n in range(50)], True, "critical", "Further nodes: 47."),
+        ([with_tags("a", build="0.2.0")], True, "unknown", "do not report certificate expiry: 1"),
+        ([with_tags("a", cert_gossip="86400:https")], False, "warning", "a: the certificate for https expires on 1970-01-02 00:00 UTC."),
+        ([with_tags(f"n{n}", cert_gossip=f"{n * 60}:grpc") for n in range(50)], True, "critical", "Other affected nodes: 47."),
     ],
 )
 def test_certificates(members, sees_all, expected, said):
@@ -136,17 +146,17 @@ def backing_up(*tags, last=MemberStatus.ALIVE):
 @pytest.mark.parametrize(
     ("servers", "expected", "said"),
     [
-        (backing_up(""), "passing", "Off"),
-        (backing_up("3600:9000:ok", "3600:9700:ok", ""), "passing", "is 5m old. Servers that have a recent one: 2 of 3."),
+        (backing_up(""), "passing", "Disabled"),
+        (backing_up("3600:9000:ok", "3600:9700:ok", ""), "passing", "is 5m old. Servers with a recent backup: 2 of 3."),
         (backing_up("3600:9000:ok", "3600:1:ok", last=MemberStatus.FAILED), "passing", "1 of 1"),
         (backing_up("3600:9000:ok", "3600:2000:ok"), "warning", "overdue on s1."),
         (backing_up("3600:9000:failing"), "warning", "on s0."),
-        (backing_up("3600:9000:ok", "3600:9000:ok:kept"), "warning", "cannot be deleted by s1."),
+        (backing_up("3600:9000:ok", "3600:9000:ok:kept"), "warning", "cannot be deleted on s1."),
         (backing_up("3600:2000:ok"), "critical", "is 2h13m old"),
-        (backing_up("3600::failing"), "critical", "None is known."),
-        (backing_up("3600::ok"), "unknown", "None is known."),
-        (backing_up("", "3600:9000:ok", last=MemberStatus.FAILED), "unknown", "no living server"),
-        ([], "unknown", "no living server"),
+        (backing_up("3600::failing"), "critical", "No backup has been reported."),
+        (backing_up("3600::ok"), "unknown", "No backup has been reported."),
+        (backing_up("", "3600:9000:ok", last=MemberStatus.FAILED), "unknown", "no live server"),
+        ([], "unknown", "no live server"),
     ],
 )
 def test_backups(servers, expected, said):
@@ -164,17 +174,17 @@ OPEN = {"backup": f"3600:9000:ok:has=,{KEY}", "seal": KEY[-8:]}
 @pytest.mark.parametrize(
     ("tags", "mark", "expected", "said"),
     [
-        ([CURRENT, CURRENT, {}], "ab", "passing", f"It is sealed to {KEY}."),
-        ([CURRENT], "cd", "warning", "present members and secrets is known yet on s0."),
+        ([CURRENT, CURRENT, {}], "ab", "passing", f"It is encrypted to {KEY}."),
+        ([CURRENT], "cd", "warning", "current members and secrets is known yet on s0."),
         ([CURRENT, {"backup": "3600:9000:ok:has=-,"}], "ab", "warning", "yet on s1."),
         ([CURRENT], None, "unknown", "No server has confirmed"),
         ([CURRENT, {"seal": OTHER_KEY[-8:]}], "ab", "warning", "age1…qqqqqqqq on s0; age1…zzzzzzzz on s1."),
         ([CURRENT, {"seal": KEY[-8:]}], "ab", "passing", "1 of 2"),
-        ([CURRENT, OF_0_4], "ab", "passing", "Those of s1 may lack"),
-        ([OF_0_4], None, "unknown", "only by the clock"),
-        ([OPEN, OPEN], None, "passing", f"It is sealed to {KEY}."),
+        ([CURRENT, OF_0_4], "ab", "passing", "Backups of s1 may lack"),
+        ([OF_0_4], None, "unknown", "only on a schedule"),
+        ([OPEN, OPEN], None, "passing", f"It is encrypted to {KEY}."),
         ([OPEN, {}], None, "warning", "none on s1"),
-        ([OPEN, {"backup": "3600:9000:ok:has=-,"}], None, "warning", "present backup key"),
+        ([OPEN, {"backup": "3600:9000:ok:has=-,"}], None, "warning", "current backup key"),
     ],
 )
 def test_backups_pass_only_with_the_present_secrets_and_one_key(tags, mark, expected, said):
@@ -182,6 +192,37 @@ def test_backups_pass_only_with_the_present_secrets_and_one_key(tags, mark, expe
     verdict = backups_verdict(servers, 10_000, (mark and RecoveryMark(mark, KEY)) if needs_mark(servers) else RecoveryMark())
     assert verdict.state == expected
     assert said in verdict.text
+
+
+def test_without_a_leader_the_backups_row_names_only_servers_that_announce_an_old_version():
+    current = [with_tags("s0", build="0.5.0", **CURRENT), with_tags("s1", build="0.10.0", **CURRENT), with_tags("s2", **CURRENT)]
+    verdict = backups_verdict(current, 10_000, None)
+    assert (verdict.state, verdict.advice) == ("unknown", "Try again when the cluster has a leader.")
+    assert not re.search(r"(?i)version|upgrade", verdict.text)
+    mixed = backups_verdict([*current, with_tags("old", **OF_0_4)], 10_000, None)
+    assert mixed.advice == f"{verdict.advice} Servers older than version 0.5 cannot confirm it: upgrade old."
+
+
+@pytest.mark.parametrize(
+    ("tag", "event"), [("3600:9000:failing", "scheduled backup failed"), ("3600:9000:ok:kept", "failed to delete old backups")]
+)
+def test_the_backups_row_quotes_events_that_the_servers_log(tag, event):
+    assert f'Look for "{event}"' in backups_verdict(backing_up(tag), 10_000, RecoveryMark()).advice
+    assert f'"{event}' in Path(schedule.__file__).read_text()
+
+
+@pytest.mark.parametrize(
+    ("given", "shown"),
+    [
+        (("dns is down. No disk. local is down. No disk.", "Free it. Start dns. Free it."),
+         ("dns is down. No disk. local is down.", "Free it. Start dns.")),
+        (("dns is down. Start it.", "Start it."), ("dns is down.", "Start it.")),
+        (("Start it.", "Start it."), ("Start it.", "Start it.")),
+        (("10.0.0.1 is down. 10.0.0.2 is down.", ""), ("10.0.0.1 is down. 10.0.0.2 is down.", "")),
+    ],
+)  # fmt: skip
+def test_a_row_has_each_sentence_once(given, shown):
+    assert verdicts.without_repeats(Verdict(State.WARNING, *given)) == Verdict(State.WARNING, *shown)
 
 
 def token(*rules, is_set=True):
@@ -198,11 +239,11 @@ DNS = token(Rule(Resource.NODE, "", True, Level.READ), Rule(Resource.SERVICE, "w
         (AGENT, DNS, False, "passing", "deny"),
         (AGENT, None, False, "passing", "deny"),
         (AGENT, DNS, True, "warning", "remove report_only"),
-        (AGENT, token(is_set=False), True, "warning", "Once it is enforced: There is no DNS token"),
+        (AGENT, token(is_set=False), True, "warning", "Once ACLs are enforced: No DNS token is set"),
         (token(is_set=False), DNS, False, "critical", "-node-identity n1:dc1"),
-        (DNS, DNS, False, "critical", "agent token may not write this node"),
-        (AGENT, AGENT, False, "critical", "DNS token may not read"),
-        (AGENT, OwnToken(True, None), False, "critical", "DNS token does not exist"),
+        (DNS, DNS, False, "critical", "agent token lacks permission to write this node"),
+        (AGENT, AGENT, False, "critical", "DNS token lacks permission to read"),
+        (AGENT, OwnToken(True, None), False, "critical", "DNS token no longer exists"),
         (None, DNS, False, "passing", "deny"),
         (None, AGENT, False, "critical", "start the replica with it as acl.tokens.dns"),
     ],
@@ -285,18 +326,18 @@ BAD_BACKUPS = [{"backup": "3600:9000:failing"}, {"backup": "3600:9000:ok:kept"},
     [
         (
             agentless_verdict(AgentlessCounts(gateways="GATEWAY_PRESENCE_MISSING", **LATE_AND_FULL)),
-            ["No gateway replica", "2.0 s late", "max_instances", "held back"],
+            ["No gateway replica", "delayed by 2.0 s", "max_instances", "excluded from DNS"],
         ),
         (
             backups_verdict(
                 [with_tags(f"s{n}", build="0.5.0", **each) for n, each in enumerate(BAD_BACKUPS)], 10_000, RecoveryMark("cd", KEY)
             ),
-            ["overdue on s0", "deleted by s1", "yet on s2", "different keys"],
+            ["overdue on s0", "deleted on s1", "yet on s2", "different keys"],
         ),
         (verdicts.services_verdict([process("dns", "down"), process("catalog", "waiting")]), ["dns is down", "catalog is waiting"]),
         (
             verdicts.disk_verdict({"path": "d", "free": MB, "total": 900 * MB, "inodesTotal": 9, "inodesFree": 1}),
-            ["more files", "Only 1 MB"],
+            ["free inodes", "Only 1 MB"],
         ),
         (
             rejection_verdict([replace(process("gossip"), troubles=(Trouble("log_lost"), Trouble("wrong_service")))]),
@@ -357,3 +398,9 @@ def test_without_operator_read_only_the_missing_voters_are_named(election, text)
 def test_sync_is_unknown_before_the_first_one(is_caught_up, waits_for, is_unknown):
     processes = [replace(process("local", "waiting"), reason=f"not ready: {waits_for}")]
     assert (verdicts.first_sync_verdict(processes, is_caught_up=is_caught_up) is not None) == is_unknown
+
+
+async def test_the_endpoint_drops_repeated_sentences(world):
+    with patch.object(status, "backups_verdict", return_value=Verdict(State.WARNING, "It failed. It failed.", "Retry. Retry.")):
+        rows = (await world.get("/v1/console/status")).json["verdicts"]
+    assert {"subject": "backups", "state": "warning", "text": "It failed.", "advice": "Retry."} in rows

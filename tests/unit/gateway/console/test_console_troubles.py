@@ -58,7 +58,7 @@ def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console()
 def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
     trouble = Trouble("namesake", "web,1:é", "web,1:é is at 10.0.0.1.")
     reporting = [with_tags("s1", trouble=trouble_tag([trouble]))]
-    assert "It concerns web,1:é." in judged(members=reporting)["identity"].text
+    assert "(affected: web,1:é)." in judged(members=reporting)["identity"].text
     found = judged(trouble, members=reporting, hidden=[trouble.about])["identity"]
     assert found.state == "warning"
     assert "web" not in found.text
@@ -66,7 +66,31 @@ def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
 
 def test_a_kind_is_reported_once_for_all_nodes_that_report_it():
     text = judged(Trouble("namesake", "web", "Both answer."), members=[with_tags("web", trouble="namesake:web")])["identity"].text
-    assert text == f"here, web: {KINDS['namesake'].text} It concerns web. Both answer."
+    assert text == f"here, web: {KINDS['namesake'].text.removesuffix('.')} (affected: web). Both answer."
+
+
+def test_two_problems_about_one_node_both_keep_its_name():
+    names = [name for name, kind in KINDS.items() if kind.subject == "identity"][:2]
+    text = verdicts.without_repeats(judged(*(Trouble(name, "web") for name in names))["identity"]).text
+    assert text.count("(affected: web).") == 2
+
+
+@pytest.mark.parametrize(
+    ("details", "shown"),
+    [
+        (["The disk is full."] * 2, "The disk is full."),
+        (["For 59s. It is full.", "For 1m5s. It is full.", "For 7s. It is slow."], "For 1m5s. It is full. It is slow."),
+        (["Port 8500 is in use.", "Port 8600 is in use."], "Port 8500 is in use. Port 8600 is in use."),
+    ],
+)
+def test_details_that_several_processes_report_are_shown_once_with_the_longest_duration(details, shown):
+    text = judged(*(Trouble("clock_off", details=each) for each in details))["clock"].text
+    assert text == f"here: {KINDS['clock_off'].text} {shown}"
+
+
+def test_durations_about_different_nodes_are_both_shown():
+    text = judged(Trouble("namesake", "web", "For 5s."), Trouble("namesake", "db", "For 9s."))["identity"].text
+    assert text.endswith(" For 9s. For 5s.")
 
 
 def test_many_nodes_are_counted():
@@ -86,14 +110,14 @@ def test_a_kind_that_this_version_does_not_know_is_not_well(value):
 
 
 def test_what_could_not_be_seen_is_unknown_but_hides_no_trouble():
-    found = judged(Trouble("clock_off"), lack=verdicts.query_failed("gossip does not answer"))
+    found = judged(Trouble("clock_off"), lack=verdicts.query_failed("gossip does not respond"))
     assert not_passing(found) == dict.fromkeys(HEALTHY_TEXTS, "unknown") | {"clock": "warning"}
 
 
 def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():
     found = judged(members=[with_tags("old", build="0.3.0"), member("new")])["clock"]
     assert found.state == "passing"
-    assert found.text.endswith("which report nothing: 1.")
+    assert found.text.endswith("which do not report problems: 1.")
 
 
 def test_the_tag_stays_short_and_loses_warnings_first():

@@ -245,7 +245,7 @@ def test_the_number_of_streams_is_limited():
         readers = [await watches.stream("services", number % 7, servers.ask, EVERYBODY) for number in range(MAX_STREAMS)]
         for reader in readers:
             await anext(reader)
-        with pytest.raises(Busy, match="Too many streams"):
+        with pytest.raises(Busy, match="Too many console streams"):
             await watches.stream("services", "all", servers.ask, EVERYBODY)
         await readers.pop().aclose()
         readers.append(await watches.stream("services", "all", servers.ask, EVERYBODY))
@@ -377,7 +377,9 @@ async def test_a_quiet_stream_is_not_idle_and_ends_with_the_gateway():
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("target", "text"), [("", "parameter list is"), ("?list=find", "list"), ("?list=services&limit=x", "limit")])
+@pytest.mark.parametrize(
+    ("target", "text"), [("", "parameter list: must be one of"), ("?list=find", "list"), ("?list=services&limit=x", "limit")]
+)
 async def test_a_bad_request_is_refused_before_the_stream_begins(world, target, text):
     response = await world.get(f"/v1/console/watch{target}")
     assert response.status == 400

@@ -150,7 +150,7 @@ async def test_with_everything_blocked_no_request_reaches_a_method() -> None:
         for request in samples(path):
             assert (await closed.refusal(path, request)).startswith("PERMISSION_DENIED"), path
             found = await other.refusal(path, request)
-            assert "no counterpart" in found if path in NOT_PUBLIC else not found, path
+            assert "no equivalent" in found if path in NOT_PUBLIC else not found, path
 
 
 async def test_only_the_listed_networks_write_and_everybody_reads() -> None:
@@ -186,7 +186,7 @@ async def test_a_blocked_part_of_the_keys_leaves_the_others_open() -> None:
         yield f"{STREAMS}Watch", subscription(catalog_stream_pb2.TOPIC_KIND_KEYS, prefix.decode("latin-1"))
 
     for path, request in (*requests("geheim/äb".encode()), *of_prefix(b""), *of_prefix("geheim/ä".encode()[:-1])):
-        assert "block_endpoints covers /v1/kv/geheim/ä" in await port.refusal(path, request), path
+        assert "block_endpoints blocks /v1/kv/geheim/ä" in await port.refusal(path, request), path
     for path, request in (*requests(b"geheim"), *of_prefix(b"app/")):
         assert not await port.refusal(path, request), path
 
@@ -198,9 +198,9 @@ async def test_each_message_of_a_stream_is_judged_and_unknown_content_is_refused
         f"{STREAMS}Watch", WatchRequest(batch={"requests": [web, subscription(catalog_stream_pb2.TOPIC_KIND_KEY, "a")]})
     )
     assert not await port.refusal(f"{STREAMS}Watch", WatchRequest(batch={"requests": [web, web]}))
-    assert "no counterpart" in await port.refusal(f"{STREAMS}Watch", web, subscription(99, "a"))
+    assert "no equivalent" in await port.refusal(f"{STREAMS}Watch", web, subscription(99, "a"))
     for command in ({}, {"group": {}}):
-        assert "no counterpart" in await port.refusal(f"{STREAMS}Write", WriteRequest(batch={"writes": [{"command": command}]}))
+        assert "no equivalent" in await port.refusal(f"{STREAMS}Write", WriteRequest(batch={"writes": [{"command": command}]}))
     assert (await port.refusal(f"{STREAMS}Watch", web, b"\xff")).startswith("INVALID_ARGUMENT")
     assert (await port.refusal(f"{KEYS}PutKey", b"\xff")).startswith("INVALID_ARGUMENT")
 
@@ -227,4 +227,4 @@ async def test_a_port_that_is_mentioned_has_no_rules() -> None:
 )
 async def test_a_message_of_a_watch_is_refused_only_if_its_endpoint_is_blocked(content: dict[str, Any], endpoint: str) -> None:
     assert not await Port(WRITERS).refusal(f"{STREAMS}Watch", WatchRequest(**content))
-    assert "covers" in await Port(blocking(endpoint)).refusal(f"{STREAMS}Watch", WatchRequest(**content))
+    assert "block_endpoints blocks" in await Port(blocking(endpoint)).refusal(f"{STREAMS}Watch", WatchRequest(**content))

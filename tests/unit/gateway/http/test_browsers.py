@@ -99,5 +99,5 @@ async def test_a_program_that_sends_accept_language_may_write_and_gets_a_hint_ho
     assert await ask(world, "DELETE", "/v1/kv/a", {**REBOUND, "Sec-Fetch-Site": "cross-site"}) == 403
     assert await ask(world, "GET", "/v1/kv/a", REBOUND) == 403
     headers = {"host": "consul.corp.example", **BROWSER}
-    assert "omit the header Accept-Language" in PAGES.refusal(headers, writes=False, is_tls=False)
+    assert "omit the Accept-Language header" in PAGES.refusal(headers, writes=False, is_tls=False)
     assert "Accept-Language" not in PAGES.refusal({**headers, "origin": "null"}, writes=False, is_tls=False)

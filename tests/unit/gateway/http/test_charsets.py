@@ -63,7 +63,7 @@ def test_outputs_and_notes_are_free_text_in_every_write_of_a_check() -> None:
     ],
 )
 def test_other_fields_are_refused_by_name(body: bytes, field: str, invalid: bytes) -> None:
-    assert refusal(body % invalid, AgentServiceBody) == f"not UTF-8, or half of a surrogate pair, at `{field}`"
+    assert refusal(body % invalid, AgentServiceBody) == f"invalid UTF-8 or unpaired surrogate at `{field}`"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
@@ -91,7 +91,9 @@ def test_a_syntax_error_keeps_its_position() -> None:
     ],
 )
 def test_the_wrapper_of_a_configuration_file_is_named(body: bytes, kind: type) -> None:
-    assert refusal(body, kind).startswith(f'json: unknown field "{next(iter(json.loads(body)))}": only configuration files have')
+    assert refusal(body, kind).startswith(
+        f'json: unknown field "{next(iter(json.loads(body)))}": this wrapper is valid only in configuration files'
+    )
 
 
 def test_service_is_still_another_word_for_name() -> None:

@@ -23,7 +23,7 @@ REFUSED = {
     "a user in the host": (b"GET / HTTP/1.1\r\nHost: a@b\r\n\r\n", 400, "malformed Host header"),
     "another transfer coding": (PUT + b"Transfer-Encoding: gzip, chunked\r\n\r\n" + CHUNK, 501, "Unsupported transfer encoding"),
     "two of them": (PUT + b"Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked\r\n\r\n" + CHUNK, 501, "Unsupported transfer encoding"),
-    "chunks of old": (b"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n" + CHUNK, 400, "Transfer-Encoding in HTTP/1.0"),
+    "chunks of old": (b"PUT / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n" + CHUNK, 400, "Transfer-Encoding is not allowed in HTTP/1.0"),
     "a length beside chunks": (PUT + LENGTH + b"Transfer-Encoding: chunked\r\n\r\n" + CHUNK, 400, "Content-Length"),
     "chunks beside a length": (PUT + b"Transfer-Encoding: chunked\r\n" + LENGTH + b"\r\n" + CHUNK, 400, "Content-Length"),
     "a length twice": (PUT + LENGTH + LENGTH + b"\r\n" + BODY, 400, "Content-Length"),

@@ -63,7 +63,7 @@ async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> 
 async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
     response = await world.ask(method, path)
     assert response.status == 501
-    assert f"{path} is not served" in response.text
+    assert f"{path} is not available" in response.text
 
 
 @pytest.mark.ci
@@ -466,7 +466,7 @@ async def test_a_unix_socket_is_served_replaced_when_dead_and_removed_at_the_end
     assert (await connection.receive()).text == '"127.0.0.1:8300"'
     connection.writer.close()
     second = World()
-    with pytest.raises(Exception, match="another process listens on it"):
+    with pytest.raises(Exception, match="another process is listening on it"):
         await second.start(GatewaySettings(http_addresses=(f"unix://{path}",)))
     await world.stop()
     assert not path.exists()

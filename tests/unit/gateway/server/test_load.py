@@ -24,14 +24,17 @@ from ..conftest import World
 OVER = MAX_ITEMS + 1
 TREE = json.dumps([{"KV": {"Verb": "get", "Key": "t/0"}}, {"KV": {"Verb": "get-tree", "Key": "t/"}}])
 TOO_LONG = {
-    "Checks has 1025 items; at most 1024": ("/v1/agent/service/register", {"Name": "a", "Checks": [{"TTL": "1h"}] * 1025}),
-    "checks has 1025 items; at most 1024": ("/v1/agent/service/register", {"name": "a", "checks": [None] * 1025}),
-    f"Checks has {OVER} items; at most {MAX_ITEMS}": ("/v1/catalog/register", {"Checks": [{}] * OVER}),
+    "Checks has 1025 items, which exceeds the limit of 1024": (
+        "/v1/agent/service/register",
+        {"Name": "a", "Checks": [{"TTL": "1h"}] * 1025},
+    ),
+    "checks has 1025 items, which exceeds the limit of 1024": ("/v1/agent/service/register", {"name": "a", "checks": [None] * 1025}),
+    f"Checks has {OVER} items, which exceeds the limit of {MAX_ITEMS}": ("/v1/catalog/register", {"Checks": [{}] * OVER}),
     f"Checks[1].Header.a has {OVER} items": ("/v1/agent/service/register", {"Checks": [{}, {"Header": {"a": [""] * OVER}}]}),
     f"NodeMeta has {OVER} items": ("/v1/catalog/register", {"NodeMeta": dict.fromkeys(range(OVER), "")}),
     f"Locality has {OVER} items": ("/v1/catalog/register", {"Locality": [0] * OVER}),
     f"the body has {OVER} items": ("/v1/txn", [{}] * OVER),
-    f"the request has more than {MAX_ALL_ITEMS} items": ("/v1/catalog/register", {"Checks": [{"ServiceTags": [0] * MAX_ITEMS}] * 8}),
+    f"the request exceeds the limit of {MAX_ALL_ITEMS} items": ("/v1/catalog/register", {"Checks": [{"ServiceTags": [0] * MAX_ITEMS}] * 8}),
 }
 
 

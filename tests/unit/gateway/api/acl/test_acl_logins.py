@@ -118,7 +118,7 @@ async def test_an_explanation_names_the_rule_that_decides(guarded: World) -> Non
     assert (status, text.endswith("lacks permission 'acl:read'")) == (403, True)
     listed = await ask(guarded, "PUT", "acl/explain", {"Path": "/v1/kv/?keys"}, token["SecretID"])
     assert (listed["Allowed"], listed["Decisions"][0]["Hides"], listed["Decisions"][0]["Granted"]) == (True, True, "deny")
-    assert await ask(guarded, "PUT", "acl/explain", {"Path": "/v1/x"}) == (400, "Bad request: there is no endpoint GET /v1/x")
+    assert await ask(guarded, "PUT", "acl/explain", {"Path": "/v1/x"}) == (400, "Bad request: unknown endpoint GET /v1/x")
     assert await ask(guarded, "PUT", "acl/explain", wish, "unknown") == (403, "ACL not found")
 
 
@@ -133,7 +133,7 @@ async def test_templated_policies_are_shown_to_those_who_may_read(guarded: World
     preview = await ask(guarded, "POST", "acl/templated-policy/preview/builtin/service", {"Name": "web"}, secret)
     assert 'service "web-sidecar-proxy"' in preview["Rules"]
     nameless = await ask(guarded, "POST", "acl/templated-policy/preview/builtin/service", token=secret)
-    assert nameless == (400, "Bad request: builtin/service needs a name")
+    assert nameless == (400, "Bad request: builtin/service requires a name")
     unknown = await ask(guarded, "PUT", "acl/token", {"TemplatedPolicies": [{"TemplateName": "builtin/x"}]}, secret)
     assert unknown[0] == 500
 

@@ -66,7 +66,10 @@ async def test_a_thousand_groups_are_read_and_a_list_that_is_left_out_is_named(g
     assert (await log_in(guarded, company, groups=[*(f"{number:0190}" for number in range(1000)), "ops"]))["SecretID"]
     company.pages["/me"] = (200, {"sub": "7"})
     refused = await log_in(guarded, company, groups=None, _claim_names={"groups": "src1"})
-    assert refused == (403, 'Permission denied: claim "groups" cannot be read: the token only names another source for it')
+    assert refused == (
+        403,
+        'Permission denied: claim "groups" cannot be read: the token contains only a reference to an external claim source',
+    )
 
 
 @pytest.mark.ci
@@ -90,7 +93,7 @@ async def test_the_two_kinds_of_login_do_not_take_each_others_methods(guarded: W
     assert (await log_in(guarded, company))["SecretID"]
     page: Any = company.pages["/token"]
     status, text = await ask(guarded, "POST", "acl/login", {"AuthMethod": "company", "BearerToken": page[1]["id_token"]})
-    assert (status, "takes no bearer token" in text) == (403, True)
+    assert (status, "does not accept a bearer token" in text) == (403, True)
 
 
 @pytest.mark.ci
@@ -100,6 +103,6 @@ async def test_wrong_input_is_named_and_failures_are_limited(guarded: World, com
         assert refused == (500, f"Invalid Auth Method: Config.{name} is required")
     await create(guarded, company)
     status, text = await ask(guarded, "POST", "acl/oidc/auth-url", {**BEGIN, "Meta": {"a": "b" * 5000}})
-    assert (status, "Meta is longer" in text) == (400, True)
+    assert (status, "Meta exceeds the limit" in text) == (400, True)
     statuses = [(await ask(guarded, "POST", "acl/oidc/callback", {"AuthMethod": "company"}))[0] for _ in range(MAX_FAILURES * 3)]
     assert (statuses[0], set(statuses)) == (403, {403, 429})

@@ -69,7 +69,7 @@ async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, direc
 
 
 async def test_unknown_authorities_are_an_error_and_no_empty_list(issuing: World, directory: AdmissionDirectory) -> None:
-    assert "no authority yet" in (await issuing.get(f"{ROOTS}?pem=true")).text
+    assert "no CA certificate is available yet" in (await issuing.get(f"{ROOTS}?pem=true")).text
     directory.authority.write_text("damaged")
     response = await issuing.get(ROOTS)
-    assert (response.status, "cannot be read" in response.text) == (500, True)
+    assert (response.status, "cannot read the CA certificates" in response.text) == (500, True)

@@ -94,5 +94,5 @@ def test_a_service_may_be_removed_with_the_right_on_its_node_or_on_itself():
 
 @pytest.mark.parametrize(("method", "path"), [("PUT", "/v1/agent/self"), ("GET", "/v1/catalog/nodes/x"), ("GET", ""), ("GET", "/v2/x")])
 def test_an_unknown_endpoint_is_refused(method, path):
-    with pytest.raises(HttpError, match="there is no endpoint"):
+    with pytest.raises(HttpError, match="unknown endpoint"):
         authorization_checks(method, path)

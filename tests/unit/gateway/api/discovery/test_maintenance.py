@@ -30,7 +30,7 @@ async def test_what_is_missing_is_named(world: Any, rest: str, text: str) -> Non
         (NoLeader(), 500, "No cluster leader"),
         (Unavailable("connection reset"), 500, "may or may not"),
         (Timeout("i/o timeout"), 500, "may or may not"),
-        (Unsupported("Method not found"), 501, "version 0.3 on all servers"),
+        (Unsupported("Method not found"), 501, "not all servers support maintenance of another node yet"),
     ],
 )
 async def test_a_failure_says_whether_something_may_have_changed(

@@ -72,11 +72,11 @@ async def test_every_field_that_a_go_program_sends_to_the_catalog_is_taken(world
 @pytest.mark.parametrize(
     ("kind", "field", "value", "text"),
     [
-        (RegisterBody, "Partition", "a", '"Partition" is not served: there is one partition, "default"'),
-        (DeregisterBody, "PeerName", "dc2", '"PeerName" is not served: clusters are not peered'),
-        (AgentServiceBody, "Namespace", "a", '"Namespace" is not served: there is one namespace, "default"'),
-        (AgentCheckBody, "exposed_port", 1, '"exposed_port" is not served: no proxy exposes checks'),
-        (AgentCheckBody, "Script", "true", '"Script" is not served: give a script as a list, "Args"'),
+        (RegisterBody, "Partition", "a", '"Partition" is not supported: only the "default" partition exists'),
+        (DeregisterBody, "PeerName", "dc2", '"PeerName" is not supported: rostra has no cluster peering'),
+        (AgentServiceBody, "Namespace", "a", '"Namespace" is not supported: only the "default" namespace exists'),
+        (AgentCheckBody, "exposed_port", 1, '"exposed_port" is not supported: rostra has no proxy that could expose checks'),
+        (AgentCheckBody, "Script", "true", '"Script" is not supported: specify the command as a list in "Args"'),
         (AgentCheckBody, "Scirpt", "", 'json: unknown field "Scirpt"'),
     ],
 )

@@ -148,8 +148,8 @@ REFUSED = [
     ("PUT", "/v1/kv/b?stale&consistent", 400, "Cannot specify ?stale with ?consistent, conflicting semantics."),
     ("DELETE", "/v1/kv/b?cas=1&recurse", 400, "Conflicting flags: cas=1&recurse="),
     ("GET", "/v1/kv/b?index=abc", 400, "Invalid index"), ("GET", "/v1/kv/b?keys&limit=x", 400, "Invalid limit"),
-    ("GET", "/v1/kv/b?index=5&keys&limit=1", 400, 'Neither "limit" nor "start-after" can be used with "index"'),
-    ("PUT", "//v1/kv/b", 400, "The path must begin with /v1/kv/"), ("POST", "/v1/kv/b", 405, "method POST not allowed"),
+    ("GET", "/v1/kv/b?index=5&keys&limit=1", 400, '"limit" and "start-after" cannot be used with "index"'),
+    ("PUT", "//v1/kv/b", 400, "The path must start with /v1/kv/"), ("POST", "/v1/kv/b", 405, "method POST not allowed"),
 ]  # fmt: skip
 
 

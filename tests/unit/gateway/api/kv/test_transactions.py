@@ -86,7 +86,11 @@ async def test_a_node_of_another_datacenter_shows_it(world: World, dc2) -> None:
         (b"{}", 400, "Failed to parse body: Expected `array`, got `object`"),
         (b'[{"KV":{"Odd":1}}]', 400, 'Failed to parse body: json: unknown field "Odd"'),
         (b'[{"KV":{"Value":"?"}}]', 400, "Failed to parse body: Invalid base64 encoded string at `[0].KV.Value`"),
-        (b'[{"KV":{"Verb":"set","Key":"a","Flags":%d}}]' % 2**64, 400, "Failed to parse body: Flags is larger than 18446744073709551615"),
+        (
+            b'[{"KV":{"Verb":"set","Key":"a","Flags":%d}}]' % 2**64,
+            400,
+            "Failed to parse body: Flags exceeds the limit of 18446744073709551615",
+        ),
         (b'[{"Check":{"Verb":"set","Check":{"Status":"odd"}}}]', 400, "Invalid check status: 'odd'"),
         (b"[%b]" % b",".join([b'{"KV":{"Verb":"get","Key":"a"}}'] * 129), 413, "Transaction contains too many operations (129 > 128)"),
     ],

@@ -50,7 +50,7 @@ async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> Non
 @pytest.mark.parametrize(
     ("sent", "status", "text"),
     [
-        (body(0.01, Coord={"Vec": [1, 2]}), 400, "incompatible coordinate: Vec has 2 numbers, not 8"),
+        (body(0.01, Coord={"Vec": [1, 2]}), 400, "incompatible coordinate: Vec has 2 dimensions, expected 8"),
         (body(0.01, Coord=None), 400, "Missing Coord"),
         (body(0.01, Node=""), 400, "Must provide node"),
         (body(0.01, Segment="x"), 400, "Network segments are not supported"),

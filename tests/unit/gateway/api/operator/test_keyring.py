@@ -32,9 +32,9 @@ async def test_a_change_goes_to_both_pools(world: World, method: str, action: st
 
 
 async def test_what_went_wrong_where_is_one_text(world: World) -> None:
-    world.gossip.key_errors = {"n2": "no room", "n3": "it did not answer in time"}
+    world.gossip.key_errors = {"n2": "no room", "n3": "timed out waiting for a response"}
     response = await world.ask("POST", PATH, BODY)
-    lines = ["2/2 nodes reported failure", "n2: no room", "n3: it did not answer in time"]
+    lines = ["2/2 nodes reported failure", "n2: no room", "n3: timed out waiting for a response"]
     listed = "".join(f"\t* {pool} error: {lines[0]}\n\t* {lines[1]}\n\t* {lines[2]}\n" for pool in ("WAN", "dc1 (LAN)"))
     assert (response.status, response.text) == (500, f"6 errors occurred:\n{listed}\n")
 
@@ -50,13 +50,13 @@ async def test_a_pool_that_is_not_encrypted_says_so(world: World) -> None:
     ("method", "query", "body", "text"),
     [
         ("GET", "?relay-factor=6", "", "Bad request: Invalid relay-factor: Relay factor must be in range: [0, 5]"),
-        ("GET", "?relay-factor=x", "", 'Bad request: Error parsing relay factor: "x" is not a whole number'),
-        ("GET", "?local-only=x", "", 'Bad request: Error parsing local-only: "x" is neither true nor false'),
+        ("GET", "?relay-factor=x", "", 'Bad request: Error parsing relay factor: "x" is not a non-negative integer'),
+        ("GET", "?local-only=x", "", 'Bad request: Error parsing local-only: "x" must be true or false'),
         ("POST", "?local-only=1", BODY, "Bad request: Invalid use of local-only: local-only can only be set for list requests"),
         ("POST", "", "", "Bad request: Request decode failed: EOF"),
-        ("POST", "", '{"Key":"?"}', "Bad request: Key is not base64"),
-        ("PUT", "", '{"Key":"abcd"}', "Bad request: Key has 3 bytes: key size must be 16, 24 or 32 bytes"),
-        ("DELETE", "", "{}", "Bad request: Key has 0 bytes: key size must be 16, 24 or 32 bytes"),
+        ("POST", "", '{"Key":"?"}', "Bad request: Key is not valid base64"),
+        ("PUT", "", '{"Key":"abcd"}', "Bad request: Key is 3 bytes long: key size must be 16, 24 or 32 bytes"),
+        ("DELETE", "", "{}", "Bad request: Key is 0 bytes long: key size must be 16, 24 or 32 bytes"),
         ("DELETE", "", '{"key":"","x":1}', 'Bad request: Request decode failed: json: unknown field "x"'),
     ],
 )
@@ -81,7 +81,7 @@ async def test_a_client_of_older_servers_changes_nothing(world: World, monkeypat
     monkeypatch.setattr(world.gossip, "mirror_key_change", AsyncMock(side_effect=Unsupported("no such method")))
     response = await world.ask("PUT", PATH, BODY)
     assert response.status == 501
-    assert "ask a server" in response.text
+    assert "send this request to a server" in response.text
     assert world.gossip.key_calls == []
 
 

@@ -38,7 +38,7 @@ async def test_a_peer_is_removed_by_id_or_address(world: World, query: str) -> N
 async def test_of_several_stores_of_one_node_one_has_to_be_named(world: World) -> None:
     response = await world.ask("DELETE", f"{PEER}?id=id-3")
     assert response.status == 400
-    assert "name one of id-3/store-3, id-3/store-4" in response.text
+    assert "specify one of id-3/store-3, id-3/store-4" in response.text
     assert (await world.ask("DELETE", f"{PEER}?id=id-3/store-4")).status == 200
     assert [member.store_id for member in world.raft.members] == ["store-1", "store-2", "store-3"]
 

@@ -70,7 +70,7 @@ async def test_tokens_are_revived_only_if_asked_and_are_named(world: World) -> N
 
 
 async def test_a_file_that_is_cut_short_does_not_look_whole(world: World) -> None:
-    world.snapshots.error = Unavailable("the catalog stops")
+    world.snapshots.error = Unavailable("the catalog is shutting down")
     with pytest.raises(asyncio.IncompleteReadError):
         await world.get("/v1/snapshot")
 
@@ -106,9 +106,9 @@ async def test_a_client_that_goes_in_the_middle_restores_nothing(world: World) -
 
 
 async def test_a_refusal_is_reported_and_the_other_limits_stand(world: World) -> None:
-    world.snapshots.error = BadSnapshot("the snapshot is damaged: it cannot be decompressed")
+    world.snapshots.error = BadSnapshot("the snapshot is corrupt: it cannot be decompressed")
     response = await world.put("/v1/snapshot", b"hello")
-    assert (response.status, response.text) == (400, "the snapshot is damaged: it cannot be decompressed")
+    assert (response.status, response.text) == (400, "the snapshot is corrupt: it cannot be decompressed")
     assert (await world.put("/v1/catalog/register", bytes(2 << 20))).status == 413
 
 

@@ -94,8 +94,8 @@ async def test_field_names_match_in_any_case(world: World) -> None:
         ('{"Service":{"Bogus":1}}', 'json: unknown field "Bogus"'),
         ('{"Service":{"Tags":"x"}}', "Service.Tags"),
         ('{"Service":{"Failover":{"NearestN":9223372036854775808}}}', "Service.Failover.NearestN"),
-        ('{"Service":{"Peer":"other"}}', '"Peer" is not served'),
-        ('{"Service":{"Failover":{"Targets":[{"Peer":"other"}]}}}', '"Peer" is not served'),
+        ('{"Service":{"Peer":"other"}}', '"Peer" is not supported'),
+        ('{"Service":{"Failover":{"Targets":[{"Peer":"other"}]}}}', '"Peer" is not supported'),
     ],
 )
 async def test_a_bad_body_changes_nothing(world: World, body: str, text: str) -> None:
