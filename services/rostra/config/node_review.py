@@ -21,9 +21,9 @@ SERVICES: Final = ("gossip", "consensus", "catalog", "dns", "gateway")
 
 
 def is_for_services(sources: Sources) -> bool:
-    """Whether a setting makes sense only for the five services. ``roles`` and ``servers`` describe a single process."""
+    """Whether a setting makes sense only for the five services. ``roles``, ``servers`` and ``observer`` describe a single process."""
     merged = sources.merged()
-    return is_shared(merged, "gossip") and not merged.given & {"roles", "servers"}
+    return is_shared(merged, "gossip") and not merged.given & {"roles", "servers", "observer"}
 
 
 def load_node(sources: Sources, *, as_services: bool = False, machine: Machine | None = None) -> Loaded:

@@ -140,3 +140,7 @@ def test_a_pipe_is_read_once_for_all_services():
 def test_the_gateway_needs_an_http_port_that_a_setting_names(flags, is_optional):
     settings = settings_of("gateway", f"-grpc-port=9502 {flags}")
     assert gateway_settings(settings, Identity("n1", "the-id", "dc1")).is_http_port_optional is is_optional
+
+
+def test_an_observer_with_a_full_gateway_is_validated_as_the_one_process_that_it_is():
+    assert node_of("-server -full-gateway -observer").settings.roles.observer
