@@ -211,7 +211,7 @@ def test_a_consul_path_that_is_not_served_yet_answers_501_and_says_so(node: Depl
     for method in ("GET", "PUT"):
         found = node.api.ask(method, path)
         assert found.status_code == 501, f"{method} {path}: {found.status_code}"
-        assert "is not available: rostra does not support" in found.text
+        assert "is not served: rostra does not support" in found.text
 
 
 def test_acl_paths_answer_401_as_a_consul_without_acls(node: Deployment) -> None:

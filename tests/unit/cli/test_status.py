@@ -74,7 +74,7 @@ def test_an_agent_without_verdicts_is_not_well(
     (verdict,) = json.loads(outcome.out)["verdicts"]
     assert (outcome.code, verdict["subject"], verdict["state"]) == (2, subject, state)
     assert said in verdict["text"] + verdict["advice"]
-    assert "The other checks were skipped." in rostra("status").out
+    assert "The other checks were skipped. Nothing else could be asked." in rostra("status").out
 
 
 def test_a_missing_endpoint_is_not_blamed_on_an_old_version(rostra, agent):

@@ -50,5 +50,5 @@ def unserved_response(path: str, *, has_access_control: bool) -> HttpResponse | 
     for length in (5, 4, 3):
         feature = UNSERVED.get("/".join(parts[:length]))
         if feature is not None:
-            return text_response(501, f"{path} is not available: rostra does not support {feature}; see docs/reference/differences.md")
+            return text_response(501, f"{path} is not served: rostra does not support {feature}; see docs/reference/differences.md")
     return None

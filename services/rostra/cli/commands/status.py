@@ -160,7 +160,8 @@ def _show(status: Status) -> None:
             renamed.append((verdict["subject"], len(rows), details if names_process else [[label, verdict["state"], f"See {label}."]]))
         rows += details
     if not status["node"]:
-        rows.append(["others", "unknown", "The other checks were skipped."])
+        for_scripts = "" if sys.stdout.isatty() else " Nothing else could be asked."  # scripts may match this released text
+        rows.append(["others", "unknown", f"The other checks were skipped.{for_scripts}"])
     if sys.stdout.isatty():
         print_table(rows, COLOURS)
     else:

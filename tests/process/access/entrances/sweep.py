@@ -36,7 +36,7 @@ ADMITTED: Final = (
     b"managing cluster secrets requires a secure cluster",
     b"node admission requires a secure cluster",
     b"links require a secure cluster",
-    b"/connect/ca/roots is not available",
+    b"/connect/ca/roots is not served",
     b"client agents are not members of the WAN pool",
     b"the change has not reached the server in the WAN pool",
     b"timed out waiting for a response",

@@ -63,7 +63,7 @@ async def test_unknown_paths_are_404_without_a_word(world: World, path: str) -> 
 async def test_paths_that_are_not_served_yet_are_501_and_never_404(world: World, method: str, path: str) -> None:
     response = await world.ask(method, path)
     assert response.status == 501
-    assert f"{path} is not available" in response.text
+    assert f"{path} is not served" in response.text
 
 
 @pytest.mark.ci
