@@ -78,7 +78,7 @@ class Succession:
         if (stall := self._stalls.trouble) is None:
             troubles.clear(TROUBLE, source=self)
         else:
-            troubles.report(TROUBLE, f"{stall.text.capitalize()}.", source=self)
+            troubles.report(TROUBLE, f"{stall.text[:1].upper()}{stall.text[1:]}.", source=self)
 
     def _reason_to_hand_over(self) -> StallKind | None:
         """Returns the stall that calls for a transfer, if this server is the leader and not the only voter."""

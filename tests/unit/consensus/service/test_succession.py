@@ -59,13 +59,13 @@ def killed_catalog(network: Servers, server: Consensus, lasts: bool) -> None:
 
 
 FAULTS: dict[str, tuple[Fault, bool, str]] = {
-    "log": (hanging_log, True, "The disk of the server does not complete a write to the log."),
-    "full": (full_disk, True, "The disk of the server is full."),
-    "snapshot": (hanging_snapshot, False, "The disk of the server does not complete the work on a snapshot."),
-    "stopped": (catalog_that("runs"), True, "The catalog process of the server does not answer."),
-    "stopped while idle": (catalog_that("runs"), False, "The catalog process of the server does not answer."),
-    "unapplied": (catalog_that("applies"), True, "The catalog of the server applies no entries."),
-    "killed": (killed_catalog, False, "No catalog is attached to the log of the server."),
+    "log": (hanging_log, True, "A write to the Raft log is stalled on the server's disk."),
+    "full": (full_disk, True, "The server's disk is full."),
+    "snapshot": (hanging_snapshot, False, "A snapshot operation is stalled on the server's disk."),
+    "stopped": (catalog_that("runs"), True, "The server's catalog process is not responding."),
+    "stopped while idle": (catalog_that("runs"), False, "The server's catalog process is not responding."),
+    "unapplied": (catalog_that("applies"), True, "The server's catalog is not applying log entries."),
+    "killed": (killed_catalog, False, "No catalog is attached to the server's Raft log."),
     "gossip": (catalog_that("has_gossip"), False, ""),
 }
 each_fault = pytest.mark.parametrize(
@@ -167,7 +167,7 @@ async def test_a_leader_that_cannot_store_its_vote_stays_if_the_election_would_n
         hanging_log(network, leader, lasts=True)
         await asyncio.sleep(2 * WITHIN_S)
         assert (leader.state, leader.core.term) == ("leader", term)
-        with pytest.raises(Busy, match="does not complete a write to the log"):
+        with pytest.raises(Busy, match="write to the Raft log is stalled"):
             await leader.propose([b"refused"])
         assert "disk_hangs" in leader.stats()
 
