@@ -175,7 +175,7 @@ def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
     tokens, key, date_ns = store.access.tokens, access_key(command.token), command.date_ns or moment.time_ns
     old = tokens.get(key)
     if (old.modify_index if old is not None else 0) != command.replaced_index:
-        raise Conflict("another machine has just been admitted with this node name")
+        raise Conflict("another machine was concurrently admitted with this node name")
     if command.invitation_id:
         invited = tokens.get(command.invitation_id)
         if invited is None or (terms := invited.invitation) is None or invited.is_expired(date_ns):
@@ -208,7 +208,7 @@ def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
     """
     old = store.access.secrets.get(SINGLETON_KEY)
     if old is not None and command.cluster_secrets.epoch != old.cluster_secrets.epoch + 1:
-        raise Conflict("the secrets of the cluster have just been changed")
+        raise Conflict("the cluster secrets were changed by another request")
     cluster_secrets = command.cluster_secrets if old is None else with_ancestors(command.cluster_secrets, old.cluster_secrets.ancestors)
     dates = (
         SecretDates(first_ns=moment.date_ns)

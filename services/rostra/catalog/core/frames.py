@@ -79,10 +79,10 @@ def record_of(frame: command_pb2.StateFrame, is_known: Callable[[RecordType[Any,
     content = frame.WhichOneof("content") or ""
     row = RECORD_OF_FRAME.get(content)
     if row is None:
-        raise Conflict(f"the catalog's snapshot has a frame out of place: {content or 'of an unknown kind'}")
+        raise Conflict(f"the catalog's snapshot has an unexpected frame: {content or 'of an unknown kind'}")
     key, value = row.from_record(from_frame(frame, content))
     if (base := row.depends_on(key, value)) is not None:
-        require(is_known(RECORD_OF_FRAME[base[0]], base[1]), f"a {row.frame} without its {base[0]}")
+        require(is_known(RECORD_OF_FRAME[base[0]], base[1]), f"a {row.frame} whose {base[0]} is missing")
     return Record(row, key, value)
 
 

@@ -53,7 +53,7 @@ def write_key(store: Store, moment: Moment, operation: KeyOperation) -> KeyValue
                 store.keys.replace(old, None)
             return None
         case verb:
-            raise BadRequest(f'the verb "{verb.value}" does not write', field="verb")
+            raise BadRequest(f'the verb "{verb.value}" is not a write operation', field="verb")
 
 
 def printable_key(key: bytes) -> str:

@@ -28,7 +28,7 @@ def check_set_query(store: Store, command: SetQuery) -> None:
     query, key = command.query, fold(command.query.id)
     old = store.queries.get(key)
     if command.create and old is not None:
-        raise Conflict(f"the query ID '{query.id}' is not new")
+        raise Conflict(f"the query ID '{query.id}' is already in use")
     if not command.create and old is None:
         raise unknown_query(query.id)
     if query.session and fold(query.session) not in store.sessions:

@@ -52,7 +52,7 @@ def register(store: Store, moment: Moment, registration: Registration) -> None:
 def _require_session(store: Store, node: str, session_id: str) -> None:
     session = store.sessions.get(fold(session_id))
     if session is None or fold(session.node) != node:
-        raise NotFound(f"the session {session_id} has ended")
+        raise NotFound(f"the session {session_id} was invalidated")
 
 
 def register_node(store: Store, index: int, node: Node) -> None:

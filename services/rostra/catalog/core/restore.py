@@ -88,7 +88,7 @@ class Staging:
     def add(self, part: RestorePart, moment: Moment, current_store: Store) -> None:
         """Adds the next part, whose log entry is at ``moment``. Raises ``Conflict``."""
         if part.restore_id != self.restore_id or part.number != self.next_number:
-            raise Conflict("another restore has begun" if part.restore_id != self.restore_id else "a piece of the restore is missing")
+            raise Conflict("another restore has started" if part.restore_id != self.restore_id else "a chunk of the restore is missing")
         reader = FrameReader()
         reader.feed(_decompress(part.frames))
         with self.store.loading():
@@ -97,7 +97,7 @@ class Staging:
             copy_batch(self.store, current_store, (part.copy_after_node, part.copy_after_id), self.first_index)
         self.store.keys.lowest_lock_index = moment.index if part.raises_lock_indexes else current_store.keys.lowest_lock_index
         self.store.commit()
-        require(reader.is_empty, "half a frame at the end of a piece")
+        require(reader.is_empty, "an incomplete frame at the end of a chunk")
         self.next_number += 1
         self.time_ns = moment.time_ns
 
@@ -155,7 +155,7 @@ class Staging:
         self._add_keys(keys, part, moment.index, current_store)
 
     def _add_frame(self, frame: command_pb2.StateFrame, kind: str | None, part: RestorePart, moment: Moment, current_store: Store) -> None:
-        require(kind in FRAME_KINDS or (kind == "lock_delay" and part.lock_delay_ns > 0), "a frame out of place")
+        require(kind in FRAME_KINDS or (kind == "lock_delay" and part.lock_delay_ns > 0), "an unexpected frame")
         if kind == "lock_delay":
             self.store.keys.locks.set_delay(frame.lock_delay.key, moment.time_ns + min(part.lock_delay_ns, MAX_LOCK_DELAY_NS))
         elif kind == "autopilot":
@@ -165,7 +165,7 @@ class Staging:
             if not part.has_coordinates and needs_level_2(frame):
                 # ``has_coordinates`` marks a part of command level 2 (format version 2). A server of level 1 ignores coordinates and
                 # refuses the other records of level 2, and all servers must reach the same state.
-                require(isinstance(record.value, Node), "a frame out of place")
+                require(isinstance(record.value, Node), "an unexpected frame")
                 record = Record(record.row, record.key, replace(record.value, coordinate=None))
             # Instances on virtual nodes always get new indexes, because ``restore_virtual`` recognizes the file's instances by them.
             is_agentless = part.keeps_virtual and kind == "service" and is_virtual(self.store.nodes.get(record.key[0]))
@@ -176,11 +176,11 @@ class Staging:
         if not keys:
             return
         # Despite its name, this flag marks any part of command level 2, which keys need.
-        require(part.has_coordinates, "a frame out of place")
+        require(part.has_coordinates, "an unexpected frame")
         restored: list[KeyValue] = []
         for saved, old in zip(keys, current_store.keys.get_each([each.key for each in keys]), strict=True):
             if saved.session:
-                require(saved.session in self.store.sessions, "a key without its session")
+                require(saved.session in self.store.sessions, "a key whose session is missing")
             if part.keeps_indexes and self._can_keep_indexes(saved, saved, old, current_store):
                 restored.append(saved)
             elif old is None:
@@ -255,6 +255,6 @@ def _decompress(data: bytes) -> bytes:
     try:
         frames = inflater.decompress(data, 2 * MAX_FRAME_SIZE)
     except zlib.error:
-        raise Conflict("the catalog's snapshot has a piece that cannot be decompressed") from None
-    require(inflater.eof and not inflater.unused_data, "a piece of the wrong size")
+        raise Conflict("the catalog's snapshot has a chunk that cannot be decompressed") from None
+    require(inflater.eof and not inflater.unused_data, "a chunk of the wrong size")
     return frames

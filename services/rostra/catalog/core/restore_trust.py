@@ -75,7 +75,7 @@ def keep_trust(store: Store, current_store: Store, moment: Moment, terms: Restor
     """
     secrets = current_store.access.secrets.get(SINGLETON_KEY)
     if secrets is None:
-        raise Conflict("the leader has not stored the secrets of the cluster yet: try again")
+        raise Conflict("the leader has not stored the cluster secrets yet: try again")
     origin = origin_of(terms, secrets.cluster_secrets)
     if origin is BackupOrigin.LOST:
         cluster_secrets = with_ancestors(secrets.cluster_secrets, (*terms.ancestors, terms.cluster))

@@ -35,7 +35,7 @@ def create_session(store: Store, moment: Moment, session: Session) -> None:
     if session.owns_node:
         _require_new_node(store, moment, session)
     if not key or key in store.sessions:
-        raise BadRequest(f'the session ID "{session.id}" is not new', field="ID")
+        raise BadRequest(f'the session ID "{session.id}" is already in use', field="ID")
     node = fold(session.node)
     if node not in store.nodes:
         raise BadRequest("Missing node registration", field="Node")

@@ -245,7 +245,7 @@ class CatalogState:
         moment = Moment(index, self.time_ns, self.date_lead_ns)
         try:
             if self.staging is None:
-                raise Conflict("the restore was given up: it took too long, or was refused before")
+                raise Conflict("the restore was aborted: it timed out, or an earlier chunk was rejected")
             self.staging.add(part, moment, self.store)
             if part.last:
                 old, self.store = self.store, self.staging.finish(moment, self.store, part.terms, keeps_virtual=part.keeps_virtual)
@@ -325,14 +325,14 @@ class CatalogState:
             case HistoryChange():
                 self.store.history.apply(command, moment)
             case RestorePart() | Transaction():
-                raise BadRequest("a restore is no part of a group", field="command.group")
+                raise BadRequest("a command group cannot contain a restore or a transaction", field="command.group")
         invalidate_lost_sessions(self.store, moment)
 
     def _change_autopilot(self, change: AutopilotChange) -> None:
         """Replaces the configuration. The only possible error comes before the change, so no rollback is needed."""
         old = self.autopilot
         if change.only_at_index is not None and change.only_at_index != (old.modify_index if old is not None else 0):
-            raise Conflict("the autopilot configuration was written meanwhile")
+            raise Conflict("the autopilot configuration was changed by another request")
         self._set_autopilot(change.configuration)
 
     def _set_autopilot(self, configuration: AutopilotConfiguration) -> None:

@@ -72,7 +72,7 @@ class _ResultBudget:
     def take(self, record: KeyValue) -> KeyValue:
         """Counts the record and returns it. Raises ``BadRequest`` if the result is already full."""
         if self._left < 0:
-            raise BadRequest(f"the results take more than {MAX_RESULT_BYTES} bytes")
+            raise BadRequest(f"the results exceed the limit of {MAX_RESULT_BYTES} bytes")
         self._left -= len(record.key) + len(record.value) + KEY_OVERHEAD
         return record
 

@@ -78,7 +78,7 @@ class SessionRenewals:
                 return
         for session_id, renewal in renewals.items():
             if session_id in ended:
-                _fail(renewal, NotFound(f"the session {session_id} has ended"))
+                _fail(renewal, NotFound(f"the session {session_id} was invalidated"))
             else:
                 renewal.set_result(None)
 

@@ -130,7 +130,7 @@ class KeyHistory:
         elif command.verb != HISTORY_VERB_DISABLE:
             self._trim(name, 1)
         elif known is None:
-            raise Conflict("history is not enabled for exactly this prefix")
+            raise Conflict("history is not enabled for this exact prefix")
         elif len(self.names) == 1:  # this was the last prefix, so the change numbers restart
             self.set_prefix(name, None)
             self._changes, self._bulk_removals, self._sizes, self._dropped_through = SortedRecords(), [], HistorySizes(), b""
@@ -172,9 +172,9 @@ class KeyHistory:
 
     def _new_prefix(self, name: bytes, moment: Moment) -> HistoryPrefix:
         if any(name.startswith(other) or other.startswith(name) for other in self.names):
-            raise Conflict("the prefix overlaps one whose history is enabled; disable that one first")
+            raise Conflict("the prefix overlaps another prefix that has history enabled; disable history for that prefix first")
         if len(self.names) >= MAX_PREFIXES:
-            raise Conflict(f"at most {MAX_PREFIXES} prefixes can have a history")
+            raise Conflict(f"history can be enabled for at most {MAX_PREFIXES} prefixes")
         return HistoryPrefix(name, 0, moment.index, moment.date_ns, self._base(), moment.index)
 
     def _base(self) -> int:

@@ -243,7 +243,7 @@ class Subscriptions:
         elif relation is Relation.UNKNOWN:
             self.history.switch_log(self.history.position)
         elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
-            raise Resync("the server is behind cached data that must be reloaded")
+            raise Resync("the server is behind the cached data, so it cannot be used to reload that data")
         elif relation is Relation.AHEAD:
             self._forget_cached(self.history.name)
         if not self.supports_address_topics:

@@ -87,8 +87,8 @@ async def test_the_level_of_the_parts(own_cluster: str, ancestors: tuple[str, ..
 @pytest.mark.parametrize(
     ("frame", "has_key_batches", "says"),
     [
-        (to_batch([KeyValue(b"k")]), False, "a frame out of place"),
-        (to_batch([KeyValue(b"k", session=ID_1)]), True, "a key without its session"),
+        (to_batch([KeyValue(b"k")]), False, "an unexpected frame"),
+        (to_batch([KeyValue(b"k", session=ID_1)]), True, "a key whose session is missing"),
         (command_pb2.StateFrame(key_batch=command_pb2.KeyBatch(keys=[b"k"])), True, "lists differ in length"),
     ],
 )

@@ -43,8 +43,8 @@ def test_keys_are_read_in_runs() -> None:
     ("frame", "problem"),
     [
         (b"\xff", "cannot be decoded"),
-        (b"", "out of place"),
-        (encoded(Node("n", "10.0.0.1")), "out of place"),
+        (b"", "unexpected frame"),
+        (encoded(Node("n", "10.0.0.1")), "unexpected frame"),
         (encoded(KeyValue(b"", b"v")), "Must provide key"),
         (encoded(KeyValue(b"k", b"v", session="gone")), "its session is missing"),
     ],

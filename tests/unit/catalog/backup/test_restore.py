@@ -113,10 +113,10 @@ def test_pieces_out_of_order_or_of_another_restore_end_it_without_effect() -> No
     book.register("a")
     book.ok(parts[0])
     assert "is missing" in str(book.do(parts[2]).outcome.error)
-    assert "given up" in str(book.do(parts[1]).outcome.error)
+    assert "was aborted" in str(book.do(parts[1]).outcome.error)
     book.ok(parts[0])
     book.ok(others[0])
-    assert "another restore has begun" in str(book.do(parts[1]).outcome.error)
+    assert "another restore has started" in str(book.do(parts[1]).outcome.error)
     book.ok(others[1])
     assert [node.name for node in book.state.store.nodes] == ["a"]
 
@@ -212,7 +212,7 @@ def test_a_backup_with_records_that_the_catalog_cannot_hold_is_refused() -> None
     held = book.state.store.services.get(key)
     assert held is not None
     book.state.store.set_service(key, replace(held, name="a\0b"))
-    with pytest.raises(BadSnapshot, match="service a/web: its name has a NUL character"):
+    with pytest.raises(BadSnapshot, match="service a/web: its name contains a NUL character"):
         parts_of(file_of(book.state))
 
 

@@ -90,7 +90,7 @@ def test_a_registration_for_a_session_needs_that_session_of_that_node(book) -> N
     assert book.service("p", "web").port == 81
     assert isinstance(book.refusal(Registration(Node("a", "10.0.0.1"), session=ID_1)), NotFound)
     book.ok(DestroySession(ID_1))
-    assert str(book.refusal(changed)) == f"the session {ID_1.upper()} has ended"
+    assert str(book.refusal(changed)) == f"the session {ID_1.upper()} was invalidated"
 
 
 def test_a_refused_session_takes_its_node_back(book) -> None:
