@@ -246,7 +246,7 @@ async def test_two_isolated_groups_violate_the_assumptions_and_start_two_cluster
         ([3, 0], COMMAND_LEVEL, "found 2 of 3 servers: s0, s1"),
         ([3, 2, 0], COMMAND_LEVEL, "the servers disagree on -bootstrap-expect"),
         ([0, 0, 0], COMMAND_LEVEL, "no known server has a cluster or can start one (s0, s1, s2)"),
-        ([3, 0, 0], 6, "servers before version 0.7 need -bootstrap-expect=3 themselves: s2"),
+        ([3, 0, 0], 6, "servers older than version 0.7 must also be started with -bootstrap-expect=3: s2"),
     ],
 )
 @in_virtual_time

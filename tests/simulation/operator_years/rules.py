@@ -113,7 +113,7 @@ def not_following(replica, leader):
     """Rule 5: a connected replica has the present CA and a fresh certificate while it has a record, and otherwise exits."""
     process, name, access = replica.agent, replica.name, leader.state.access
     if replica.exit is not None:
-        return "" if replica.may_exit and "is no member" in str(replica.exit) else f"{name} exits: {replica.exit!r}"
+        return "" if replica.may_exit and "is not a member" in str(replica.exit) else f"{name} exits: {replica.exit!r}"
     if replica.is_cut_off:
         return ""
     if not process.is_started or (record := access.member(name)) is None or not record.is_edge:
@@ -136,5 +136,5 @@ def not_above(held, earlier, fields):
 
 def wrong_refusal(client, *, is_new_cluster):
     """Rule 7, for a client: a refusal distinguishes a new cluster from a removal."""
-    is_wrong = "is no member" in client.last_response and (CLUSTER_RECREATED in client.last_response) != is_new_cluster
+    is_wrong = "is not a member" in client.last_response and (CLUSTER_RECREATED in client.last_response) != is_new_cluster
     return f"{client.name} is told {client.last_response}" if is_wrong else ""

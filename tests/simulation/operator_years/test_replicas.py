@@ -38,7 +38,7 @@ def test_200_replicas_that_came_and_went_expire_and_cause_no_backup_and_no_warni
         site.sleep(8 * 60)
         assert status() == (verdicts, ["reporting"])
         assert sorted(years.destination.iterdir()) == backups
-        assert set(caplog.messages) == {"this node cannot fetch its certificate and the secrets of the cluster"}, "only that of cut_off"
+        assert set(caplog.messages) == {"failed to fetch node certificate and cluster secrets"}, "only that of cut_off"
 
         cut_off.is_cut_off = False
         site.sleep(30)

@@ -8,7 +8,7 @@ from .faults import closed_port, full_disk, old_epoch
 from .site import Site
 from .years import LESS_THAN_TWO_WAITS_S, Years, _token_in
 
-SKIPPED = "Treated as off, for not taking the new secrets in time: c1."
+SKIPPED = "These clients did not fetch the new secrets in time, and are treated as offline: c1."
 
 
 @pytest.mark.parametrize(
@@ -38,4 +38,4 @@ def test_a_rotation_waits_once_for_a_stuck_client_and_names_it_and_the_client_re
             site.sleep(30)
             assert SKIPPED in years._rostra("rotate", "status")
         years.finish()
-        assert "Treated as off" not in years._rostra("rotate", "status")
+        assert "treated as offline" not in years._rostra("rotate", "status")

@@ -217,7 +217,7 @@ class Years:
             took_s = time.monotonic() - began_at
             require(ENDS, f"it takes {took_s:.0f} s" if took_s > LESS_THAN_TWO_WAITS_S else "")
             said = self._rostra("rotate", "status")
-            require(ENDS, "" if re.search(rf"Treated as off.*\b{name}\b", said) else f"{name} is not named: {said}")
+            require(ENDS, "" if re.search(rf"treated as offline.*\b{name}\b", said) else f"{name} is not named: {said}")
 
     def save(self):
         """Writes a key, and saves a backup manually into the destination."""
@@ -363,7 +363,7 @@ class Years:
         spare.arguments = [*self._common_arguments(spare), "-server", "-init"]
         if self._choose_desk():
             spare.start()
-            self._wait_until(COMMAND, lambda: "" if "a cluster exists already" in str(spare.exit) else "-init begins a second cluster")
+            self._wait_until(COMMAND, lambda: "" if "a cluster already exists" in str(spare.exit) else "-init begins a second cluster")
 
     def lose_all(self, way):
         """Loses all servers as soon as ``backups`` passes. One starts from the destination, and the others ``rejoin`` or are ``removed``.

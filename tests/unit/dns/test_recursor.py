@@ -68,7 +68,7 @@ async def test_a_recursor_that_is_silent_is_passed_over_and_all_silent_is_servfa
         alone = await start(Catalog(), recursors=(dead.address,), recursor_timeout_s=0.4)
         response = await ask(alone, "www.example.org")
         assert response.rcode() == dns.rcode.SERVFAIL
-        assert [option.to_text() for option in response.options] == ["EDE 22 (No Reachable Authority): no recursor answered"]
+        assert [option.to_text() for option in response.options] == ["EDE 22 (No Reachable Authority): no recursor responded"]
 
 
 async def test_the_wait_for_a_silent_recursor_ends(start: Start) -> None:
@@ -202,5 +202,5 @@ async def test_a_record_with_binary_data_is_forwarded_and_logged_at_level_debug(
         upstream.records = [dns.rrset.from_text("example.org.", 60, "IN", "CAA", r'0 issue "\200"')]
         running = await start(Catalog(), recursors=(upstream.address,))
         assert (await ask(running, "example.org", "CAA")).answer == upstream.records
-    (line,) = [record for record in caplog.records if record.message == "question answered"]
+    (line,) = [record for record in caplog.records if record.message == "request served"]
     assert (line.question, line.type, line.answers) == ("example.org.", "CAA", 1)

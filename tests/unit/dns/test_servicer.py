@@ -55,7 +55,7 @@ async def test_answers_are_the_same_over_grpc_and_cut_only_when_asked_to(client:
 async def test_dns_errors_are_dns_answers_and_bytes_that_are_no_question_are_a_bad_request(client: DnsClient) -> None:
     query = dns.message.make_query("www.example.com", "A")
     assert dns.message.from_wire(await client.query(query.to_wire())).rcode() == dns.rcode.REFUSED
-    with pytest.raises(BadRequest, match="message is no DNS question"):
+    with pytest.raises(BadRequest, match="message is not a valid DNS query"):
         await client.query(b"hello")
 
 

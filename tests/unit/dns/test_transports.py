@@ -87,8 +87,8 @@ async def test_without_a_leader_it_keeps_answering_unless_stale_answers_are_forb
     catalog.contact = Contact(known_leader=False, last_contact_ms=60_000, caught_up=True)
     running = await start(catalog)
     for name, rcode, explanation in (
-        ("n1.node.consul", dns.rcode.NOERROR, "EDE 3 (Stale Answer): no leader is known"),
-        ("n9.node.consul", dns.rcode.NXDOMAIN, "EDE 19 (Stale NXDOMAIN Answer): no such node; no leader is known"),
+        ("n1.node.consul", dns.rcode.NOERROR, "EDE 3 (Stale Answer): no cluster leader"),
+        ("n9.node.consul", dns.rcode.NXDOMAIN, "EDE 19 (Stale NXDOMAIN Answer): no such node; no cluster leader"),
     ):
         response = await ask(running, name)
         assert (response.rcode(), [option.to_text() for option in response.options]) == (rcode, [explanation])
@@ -225,7 +225,7 @@ async def test_a_fault_of_ours_is_servfail_and_logged_once(start: Start, caplog:
     for _ in range(3):
         assert (await ask(running, "n1.node.consul")).rcode() == dns.rcode.SERVFAIL
     assert [record.message for record in caplog.records if record.levelname == "ERROR" and record.name.startswith("rostra")] == [
-        "dns question failed"
+        "failed to serve DNS query"
     ]
 
 
@@ -449,11 +449,11 @@ async def test_an_address_that_dns_cannot_give_is_logged_once(start: Start, capl
 async def test_each_question_is_a_line_at_level_debug(start: Start, caplog: pytest.LogCaptureFixture) -> None:
     running = await start(small_catalog())
     await ask(running, "n1.node.consul")
-    assert not [record for record in caplog.records if record.message == "question answered"]
+    assert not [record for record in caplog.records if record.message == "request served"]
     caplog.set_level(logging.DEBUG, "rostra.dns")
     await ask(running, "n1.node.consul")
     await ask(running, "nobody.node.consul", "AAAA", tcp=True)
-    lines = [vars(record) for record in caplog.records if record.message == "question answered"]
+    lines = [vars(record) for record in caplog.records if record.message == "request served"]
     assert [(line["question"], line["type"], line["rcode"], line["answers"], line["network"]) for line in lines] == [
         ("n1.node.consul.", "A", "NOERROR", 1, "udp"),
         ("nobody.node.consul.", "AAAA", "NXDOMAIN", 0, "tcp"),

@@ -29,15 +29,15 @@ def test_values_may_be_quoted() -> None:
     [
         (["-retry-join=provider=gce credentials=s3cret"], '"exec=gcloud compute'),
         (["-retry-join=provider=linode api_token=s3cret"], '"exec=/usr'),
-        (["-retry-join=secret_access_key=s3cret"], "name a provider"),
+        (["-retry-join=secret_access_key=s3cret"], "specify a provider"),
         (["-retry-join=provider=aws s3cret"], "pair 2 is not key=value"),
-        (["-retry-join=provider=aws a=s3cret a=b"], "pair 3 repeats a key"),
-        (["-retry-join=provider=aws secret_access_key=s3cret"], "needs tag_key and tag_value"),
+        (["-retry-join=provider=aws a=s3cret a=b"], "pair 3 has a duplicate key"),
+        (["-retry-join=provider=aws secret_access_key=s3cret"], "requires tag_key and tag_value"),
         ([f"-retry-join={AWS} secret_access_key=s3cret"], "both access_key_id and"),
         ([f"-retry-join={AWS} addr_type=s3cret"], "addr_type must be one of"),
         ([f"-retry-join-wan={AWS}"], "rostra[aws]"),
         (["-retry-join=provider=k8s kubeconfig=s3cret"], "rostra[k8s]"),
-        (["-retry-join=exec=find 's3cret"], "a quote is not closed"),
+        (["-retry-join=exec=find 's3cret"], "unterminated quote"),
         (["-retry-join=exec=KEY=s3cret find"], "without a shell"),
         (["-retry-join", "exec=find", "s3cret"], "unexpected argument"),
         (["-join=exec=find s3cret"], "only in retry_join"),
@@ -67,12 +67,12 @@ def test_the_settings_keep_an_entry_and_show_only_its_kind() -> None:
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
-        ("/nowhere", "cannot be started: No such file or directory"),
-        ("true", "found no address"),
-        ("echo '{\"key\": 1}'", "printed something else than addresses with white space between them"),
+        ("/nowhere", "failed to start: No such file or directory"),
+        ("true", "no addresses found"),
+        ("echo '{\"key\": 1}'", "invalid output: expected addresses separated by whitespace"),
         ("sh -c 'echo 10.0.0.1; echo wrong: $0 >&2; exit 3' s3cret-key", "exit status 3: wrong: <hidden>"),
-        ("head -c 2000000 /dev/zero", "printed more than 1048576 bytes"),
-        ("sleep 600", "no answer within 0.01 s"),
+        ("head -c 2000000 /dev/zero", "output exceeds the limit of 1048576 bytes"),
+        ("sleep 600", "timed out after 0.01 s"),
     ],
 )
 async def test_a_failed_look_up_is_explained_and_counted(command: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -95,7 +95,7 @@ async def test_each_attempt_looks_up_again_and_tries_some_of_what_it_finds() -> 
     async def sleep(_: float) -> None: ...
 
     retry = RetryJoin(["fixed", read_look_up("exec=sh -c 'echo warning >&2; seq -f 10.0.0.%g 200'")], interval_s=1.0, attempts=2)
-    with pytest.raises(Unavailable, match="in 2 attempts"):
+    with pytest.raises(Unavailable, match="after 2 attempts"):
         await join_with_retries(retry, join, "lan", random.Random(1), sleep)
     assert [len(each) for each in tried] == [1, MAX_AUTO_JOIN_ADDRESSES, 1, MAX_AUTO_JOIN_ADDRESSES]
     assert all(address.startswith("10.0.0.") for address in tried[1])

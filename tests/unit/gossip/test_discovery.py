@@ -162,7 +162,7 @@ async def test_many_known_peers_are_tried_a_few_at_once() -> None:
 async def test_addresses_that_must_answer_do_or_it_fails_with_each_reason() -> None:
     network = Network("b")
     await network.find(start=["a", "b"])
-    with pytest.raises(Unavailable, match="could not join the LAN pool: a: refused; c: refused"):
+    with pytest.raises(Unavailable, match="failed to join the LAN pool: a: refused; c: refused"):
         await network.find(start=["a", "c"])
 
 
@@ -187,7 +187,7 @@ async def test_tries_come_soon_at_first_and_then_ever_more_rarely() -> None:
 @pytest.mark.parametrize(("attempts", "at_least_s"), [(1, 0), (2, 30), (4, 90)])
 async def test_it_gives_up_no_sooner_than_that_many_tries_an_interval_apart_would(attempts: int, at_least_s: float) -> None:
     network = Network()
-    with pytest.raises(Unavailable, match="could not join the LAN pool in"):
+    with pytest.raises(Unavailable, match="failed to join the LAN pool after"):
         await network.find(retry=RetryJoin(["a"], interval_s=30.0, attempts=attempts))
     assert 0.75 * at_least_s <= network.now <= 1.25 * (at_least_s + 30)
 

@@ -46,7 +46,7 @@ async def test_a_change_that_cannot_be_stored_fails_and_can_be_repeated(
 
     (tmp_path / "lan.keyring.new").mkdir()
     result = await sender.change_keys(operation, key)
-    assert result.errors == {"a": "the keyring of the LAN pool cannot be written: Is a directory"}
+    assert result.errors == {"a": "cannot write the keyring of the LAN pool: Is a directory"}
     assert a.keys == storage.load_keys() == (OLD, SECOND)
 
     (tmp_path / "lan.keyring.new").rmdir()

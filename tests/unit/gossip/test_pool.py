@@ -205,7 +205,7 @@ async def test_a_member_with_private_keys_ignores_key_queries(pools: Pools, tmp_
         break
     assert [response for run in runs async for response in run] == []
     assert a.keys == storage.load_keys() == (old, new)
-    with pytest.raises(Conflict, match="do not travel in gossip"):
+    with pytest.raises(Conflict, match="cannot be distributed through gossip"):
         await a.change_keys(KeyOperation.INSTALL, other)
     assert not (await a.change_keys(KeyOperation.INSTALL, new, only=["b"])).errors
 
@@ -214,7 +214,7 @@ async def test_keys_that_cannot_be_stored_are_not_used(pools: Pools, tmp_path: P
     a = await pools.start("a", keys=[bytes(16)], storage=PoolStorage(tmp_path, "lan"))
     (tmp_path / "lan.keyring").unlink()
     (tmp_path / "lan.keyring").mkdir()
-    with pytest.raises(Unavailable, match="cannot be written"):
+    with pytest.raises(Unavailable, match="cannot write the keyring"):
         await a.set_keys([bytes(32)])
     assert a.keys == (bytes(16),)
 

@@ -128,7 +128,7 @@ async def test_a_member_that_does_not_answer_about_keys_is_named(nodes: Nodes) -
     second = await nodes.join("n2", first, keys=[OLD])
     await second.crash()
     listed = await first.client.list_keys()
-    assert (listed.members, listed.keys, listed.errors) == (2, {encode_key(OLD): 1}, {"n2": "it did not answer in time"})
+    assert (listed.members, listed.keys, listed.errors) == (2, {encode_key(OLD): 1}, {"n2": "timed out waiting for a response"})
 
 
 @pytest.mark.parametrize(
@@ -192,7 +192,7 @@ async def test_both_pools_are_left_at_the_same_time(nodes: Nodes, monkeypatch: p
 async def test_a_keyring_that_cannot_be_read_is_found_out_before_anything_starts(tmp_path: Path) -> None:
     (tmp_path / "lan.keyring").write_text("[]")
     node = Node(tmp_path, "n1", storage=PoolStorage(tmp_path, "lan"))
-    with pytest.raises(ConfigError, match=r"lan\.keyring cannot be read: it is empty"):
+    with pytest.raises(ConfigError, match=r"cannot read the keyring .*lan\.keyring: the file contains no keys"):
         await node.role.start()
     await node.role.stop()
 

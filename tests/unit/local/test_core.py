@@ -95,9 +95,9 @@ def test_registering_again_makes_nothing_flap() -> None:
         (CheckDefinition(), "TTL must be > 0 for TTL checks"),
         (CheckDefinition(ttl_s=1.0, interval_s=1.0), "Interval and TTL cannot both be specified"),
         (CheckDefinition(http="http://127.0.0.1", ttl_s=1.0, interval_s=1.0), "Interval and TTL cannot both be specified"),
-        (CheckDefinition(ttl_s=1.0, alias_service="web"), "exactly one kind, but this one has ttl and alias_service"),
+        (CheckDefinition(ttl_s=1.0, alias_service="web"), "exactly one type, but this one has ttl and alias_service"),
         (CheckDefinition(http="http://127.0.0.1"), "Interval must be > 0"),
-        (CheckDefinition(http="http://127.0.0.1", tcp="127.0.0.1:1", interval_s=1.0), "exactly one kind, but this one has http and tcp"),
+        (CheckDefinition(http="http://127.0.0.1", tcp="127.0.0.1:1", interval_s=1.0), "exactly one type, but this one has http and tcp"),
         (CheckDefinition(docker_container_id="c", interval_s=1.0), "Args must be given"),
         (CheckDefinition(http="http://127.0.0.1", interval_s=1.0, timeout_s=-1.0), "timeout must not be negative"),
     ],
@@ -174,11 +174,11 @@ def test_what_the_catalog_would_not_take_is_refused_and_changes_nothing(service:
 
 def test_what_is_too_large_for_a_command_is_refused_and_what_fits_is_sent() -> None:
     local = state()
-    with pytest.raises(BadRequest, match="the service takes"):
+    with pytest.raises(BadRequest, match=r"the service is \d+ bytes"):
         local.register_service(replace(WEB, tags=("t" * MAX_SYNC_BYTES,)), now=0.0)
-    with pytest.raises(BadRequest, match="the check with its output takes"):
+    with pytest.raises(BadRequest, match=r"the check with its output is \d+ bytes"):
         local.register_service(WEB, [replace(ttl(), notes="n" * MAX_SYNC_BYTES)], now=0.0)
-    with pytest.raises(BadRequest, match="the check with its output takes"):
+    with pytest.raises(BadRequest, match=r"the check with its output is \d+ bytes"):
         local.register_check(replace(ttl("c"), notes="n" * MAX_SYNC_BYTES), 0.0)
     assert (local.services(), local.checks()) == ({}, {})
     node = replace(NODE, meta={f"{number:0128}": "v" * 512 for number in range(64)})

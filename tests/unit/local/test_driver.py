@@ -120,7 +120,7 @@ async def test_ids_that_differ_only_in_case_are_named_in_the_log(tmp_path: Path,
         for service_id in ("Pay-1", "pay-1", "pay-1", "other"):
             service = Service(service_id, "pay")
             await life.driver.change(lambda state, now, service=service: state.register_service(service, now=now))
-    said = [(vars(record)["service"], vars(record)["other"]) for record in caplog.records if "upper and lower case" in record.message]
+    said = [(vars(record)["service"], vars(record)["other"]) for record in caplog.records if "differ only in case" in record.message]
     assert said == [("pay-1", "Pay-1")]
 
 

@@ -112,7 +112,7 @@ async def test_an_instance_leaves_if_its_failure_is_refused_and_returns_with_it(
         end(servers.rules, "pay")
         await agent.change(FAILURES[failure])
         await stays(servers, {"web"})
-        assert "an instance has left the catalog" in caplog.text
+        assert "instance deregistered because the catalog refused" in caplog.text
         assert agent.push.lag() is not None
         servers.rules["pay"] = PAY
         await stays(servers, {"web"})

@@ -22,7 +22,7 @@ class HangingCluster(Cluster):
 
 @pytest.mark.parametrize(
     ("fault", "value", "cause"),
-    [("failure", NoLeader(), " The last error: No cluster leader."), ("refuses", {"api"}, " The last error: no."), ("write_s", 200.0, "")],
+    [("failure", NoLeader(), " Last error: No cluster leader."), ("refuses", {"api"}, " Last error: no."), ("write_s", 200.0, "")],
 )
 @in_virtual_time
 async def test_a_change_that_does_not_arrive_has_a_lag_until_it_does(fault, value, cause):
@@ -35,7 +35,7 @@ async def test_a_change_that_does_not_arrive_has_a_lag_until_it_does(fault, valu
         for port in range(1, 50):  # neither attempts nor further changes make it young again
             bench.add("api", port)
             await asyncio.sleep(3)
-            assert (bench.push.lag().since, bench.push.lag().details) == (changed_at, f"Entries that wait: 1.{cause}")
+            assert (bench.push.lag().since, bench.push.lag().details) == (changed_at, f"Pending entries: 1.{cause}")
         setattr(cluster, fault, before)
         await asyncio.sleep(100)
         assert bench.push.lag() is None
@@ -59,7 +59,7 @@ async def test_a_refused_entry_that_is_removed_and_a_refused_built_in_one_are_no
     cluster.refuses = {"consul", "web"}
     async with running(cluster) as bench:
         await asyncio.sleep(100)
-        assert "wait: 1." in bench.push.lag().details
+        assert "Pending entries: 1." in bench.push.lag().details
         bench.remove("web")
         await asyncio.sleep(1)
         assert bench.push.lag() is None

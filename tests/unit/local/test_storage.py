@@ -173,7 +173,7 @@ def test_a_file_that_is_cut_anywhere_is_refused_or_loses_nothing(store: LocalSto
         except RostraError as error:
             refusals.append(str(error))
         store.close()
-    assert all(each.startswith(str(file)) and "Delete it" in each for each in refusals)
+    assert all(each.startswith((f"{file}: ", f"cannot read {file}: ")) and "Delete it" in each for each in refusals)
     assert any("SIGBUS" in each for each in refusals)
 
 

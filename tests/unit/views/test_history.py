@@ -63,5 +63,5 @@ def test_a_view_is_resumed_only_on_its_own_log_and_goes_back_only_on_another(
 def test_views_that_are_still_to_be_replaced_are_not_replaced_by_those_of_a_server_that_lags(subscriptions: Subscriptions) -> None:
     subscriptions.open("cluster", Relation.UNKNOWN)
     subscriptions.close()
-    with pytest.raises(Resync, match="lags"):
+    with pytest.raises(Resync, match="the server is behind"):
         subscriptions.open("cluster", Relation.AHEAD)

@@ -120,7 +120,7 @@ WITHOUT_LEADER: list[Call] = [
         (RetryPolicy.FREELY, Reason.CHOICE, 61.0, "to the first"),
         (RetryPolicy.FREELY, Reason.BEHIND, 61.0, "the server has no contact with a leader"),
         (RetryPolicy.NEVER, Reason.BEHIND, 0.0, "to the first"),
-        (RetryPolicy.NEVER, Reason.SILENT, 0.0, "the server fell silent (i/o timeout)"),
+        (RetryPolicy.NEVER, Reason.SILENT, 0.0, "the server stopped responding (i/o timeout)"),
     ],
 )
 @in_virtual_time

@@ -140,4 +140,4 @@ def test_instances_above_the_limit_are_reported(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("rostra.xds.endpoints.MAX_ENDPOINTS", 2)
     found = assign("web", [any_instance(entry(f"10.0.0.{number}")) for number in range(3)], "", "")
     assert len(hosts(found.resource)) == 2
-    assert [reason for _, reason in found.unusable] == ["the service has more than 2 endpoints"]
+    assert [reason for _, reason in found.unusable] == ["the service exceeds the limit of 2 endpoints"]

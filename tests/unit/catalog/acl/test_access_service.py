@@ -64,7 +64,7 @@ async def test_the_first_token_may_be_made_once_and_again_with_the_reset_file(ac
     settings.reset_file.write_text("9999")
     with pytest.raises(BadRequest, match=r"Invalid bootstrap reset index \(specified 9999, reset index: \d+\)"):
         await access.bootstrap()
-    settings.reset_file.write_text("no number")
+    settings.reset_file.write_text("does not contain a number")
     with pytest.raises(PermissionDenied, match="no longer allowed"):
         await access.bootstrap()
     settings.reset_file.write_text(str(closed.value).rpartition(" ")[2].strip(")") + "\n")

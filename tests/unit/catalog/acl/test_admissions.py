@@ -100,7 +100,7 @@ async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions
     for name in ("registered", "gossips", "new"):
         await admit(admissions, invitation, name)
     admissions._clock_ns = lambda: token_of(world, "new").create_time_ns + ARRIVAL_GRACE_NS - 1
-    with pytest.raises(Unavailable, match="a living node"):
+    with pytest.raises(Unavailable, match="in use by a live node"):
         await admit(admissions, invitation, "new")
     admissions._clock_ns = clock
     for name in ("printer", "registered"):
@@ -121,7 +121,7 @@ async def test_without_serf_health_only_a_server_that_gossip_lacks_is_replaced(
     await world.role.writes.write(Registration(Node("a", HOST)))
     invitation = await invite(world, for_servers=is_server)
     later(admissions, ARRIVAL_GRACE_NS)
-    with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="a living node"):
+    with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="in use by a live node"):
         await admit(admissions, invitation, "a", host=HOST)
 
 
@@ -139,7 +139,7 @@ async def test_a_name_that_only_gossip_knows_is_free(world: World, admissions: A
         (False, False, "10.0.0.5", ""),
         (False, False, "10.0.0.2", "another address.*rostra node remove a"),
         (False, True, "10.0.0.2", ""),
-        (True, False, HOST, "a server has the name"),
+        (True, False, HOST, "is in use by a server"),
         (True, True, "10.0.0.2", ""),
     ],
 )
@@ -165,7 +165,7 @@ async def test_nobody_is_admitted_after_the_end_or_while_it_is_unknown_who_lives
     later(admissions, 3601 * 10**9)
     with pytest.raises(PermissionDenied, match="expired on"):
         await admit(admissions, invitation, "a")
-    with pytest.raises(PermissionDenied, match="wrong"):
+    with pytest.raises(PermissionDenied, match="is invalid"):
         await admissions.admit(invitation.secret, 2**33, "a", str(uuid.uuid4()))
 
 

@@ -73,7 +73,7 @@ async def test_widening_a_policy_of_nodes_warns(world: World, web: Policy, by_gr
     assert [list((await world.access.set(each, create=False))[1]) for each in (wide, web)] == [[], []]
     await (world.access.set_node_policies("n1", WEB) if by_grant else invite(world, policies=WEB))
     assert not (await world.access.set(web, create=False))[1]
-    assert 'such a machine gets operator = "write"' in (await world.access.set(wide, create=False))[1][0]
+    assert 'such a machine gains operator = "write"' in (await world.access.set(wide, create=False))[1][0]
 
 
 async def test_only_an_invitation_with_a_policy_needs_level_5() -> None:

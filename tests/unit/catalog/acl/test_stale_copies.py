@@ -139,5 +139,5 @@ async def test_an_outage_is_logged_once_although_each_server_fails_in_other_word
         for address in ("10.0.0.1", "10.0.0.2", "10.0.0.1"):
             replica._on_failure(Unavailable(f"{address} refuses the connection"))
         replica._on_failure(PermissionDenied("ACL not found"))
-        reasons = [record.reason for record in caplog.records if record.message == "access control cannot be copied"]
+        reasons = [record.reason for record in caplog.records if record.message == "ACL replication failed"]
         assert reasons == ["10.0.0.1 refuses the connection", "ACL not found"]

@@ -68,7 +68,7 @@ async def test_a_replica_takes_the_name_of_no_member_and_no_node():
         await admit(world.role.admissions, await invite(world), "web")
         await world.role.writes.write(Registration(Node("external", HOST)))
         for name, secret in (("WEB", ""), ("web", token_of(world, "web").secret_id), ("n1", ""), ("external", "")):
-            with pytest.raises(PermissionDenied, match="replaces none"):
+            with pytest.raises(PermissionDenied, match="a replica cannot replace"):
                 await admit_replica(world, name, secret)
 
 

@@ -83,5 +83,5 @@ async def test_a_removal_needs_no_majority_of_the_servers_but_one_that_remains()
         servers.lost.add("b")
         assert (await world.access.remove_node("a")).is_server
         servers.names = ["n1"]
-        with pytest.raises(Conflict, match="the only server"):
+        with pytest.raises(Conflict, match="the only running server"):
             await world.access.remove_node("n1")

@@ -153,7 +153,7 @@ async def test_policies_that_show_no_instance_cause_a_warning(world):
     await policy(world, "elsewhere", NODES, datacenters=("other",))
     for names in (["web"], ["shared", "denied"], ["web", "elsewhere"]):
         (warning,) = (await world.role.link_provider.invite("east", names, 0, UNKNOWN)).warnings
-        assert "can read no node" in warning
+        assert "do not allow reading any node" in warning
     assert (await world.role.link_provider.invite("east", ["shared"], 0, UNKNOWN)).warnings == ()
 
 
@@ -204,7 +204,7 @@ async def test_links_and_nodes_share_neither_invitations_nor_names(world):
     with pytest.raises(PermissionDenied, match="for a node"):
         await admit(world, for_node)
     record = await admit(world, for_link)
-    with pytest.raises(PermissionDenied, match="a link has the name"):
+    with pytest.raises(PermissionDenied, match="is in use by a link"):
         await nodes.admit(world.role.admissions, for_node, "LINK-east", record.secret_id)
 
     late = await invite(world, "north")
@@ -229,7 +229,7 @@ async def test_a_link_cannot_be_widened(world, rule):
     for accessor_id in (record.accessor_id.upper(), record.membership.invitation_id):
         with pytest.raises(BadRequest, match="cannot be edited"):
             await world.access.set(Token(accessor_id, is_local=True, policies=(Link(wide.id),)), create=False)
-    with pytest.raises(BadRequest, match="a link may get only"):
+    with pytest.raises(BadRequest, match="a link may be granted only"):
         await world.access.set_node_policies("link-east", [Link(wide.id)])
     assert token_of(world, "link-east") == record
 

@@ -54,7 +54,7 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
 async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_server(world: World) -> None:
     secret, other = await admitted(world, "web"), await admitted(world, "db")
     for name, token in (("web", other), ("web", ""), ("nobody", secret)):
-        with pytest.raises(PermissionDenied, match="no member"):
+        with pytest.raises(PermissionDenied, match="not a member"):
             await reports(world).accept(name, token, Membership(), is_signed=True)
     for _ in range(2):
         assert (await reports(world).accept("WEB", secret, Membership(is_server=True), is_signed=True))[0].is_server is False
@@ -113,7 +113,7 @@ def test_single_steps_never_cut_off_a_member() -> None:
         (used, KeyAction.REMOVE, OLD, "b does not have"),
         (both, KeyAction.USE, NEWER, "not in the keyring"),
         (both, KeyAction.REMOVE, OLD, "primary"),
-        (with_new_key(FIRST, NEW), KeyAction.INSTALL, NEWER, "being changed"),
+        (with_new_key(FIRST, NEW), KeyAction.INSTALL, NEWER, "gossip key rotation is in progress"),
         (full, KeyAction.INSTALL, NEW, "remove one first"),
     ):
         with pytest.raises(Conflict, match=reason):

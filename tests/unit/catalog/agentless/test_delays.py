@@ -103,7 +103,7 @@ async def test_a_new_instance_passes_although_reports_take_longer_than_clients_w
             return await asyncio.sleep(12, await report(request))
 
         world.replica.client.report = report_slowly
-        with pytest.raises(Busy, match="changes no status"):
+        with pytest.raises(Busy, match="does not change the check's status"):
             await world.beat("a")
         await world.beat("a")
         assert world.statuses() == ["passing"]
@@ -191,7 +191,7 @@ async def test_an_odd_heartbeat_does_not_fail_its_report():
             world.beat("unknown"), world.beat("a", client=":::"), world.beat("a"), *large, return_exceptions=True
         )
         assert list(map(type, results)) == [NotFound, BadRequest, *[type(None)] * 5]
-        with pytest.raises(BadRequest, match="at most 2048"):
+        with pytest.raises(BadRequest, match="exceeds the limit of 2048"):
             await world.replica.client.report(
                 ReportReplicaRequest(replica={"name": "r"}, heartbeats=[{}] * (MAX_HEARTBEATS_PER_REPORT + 1))
             )
@@ -281,13 +281,13 @@ async def test_status_warns_of_a_late_replica_and_only_counts_expiries():
         assert (await agentless_status(world)).state is State.PASSING
         world.replica.link.flows.clear()
         await asyncio.sleep(5)
-        assert "Requests from replica are 5.0 s late" in (await agentless_status(world)).text
+        assert "Requests from replica are delayed by 5.0 s" in (await agentless_status(world)).text
         world.replica.link.flows.set()
         await asyncio.sleep(20)
         assert (await agentless_status(world)).state is State.PASSING
-        assert "TTL expiries in the last five minutes: 20." in (await agentless_status(world)).text
+        assert "TTL expirations in the last five minutes: 20." in (await agentless_status(world)).text
         await asyncio.sleep(300)
-        assert "expiries" not in (await agentless_status(world)).text
+        assert "expirations" not in (await agentless_status(world)).text
 
 
 @in_virtual_time

@@ -237,7 +237,7 @@ async def test_the_file_is_rotated_and_only_for_its_owner(tmp_path: Path) -> Non
 
 async def test_a_file_that_cannot_be_opened_prevents_the_start(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(Unavailable, match=r"audit log .* cannot be written"):
+    with pytest.raises(Unavailable, match=r"cannot open the audit log"):
         await AuditFile(AuditSettings(tmp_path / "file" / "audit.json")).open()
 
 
@@ -255,7 +255,7 @@ async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(
         file.append(text)
     await until(lambda: caplog.records)
     path.unlink()
-    await until(lambda: "has lost lines" in caplog.text)  # only now is there room in the queue
+    await until(lambda: "lines were dropped" in caplog.text)  # only now is there room in the queue
     file.append(b"four\n")
     with contextlib.suppress(asyncio.CancelledError):
         await stop(task)

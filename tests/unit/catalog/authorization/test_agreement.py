@@ -28,7 +28,7 @@ from ..discovery.membership import Servers
 from ..fake_consensus_servicer import IDENTITY
 from ..helpers import member
 
-UNDECIDED = "the catalog of node a lacks the acl block, and no other server has said yet that access control is off"
+UNDECIDED = "the catalog of node a has no acl block, and no other server has confirmed yet that access control is off"
 
 
 class Peer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
@@ -135,7 +135,7 @@ async def test_one_enforcing_server_closes_it_even_while_that_server_is_down(clu
     await until(lambda: cluster.successors == ["c"])
     cluster.peers["c"].restart(None)
     await cluster.ask_again("c")
-    assert cluster.refusal == "the catalog of node a lacks the acl block, but the catalog of node c enforces access control"
+    assert cluster.refusal == "the catalog of node a has no acl block, but the catalog of node c enforces access control"
     if end == "removal":
         cluster.names = "ab"
     else:
@@ -150,7 +150,7 @@ async def test_the_hello_of_a_caller_does_not_close_a_catalog(in_process_world: 
 
 
 async def test_a_closed_catalog_ends_its_watches_and_no_hello_opens_it(in_process_world: World) -> None:
-    reason = "lacks the acl block, but the gossip of node"
+    reason = "has no acl block, but the gossip of node"
     async with in_process_world.streams.watch() as stream:
         in_process_world.role.members._members[IDENTITY.name] = member(IDENTITY.name, **{NODE_TAG: "1"})
         assert in_process_world.role.agreement is not None

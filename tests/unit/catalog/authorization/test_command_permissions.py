@@ -210,7 +210,7 @@ def test_a_prefix_of_keys_is_only_deleted_if_no_narrower_rule_forbids_it(store):
     rules = 'key_prefix "a/" { policy = "write" } key "a/größe" { policy = "read" }'
     check_command(op("delete-tree", b"a/b"), caller(rules), store)
     for prefix in (b"a/", b"a/gr", "a/größe".encode(), "a/grö".encode()[:-1]):  # the last one ends within a character
-        with pytest.raises(PermissionDenied, match="all names that begin with it"):
+        with pytest.raises(PermissionDenied, match="all names with that prefix"):
             check_command(op("delete-tree", prefix), caller(rules), store)
 
 

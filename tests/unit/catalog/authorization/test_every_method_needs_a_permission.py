@@ -67,12 +67,12 @@ METHODS = {method.name: method for name, (module, _) in SERVICES.items() for met
 
 OPEN = {
     "ListDatacenters": "the names of datacenters are no secret, and clients look for them before they have a token",
-    "BootstrapAcl": "it makes the first token",
-    "BootstrapAclWithSecret": "it makes the first token",
-    "LoginAcl": "the credentials of another system are the right",
+    "BootstrapAcl": "it creates the first token",
+    "BootstrapAclWithSecret": "it creates the first token",
+    "LoginAcl": "the credentials of another system authorize the call",
     "ListOidcMethods": "a person chooses a provider before the login",
     "BeginOidcLogin": "it stores nothing, and grants nothing",
-    "FinishOidcLogin": "the code of the provider is the right",
+    "FinishOidcLogin": "the provider's authorization code authorizes the call",
     "LogoutAcl": "it removes the token that calls it",
     "GetAclReplication": "it has no records, and Consul asks for no right either",
     "ExplainAcl": "it tells callers what they may do; to ask about others needs acl:read",

@@ -100,7 +100,7 @@ async def test_keys_with_tokens_of_their_own_are_judged_by_these_and_not_by_that
         with acting_for(secret):
             shown, missing, *others = (await world.keys.find(keys, Consistency.DEFAULT, tokens)).keys
         assert (shown.record.value, missing.record, others) == (b"value", None, [None] * 4)
-    with pytest.raises(BadRequest, match="one token for each key"):
+    with pytest.raises(BadRequest, match="one token is required for each key"):
         await world.keys.find(keys, Consistency.DEFAULT, [app])
 
 
@@ -121,7 +121,7 @@ async def test_a_short_list_is_only_for_a_token_that_may_see_all_of_it(
     assert await listed(app, partly, reader, deleted, "") == [[b"value"], None, [b"value"], None, None]
     monkeypatch.setattr(world.role.access, "key_list_policy", True)
     assert await listed(app, reader) == [[b"value"], None]
-    with acting_for(app), pytest.raises(BadRequest, match="one token for each key"):
+    with acting_for(app), pytest.raises(BadRequest, match="one token is required for each key"):
         await keys.find([KeyPrefix(b"app/")], Consistency.DEFAULT)
 
 

@@ -52,4 +52,4 @@ async def test_a_corrupt_copy_ends_the_role_and_stays(tmp_path: Path) -> None:
     world = await started(file := tmp_path / "copy", lived().backup()[:-20])
     await world.role.writes.write(FIRST_TOKEN)
     await until(world.task.done)
-    assert ("cannot be restored" in repr(world.task.exception()), file.exists()) == (True, True)
+    assert ("cannot restore" in repr(world.task.exception()), file.exists()) == (True, True)

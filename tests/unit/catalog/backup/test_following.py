@@ -175,7 +175,7 @@ async def test_a_failed_save_names_the_key_of_the_file_that_exists(server, monke
     damage(monkeypatch, server)
     await server.after(1)
     backup_status = await server.backup_status()
-    assert (backup_status.state, f"It is sealed to {RECIPIENT}." in backup_status.text) == ("warning", True)
+    assert (backup_status.state, f"It is encrypted to {RECIPIENT}." in backup_status.text) == ("warning", True)
     assert len(os.listdir(server.directory)) == 2
 
 

@@ -97,8 +97,8 @@ async def test_a_file_of_consul_keeps_its_indexes_in_a_new_cluster():
     ("index", "age_s", "error", "words"),
     [
         (5000, 3 * 86_400, None, "above 2^31"),
-        (5000, -86_400, None, "Check the clock"),
-        (5000, 0, Unsupported("server old understands level 6"), "server old"),
+        (5000, -86_400, None, "Check the server's clock"),
+        (5000, 0, Unsupported("server old supports only level 6"), "server old"),
         (2**53, 0, None, "exceed 2^53"),
     ],
 )

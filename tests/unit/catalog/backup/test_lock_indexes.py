@@ -76,5 +76,5 @@ async def test_a_restore_of_an_own_backup_repeats_none_that_was_issued_while_it_
 
 async def test_a_restore_warns_if_the_file_is_ahead_of_the_log():
     (warning,) = (await restored(log_at(FALLBACK_JUMP), file_of(log_at(5 * FALLBACK_JUMP), "lost"))).warnings
-    assert "Indexes and fencing tokens fall" in warning
+    assert "Indexes and fencing tokens decrease" in warning
     assert f"raft_first_index = {6 * FALLBACK_JUMP + 2}" in warning

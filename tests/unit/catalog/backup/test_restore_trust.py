@@ -68,9 +68,28 @@ async def test_the_same_cluster_gets_its_data_and_nothing_that_was_revoked(
     assert "used up" in str(cluster.refusal(AdmitNode(Token("x", "y"), "once")))
     assert changes(restored) == {"since": "goes"} | dict.fromkeys(("first-a", "leaked", "revoked", "stolen"), "stays deleted")
     assert restored.tokens[0].is_management
-    assert restored.warnings == ("Ordinary tokens that stay deleted: 1. To bring them back, add -revive-tokens",)
+    assert restored.warnings == ("Deleted ordinary tokens that were not restored: 1. To restore them, add -revive-tokens",)
     assert {vars(line).get("accessor") for line in caplog.records} >= {"first-a", "leaked", "since"}
     assert "secret of" not in f"{restored}{[vars(line) for line in caplog.records]}"
+
+
+async def test_the_log_describes_token_changes_in_standard_terms_and_the_api_keeps_its_values(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster("a")
+    cluster.policy("p")
+    cluster.token("revived")
+    cluster.token("old-admin", MANAGEMENT_POLICY)
+    cluster.token("narrowed", "p")
+    file = cluster.backup()
+    cluster.delete("revived", "old-admin")
+    cluster.token("narrowed")
+    cluster.token("newer")
+
+    with caplog.at_level(logging.INFO):
+        restored = await cluster.restore(file, revives_tokens=True)
+    logged = {vars(line)["accessor"]: vars(line)["change"] for line in caplog.records if line.message == "token affected by restore"}
+    assert logged == {"revived": "added", "newer": "removed", "old-admin": "not restored", "narrowed": "current permissions kept"}
+    # Clients of other versions match these values.
+    assert changes(restored) == {"revived": "comes", "newer": "goes", "old-admin": "stays deleted", "narrowed": "keeps its present rights"}
 
 
 async def test_only_ordinary_tokens_are_revived() -> None:
@@ -159,7 +178,7 @@ async def test_a_cluster_that_has_lost_its_log_gets_the_members_once(in_consuls_
         assert ("stolen" in new.members() | new.nodes(), {"first-a", "first-b"} & new.tokens()) == (False, set())
 
 
-@pytest.mark.parametrize(("has_secrets", "warning"), [(True, "another authority"), (False, "counts as that of another cluster")])
+@pytest.mark.parametrize(("has_secrets", "warning"), [(True, "a different CA"), (False, "is treated as another cluster's")])
 async def test_another_cluster_brings_its_tokens_and_no_member(has_secrets: bool, warning: str) -> None:
     other = lived("x", THEIRS)
     other.policy("theirs", 'acl = "read"', name="ops")
@@ -176,9 +195,9 @@ async def test_another_cluster_brings_its_tokens_and_no_member(has_secrets: bool
     assert (cluster.nodes(), cluster.state.store.services.values(), cluster.access.cluster_secrets) == ({"honest", "printer"}, [], OURS)
     assert [cluster.rules(name) for name in ("caller", "app", ANONYMOUS_TOKEN)] == [{'acl = "write"'}, {'acl = "read"'}, {'acl = "read"'}]
     assert (cluster.access.policies.find("ops").id, cluster.access.policies.find("ops-theirs").id) == ("mine", "theirs")
-    assert "it is now ops-theirs" in restored.findings[0].problem
+    assert "it was renamed to ops-theirs" in restored.findings[0].problem
     assert changes(restored) == {"first-x": "comes", "app": "comes", "leaked": "comes", "bystander": "goes"}
-    assert (warning in restored.warnings[0], "management tokens of the file" in restored.warnings[1]) == (True, True)
+    assert (warning in restored.warnings[0], "management tokens in the backup" in restored.warnings[1]) == (True, True)
 
 
 async def test_a_file_without_access_control_leaves_the_bootstrap_closed() -> None:
@@ -220,7 +239,7 @@ async def test_with_an_older_server_the_restore_is_as_before_and_says_what_it_re
     cluster.admit("newer")
     restored = await cluster.restore(file)
     assert (cluster.members(), changes(restored)) == ({"honest", "stolen"}, {"stolen": "comes", "newer": "goes"})
-    assert "1 that this cluster did not have are valid, also revoked ones, and 1 are gone" in restored.warnings[0]
+    assert "1 that this cluster did not have are now valid, including revoked ones, and 1 were removed" in restored.warnings[0]
 
 
 @FORMATS

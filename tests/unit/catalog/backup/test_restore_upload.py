@@ -39,7 +39,7 @@ async def test_the_result_and_the_log_name_what_did_not_come_back(caplog: pytest
 
 async def test_a_file_that_is_corrupt_at_its_end_proposes_nothing() -> None:
     book = Book()
-    with pytest.raises(BadSnapshot, match="its state has"):
+    with pytest.raises(BadSnapshot, match=r"its state is \d+ bytes, expected"):
         await upload(book, consuls_file(*KEYS, Size=1))
     assert book.state.applied_index == 0
 
@@ -52,7 +52,7 @@ async def test_the_temporary_file_has_no_name_and_leaves_room_for_the_log(monkey
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr(os, "fstatvfs", small_disk)
     book = Book()
-    with pytest.raises(Unavailable, match=r"no room .* Set TMPDIR"):
+    with pytest.raises(Unavailable, match=r"cannot store the snapshot in a temporary file .* Set TMPDIR"):
         await upload(book, consuls_file(*KEYS))
     assert book.state.applied_index == 0
 

@@ -93,9 +93,9 @@ async def test_a_binding_rule_needs_its_auth_method():
 @pytest.mark.parametrize(
     ("names", "level", "error", "text"),
     [
-        (Revived(policies=("config", "confg")), 5, BadRequest, 'revive-policy: the file has no "confg"'),
-        (Revived(roles=("config",)), 5, BadRequest, 'revive-role: the file has no "config"'),
-        (Revived(auth_methods=("",)), 5, BadRequest, "revive-auth-method: the file has no"),
+        (Revived(policies=("config", "confg")), 5, BadRequest, 'revive-policy: the file does not contain "confg"'),
+        (Revived(roles=("config",)), 5, BadRequest, 'revive-role: the file does not contain "config"'),
+        (Revived(auth_methods=("",)), 5, BadRequest, "revive-auth-method: the file does not contain"),
         (Revived(policies=("global-management",)), 5, BadRequest, "built in"),
         (Revived(policies=("config",)), 4, Unsupported, "level 5"),
         (Revived(policies=("config",)), 3, Unsupported, "level 5"),

@@ -127,7 +127,7 @@ async def test_a_member_whose_name_a_living_node_has_is_reported_and_the_others_
     in_process_world.gossip.change(member("b", id=ID_3))
     await in_process_world.until(lambda: health(in_process_world, "b") is HealthStatus.PASSING)
     assert book(in_process_world).node("a").id == ID_1
-    await in_process_world.until(lambda: "a member is not taken into the catalog" in caplog.messages)
+    await in_process_world.until(lambda: "failed to reconcile member" in caplog.messages)
 
 
 @pytest.mark.ci

@@ -32,9 +32,9 @@ def test_three_healthy_servers_may_lose_one() -> None:
 @pytest.mark.parametrize(
     ("third", "reason"),
     [
-        (raft("3", match=0), "it has not answered the leader yet"),
-        (raft("3", contact_ms=None), "it has not answered the leader yet"),
-        (raft("3", contact_ms=4000), "no answer to the leader for 4s"),
+        (raft("3", match=0), "it has not responded to the leader yet"),
+        (raft("3", contact_ms=None), "it has not responded to the leader yet"),
+        (raft("3", contact_ms=4000), "no response to the leader for 4s"),
         (replace(raft("3"), cannot_write=True), "its disk is full"),
         (replace(raft("3"), unfit="its gossip is partitioned"), "its gossip is partitioned"),
     ],
@@ -55,24 +55,28 @@ def test_the_leaders_own_full_disk_counts() -> None:
 
 
 def test_a_server_that_gossip_does_not_vouch_for_is_not_healthy() -> None:
-    assert summary(report(servers=ALL[:2])) == (False, 0, ["", "", "gossip does not know it"])
-    assert summary(report(servers=[*ALL[:2], server("3", MemberStatus.FAILED)])) == (False, 0, ["", "", "gossip has lost it"])
-    assert summary(report(servers=None)) == (False, 0, ["the leader's gossip does not answer"] * 3)
+    assert summary(report(servers=ALL[:2])) == (False, 0, ["", "", "it is not a gossip member"])
+    assert summary(report(servers=[*ALL[:2], server("3", MemberStatus.FAILED)])) == (False, 0, ["", "", "gossip reports it as failed"])
+    assert summary(report(servers=None)) == (False, 0, ["the leader's gossip role is not responding"] * 3)
 
 
 def test_a_server_without_its_catalog_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "down": "catalog"})
-    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its catalog does not run"])
+    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its catalog role is not running"])
 
 
 def test_a_server_that_reports_that_it_does_not_apply_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "trouble": "clock_off,not_applying"})
-    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it does not store or apply entries"])
+    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it is not storing or applying Raft log entries"])
 
 
 def test_a_server_whose_consensus_votes_but_is_cut_off_from_its_gossip_is_not_healthy() -> None:
     third = replace(ALL[2], tags={**ALL[2].tags, "down": "consensus"})
-    assert summary(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its consensus does not run, or does not reach its gossip"])
+    assert summary(report(servers=[*ALL[:2], third])) == (
+        False,
+        0,
+        ["", "", "its consensus role is not running, or cannot reach its gossip role"],
+    )
 
 
 def test_no_servers_are_not_healthy() -> None:
@@ -87,5 +91,5 @@ def test_a_server_that_answers_but_stores_nothing_is_not_healthy_until_it_stores
 
     assert at(0, 100, 100).healthy
     assert at(60, 100, 101).healthy, "it was not behind while nothing was written"
-    assert summary(at(64, 100, 101)) == (False, 0, ["", "", "it answers, but stores no new entries"])
+    assert summary(at(64, 100, 101)) == (False, 0, ["", "", "it is responding, but not storing new Raft log entries"])
     assert all(at(65 + second, 101 + second, 110 + second).healthy for second in range(10)), "behind, but it keeps up"

@@ -21,9 +21,9 @@ from ..fake_consensus_servicer import IDENTITY, FakeConsensus
 @pytest.mark.parametrize(
     ("cut", "unreached", "hindrance"),
     [
-        ("leader", ["leader"], "the catalog of the server cannot reach the consensus of the leader"),
+        ("leader", ["leader"], "the server's catalog cannot reach the leader's consensus role"),
         ("follower", ["follower"], ""),
-        ("own", [], "the catalog of the server cannot reach its consensus"),
+        ("own", [], "the server's catalog cannot reach its consensus role"),
     ],
 )
 @in_virtual_time

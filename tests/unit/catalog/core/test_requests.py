@@ -225,5 +225,5 @@ async def test_an_answer_that_does_not_fit_a_message_is_refused_and_says_what_to
     meta = {str(number): "x" * 512 for number in range(64)}
     for number in range(130):
         in_process_world.consensus.do(registration(f"n{number}", meta=meta))
-    with pytest.raises(Unsupported, match='more than 4 MiB: set "paged"'):
+    with pytest.raises(Unsupported, match='exceeds the limit of 4 MiB: set "paged"'):
         await in_process_world.client.list_nodes()

@@ -94,7 +94,7 @@ def test_every_catalog_refuses_keys_in_a_part_for_old_servers(backup) -> None:
     [
         (KeyValue(b""), "Must provide key"),
         (KeyValue(b"k", session=ID_2), "key k: its session is missing"),
-        (KeyValue(b"k", bytes(2**23 + 1)), "at most 8388608"),
+        (KeyValue(b"k", bytes(2**23 + 1)), "exceeds the limit of 8388608"),
     ],
 )
 def test_a_backup_with_an_impossible_key_is_refused_before_it_is_proposed(record, why) -> None:

@@ -29,15 +29,15 @@ LONG = "x" * (MAX_NAME_LENGTH + 1)
         (registration("a", node_id=ID_1[:-1] + "g"), "Bad node ID: encoding/hex: invalid byte: U+0067 'g'"),
         (
             registration("a", checks=(check("up", definition=CheckDefinition(interval_s=2.0**64)),)),
-            "Check.Interval is negative or longer than ten years",
+            "Check.Interval must not be negative or longer than ten years",
         ),
         (
             registration("a", checks=(check("up", definition=CheckDefinition(timeout_s=-1.0)),)),
-            "Check.Timeout is negative or longer than ten years",
+            "Check.Timeout must not be negative or longer than ten years",
         ),
         (
             AutopilotChange(AutopilotConfiguration(last_contact_threshold_s=2.0**64)),
-            "LastContactThreshold is negative or longer than ten years",
+            "LastContactThreshold must not be negative or longer than ten years",
         ),
         (registration("a", service=service("", "x")), "Must provide service name with ID"),
         (registration("a", service=service(address="0.0.0.0")), "Invalid service address"),

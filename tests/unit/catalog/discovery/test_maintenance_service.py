@@ -103,9 +103,9 @@ async def test_a_refused_order_is_not_announced(world: World, rules: str, node: 
     ("agent", "error", "text"),
     [
         (member("n1", MemberStatus.FAILED), Conflict, "its agent is failed"),
-        (member("n1", build="0.2.0"), Conflict, "its agent has version 0.2.0"),
-        (member("n1", role="node"), Conflict, "no running agent of rostra"),
-        (member("s2", server=True, build="0.2.0", id="22222222-0000-4000-8000-000000000002"), Unsupported, '"s2" has version 0.2.0'),
+        (member("n1", build="0.2.0"), Conflict, "its agent runs version 0.2.0"),
+        (member("n1", role="node"), Conflict, "no running rostra agent"),
+        (member("s2", server=True, build="0.2.0", id="22222222-0000-4000-8000-000000000002"), Unsupported, '"s2" runs version 0.2.0'),
     ],
 )
 async def test_the_answer_says_why_no_order_can_arrive(world: World, agent: Member, error: type[Exception], text: str) -> None:
@@ -116,7 +116,7 @@ async def test_the_answer_says_why_no_order_can_arrive(world: World, agent: Memb
 
 
 async def test_a_long_reason_is_refused_by_name(world: World) -> None:
-    with pytest.raises(BadRequest, match="reason has more than 4096 bytes"):
+    with pytest.raises(BadRequest, match="reason exceeds the limit of 4096 bytes"):
         await order(world, reason="é" * 2049)
 
 
@@ -170,6 +170,6 @@ async def test_the_leader_sets_the_maintenance_of_an_instance_on_a_virtual_node(
     assert [(each.check_id, each.notes) for each in store.checks_on("agentless")] == [("_service_maintenance:Web-1", "why")]
     with acting_for(secret):
         await MaintenanceClient(world.channel).order("agentless", "web-1", enable=False, reason="")
-    with pytest.raises(Conflict, match="name a service"):
+    with pytest.raises(Conflict, match="specify a service"):
         await order(world, node="agentless")
     assert (store.checks_on("agentless"), world.gossip.user_events) == ([], 0)

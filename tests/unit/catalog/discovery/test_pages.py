@@ -177,10 +177,10 @@ async def test_a_wrong_cursor_is_refused_by_name(world):
     for name, fields in LISTS:
         own = (await ask(world, name, paged=True, **fields)).next
         for after in ("a", "[]", "[" * 3000, own[:-3], own[:-2] + ',""]]', own[:-3] + '\\ud800"]]', of_another):
-            with pytest.raises(aio.AioRpcError, match='after must be "next"') as refused:
+            with pytest.raises(aio.AioRpcError, match='after must be the "next" value') as refused:
                 await ask(world, name, paged=True, after=after, **fields)
             assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-        with pytest.raises(aio.AioRpcError, match='after needs "paged"'):
+        with pytest.raises(aio.AioRpcError, match='after requires "paged"'):
             await ask(world, name, after=own, **fields)
 
 
@@ -216,7 +216,7 @@ async def test_outputs_are_left_out_after_the_filter_has_seen_them(world):
 
 
 def test_an_entry_that_no_page_holds_names_the_way_out():
-    with pytest.raises(Unsupported, match=r"one entry takes more than 12 MiB: .*without_check_outputs"):
+    with pytest.raises(Unsupported, match=r"a single entry exceeds the limit of 12 MiB: .*without_check_outputs"):
         pages.Page(paged=True).add([], "key", catalog_pb2.Check(output="x" * pages.RAISED_BYTES))
 
 

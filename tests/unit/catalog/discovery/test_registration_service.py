@@ -193,7 +193,7 @@ async def test_bad_input_is_named_and_changes_nothing(ready: World, asked: Any, 
 async def test_a_stream_is_for_one_program(ready: World) -> None:
     one = Program(ready)
     await one.say(program())
-    with pytest.raises(BadRequest, match="must stay the same"):
+    with pytest.raises(BadRequest, match="must not change"):
         await one.say(program("q"))
 
 

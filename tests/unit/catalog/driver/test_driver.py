@@ -128,7 +128,7 @@ async def test_a_command_of_an_unknown_kind_stops_the_catalog_loudly(in_process_
     in_process_world.consensus.commit(command_pb2.Command(request_id=b"1").SerializeToString())
     with pytest.raises(ExceptionGroup) as caught:
         await in_process_world.task
-    assert caught.group_contains(UnknownCommand, match="entry 1 of the log holds a kind of command")
+    assert caught.group_contains(UnknownCommand, match="Raft log entry 1 contains a command type")
     in_process_world.task = asyncio.create_task(asyncio.sleep(0))
 
 

@@ -170,7 +170,7 @@ async def test_a_clone_is_not_taken_in_until_the_first_is_gone(in_process_world:
     await in_process_world.client.register(registration("first", HERE, node_id=ID_1, skip=True, service=service()))
     node = Book(in_process_world.role.driver.state).node("first")
     in_process_world.gossip.change(at("second", ELSEWHERE))
-    with pytest.raises(Conflict, match="which gossip shows alive"):
+    with pytest.raises(Conflict, match="which is alive in gossip"):
         await in_process_world.client.register(registration("second", ELSEWHERE, node_id=ID_1, service=service("api")))
     in_process_world.consensus.lead(2, here=True)  # taking office, everything is compared
     in_process_world.gossip.change(at("third", "10.0.0.3"))  # of the same ID too

@@ -108,7 +108,7 @@ async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(in_pr
         await pending_for(0.15, in_process_world.role.reads.wait_until_fresh(Consistency.DEFAULT))
     in_process_world.consensus.stats["disk_full"] = "true"
     hub.barrier(Consistency.DEFAULT)
-    await in_process_world.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the disk of the server is full")
+    await in_process_world.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the server's disk is full")
 
 
 @pytest.mark.ci

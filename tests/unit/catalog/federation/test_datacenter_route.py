@@ -131,7 +131,10 @@ async def test_heartbeats_of_an_older_primary_datacenter_without_a_leader_prove_
         last = replica.status.last_success_ns
         await asyncio.sleep(23.0)
         assert both.source, "the stream is still open"
-        assert (replica.status.last_success_ns, replica.status.error) == (last, "no leader of the datacenter east confirms the copies")
+        assert (replica.status.last_success_ns, replica.status.error) == (
+            last,
+            "no leader of datacenter east has confirmed that the replicated ACLs are up to date",
+        )
         assert (TROUBLE, replica) in troubles._active
 
 

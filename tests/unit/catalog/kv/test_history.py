@@ -77,7 +77,7 @@ def test_the_value_from_before_history_is_a_version_but_earlier_indexes_are_refu
     assert (values(book, b"c/a"), values(book, b"c/a", at_index=written + 1)) == ([b"new", b"old"], [b"old"])
     with pytest.raises(Conflict, match="complete only from index 3 on"):
         page(book, b"c/a", at_index=written)
-    with pytest.raises(BadRequest, match="after the last index"):
+    with pytest.raises(BadRequest, match="must not exceed the last index"):
         page(book, b"c/a", at_index=5)
 
 
@@ -167,7 +167,7 @@ def test_a_restore_brings_versions_of_another_log(in_consuls_format: bool) -> No
 def test_a_backup_with_a_number_that_could_overflow_is_refused() -> None:
     book, sort_key = enabled(), sort_key_of(b"c/a", 2**64 - 1)
     book.state.store.history.put(PastChange(sort_key, None, VersionStamp(1), 1))
-    with pytest.raises(BadSnapshot, match="its place is invalid"):
+    with pytest.raises(BadSnapshot, match="its sequence number is invalid"):
         parts_of(file_of(book.state))
 
 

@@ -90,7 +90,7 @@ async def test_large_answers_come_in_parts(world: World) -> None:
 
 
 async def test_too_many_keys_at_once_are_refused(world: World) -> None:
-    with pytest.raises(BadRequest, match="1025 keys were asked for; the maximum is 1024"):
+    with pytest.raises(BadRequest, match="1025 keys were requested; the maximum is 1024"):
         await world.keys.get([b"k"] * 1025)
 
 

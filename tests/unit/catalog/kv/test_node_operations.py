@@ -84,7 +84,7 @@ async def test_a_repeated_request_gets_its_first_result(world):
 async def test_a_live_member_keeps_its_id(world, verb):
     world.gossip.change(member("a", id=ID_1))
     await world.until(lambda: "a" in world.role.members.members and world.role.members.is_current)
-    with pytest.raises(Conflict, match="gossip shows alive"):
+    with pytest.raises(Conflict, match="is alive in gossip"):
         await transact(world, operation(verb, "copy", ID_1, index_of(world, "a")))
     await transact(world, operation(verb, "a", ID_1, index_of(world, "a")))
     assert nodes(world) == BEFORE

@@ -179,7 +179,7 @@ async def test_an_old_server_leaves_the_invitation_unused_and_a_refusal_writes_n
     with pytest.raises(BadRequest, match=r"refused the invitation: it is \[2J used up"):
         await reader.add(provider.invite().text)
     provider.knows_links = False
-    with pytest.raises(Conflict, match=r"version 0\.7 .* was not used"):
+    with pytest.raises(Conflict, match=r"does not support links; .* was not used"):
         await reader.add(provider.invite().text)
     assert provider.uses == 0
 
@@ -187,14 +187,14 @@ async def test_an_old_server_leaves_the_invitation_unused_and_a_refusal_writes_n
 @pytest.mark.ci
 async def test_a_failure_after_the_admission_says_that_the_invitation_may_be_spent(reader, provider) -> None:
     for provider.changes in ({"member": "s1"}, {"authority": "nonsense"}):
-        with pytest.raises(Conflict, match="may be spent"):
+        with pytest.raises(Conflict, match="may have been used up"):
             await reader.add(provider.invite().text)
     assert await reader.list() == []
 
 
 async def test_a_server_that_only_shows_the_ca_never_gets_the_secret(provider) -> None:
     provider.secrets = new_secrets()  # its own certificate is still from the earlier CA
-    with pytest.raises(Conflict, match=r"certificate is refused.* was not used"):
+    with pytest.raises(Conflict, match=r"certificate verification failed.* was not used"):
         await redeem(provider)
     assert provider.requests == []
 
@@ -220,7 +220,7 @@ async def test_a_report_follows_six_ca_changes_and_then_distrusts_the_first_ca(p
     link = await session.report(link, is_quiet=True)
     assert (link.authorities, session.generation) == ((provider.secrets.authority,), 2)
     provider.use(first)
-    with pytest.raises(Unavailable, match="certificate is refused"):
+    with pytest.raises(Unavailable, match="certificate verification failed"):
         await session.report(link, is_quiet=True)
 
 

@@ -405,7 +405,7 @@ async def test_a_message_with_too_many_fragments_ends_the_stream(size: int, coun
     fragment = pb.WatchResponse(fragment=pb.WatchFragment(data=bytes(size), more=True))
     call = AsyncMock(read=AsyncMock(side_effect=[*[fragment] * count, aio.EOF, aio.EOF]))
     responses = watch_filter.WatchFilter(call, MEMBER, AsyncMock(), "").responses(AsyncMock())
-    with pytest.raises(Unavailable, match="too large"):
+    with pytest.raises(Unavailable, match="a message from the linked cluster exceeds the limit"):
         _ = [response async for response in responses]
 
 

@@ -64,7 +64,7 @@ async def test_bad_requests_name_the_mistake(in_process_world):
         (in_process_world.queries.create(PreparedQuery(ID_1, "x", service=WEB)), "ID must be empty when creating a new prepared query"),
         (
             in_process_world.queries.create(PreparedQuery(name="x", token="<hidden>", service=WEB)),
-            'Token is "<hidden>", as responses show it',
+            'Token is the placeholder "<hidden>" from a response',
         ),
         (in_process_world.queries.create(PreparedQuery(name="x")), "Invalid prepared query: Must provide a Service name to query"),
         (in_process_world.queries.update(PreparedQuery("q", "x", service=WEB)), lookup),
@@ -232,7 +232,7 @@ async def test_all_pages_are_from_the_datacenter_of_the_first(monkeypatch):
     assert await page(book("zz"), book("x", "y"), after) == (["y"], "")
     with pytest.raises(Timeout):
         await page(book(), DOWN, after)
-    with pytest.raises(BadRequest, match="a datacenter that the query does not use"):
+    with pytest.raises(BadRequest, match="a datacenter that the query no longer uses"):
         await page(book(), book("x", "y"), after, QueryFailover(0, ("dc3",)))
     with pytest.raises(BadRequest, match='"paged" cannot be set with "limit"'):
         await page(book(), book(), limit=1)

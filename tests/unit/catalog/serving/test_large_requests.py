@@ -82,7 +82,7 @@ async def test_a_transaction_is_streamed_only_if_it_reads(world: World) -> None:
     tree, nothing = Transaction((op("get-tree", b"t/"),)), Transaction((op("get-tree", b"none"),))
     assert sum([len(record.value) async for part in world.keys.read(tree) for record in part.results]) == 6_000_000
     assert [part.results async for part in world.keys.read(nothing)] == [()]
-    with pytest.raises(BadRequest, match="needs Transact"):
+    with pytest.raises(BadRequest, match="must use Transact"):
         await anext(world.keys.read(Transaction((op("get-tree", b"t/"), op("delete", b"t/1")))))
 
 

@@ -40,7 +40,7 @@ async def test_what_a_paused_leader_does_not_answer_goes_to_the_next_one() -> No
         (Leadership(), "No cluster leader"),
         (
             Leadership(leader="s1", leader_address="s1:8300"),
-            "rpc error getting client: the leader s1 does not serve requests now: starting",
+            "rpc error getting client: the leader s1 is currently not serving requests: starting",
         ),
     ],
 )

@@ -71,7 +71,7 @@ async def test_another_write_with_the_id_is_refused_and_learns_nothing(world: Wo
         await write(op("cas", b"hidden", index=7), request_id=R)
     before = world.consensus.last_index
     for secret, command in ((other, op("set", b"app/x")), ("", RemoveQuery(ID_1)), ("", Transaction(()))):
-        with acting_for(secret), pytest.raises(BadRequest, match="request_id is that of another request"):
+        with acting_for(secret), pytest.raises(BadRequest, match="request_id was already used for a different request"):
             await write(command, request_id=R)
     assert world.consensus.last_index == before
 
@@ -79,7 +79,7 @@ async def test_another_write_with_the_id_is_refused_and_learns_nothing(world: Wo
 async def test_the_result_of_another_transaction_is_not_given(world: World) -> None:
     with acting_for(MANAGEMENT):
         await world.keys.transact(Transaction((op("set", b"a"), op("check-session", b"app/x", session=SESSION))), request_id=R)
-    with acting_for(await token(world, APP)), pytest.raises(BadRequest, match="another request"):
+    with acting_for(await token(world, APP)), pytest.raises(BadRequest, match="a different request"):
         await world.keys.transact(Transaction((op("set", b"app/y"),)), request_id=R)
 
 
@@ -88,10 +88,10 @@ async def test_a_pending_write_is_not_shared_with_another_request(world: World) 
     before = len(world.consensus.proposals)
     first = asyncio.ensure_future(world.role.writes.write(op("set", b"a"), request_id=R))
     await world.until(lambda: len(world.consensus.proposals) > before)
-    with pytest.raises(BadRequest, match="another request"):
+    with pytest.raises(BadRequest, match="a different request"):
         await world.role.writes.write(op("set", b"b"), request_id=R)
     world.consensus.do(op("set", b"c"), R)  # through another server
-    with pytest.raises(BadRequest, match="another request"):
+    with pytest.raises(BadRequest, match="a different request"):
         await first
 
 
@@ -139,7 +139,7 @@ async def test_an_id_from_an_old_audit_log_finds_no_token(world: World, made_by,
         results.load(results.capture().items())
     world.role.acl_servicer._clock_ns = lambda: world.role.driver.state.time_ns
     for method, fields in (("BootstrapAcl", {}), ("BootstrapAclWithSecret", {"secret_id": ID_1})):
-        with pytest.raises((PermissionDenied, BadRequest), match=r"no longer allowed|another request"):
+        with pytest.raises((PermissionDenied, BadRequest), match=r"no longer allowed|a different request"):
             await call(world, method, **fields)
     with pytest.raises(BadRequest if has_subjects else UnknownOutcome):
         await call(world, "LoginAcl", auth_method="jwt", bearer_token=signed())
@@ -158,7 +158,7 @@ async def test_a_login_is_repeated_only_with_its_credentials(world: World) -> No
     own, other = signed(), signed()
     first = await login(bearer_token=own)
     assert await login(bearer_token=own) == first
-    with pytest.raises(BadRequest, match="another request"):
+    with pytest.raises(BadRequest, match="a different request"):
         await login(bearer_token=other)
     assert world.consensus.last_index == first.token.create_index
 
@@ -185,7 +185,7 @@ async def test_an_outcome_from_an_old_snapshot_is_neither_returned_nor_applied_a
         index = await write(op("set", b"a"), request_id=R)
         results = world.role.driver.state.results
         results.load(results.capture().items())
-        with pytest.raises(UnknownOutcome, match="done before"):
+        with pytest.raises(UnknownOutcome, match="already applied"):
             await write(op("set", b"a"), request_id=R)
     assert world.consensus.last_index == index
 

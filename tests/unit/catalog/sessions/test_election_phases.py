@@ -61,7 +61,7 @@ class Cluster:
     async def _renew(self, session: str) -> None:
         await self._reach(WAY_S)
         if now() >= self.ends_at:
-            raise NotFound("the session has ended")
+            raise NotFound("the session was invalidated")
         self.ends_at = now() + TTL_S
 
     async def _write(self, command: object) -> int:

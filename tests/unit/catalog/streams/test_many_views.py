@@ -207,7 +207,7 @@ async def test_a_view_that_cannot_fit_is_refused_before_others_are_dropped(
     hub = add_hub(leader, limits=HubLimits(view_bytes=1_000_000))
     await leader.role.writes.write(registration("n1", checks=tuple(check(f"c{number}") for number in range(900))))
     nodes = await read(hub, NODES)
-    with pytest.raises(Busy, match="a copy of this part" if is_estimated else "this is the largest"):
+    with pytest.raises(Busy, match="caching this part" if is_estimated else "this is the largest"):
         await read(hub, ANY_CHECKS)
     assert await read(hub, NODES) is nodes
 

@@ -42,7 +42,7 @@ async def test_a_full_line_refuses_and_those_who_give_up_make_room(monkeypatch: 
     line = PendingStreams()
     _, *waiting = (asyncio.create_task(entered_after_s(line)) for _ in range(4))
     await asyncio.sleep(0)
-    with pytest.raises(Busy, match="3 agents are waiting"):
+    with pytest.raises(Busy, match=r"too many agents are waiting .*\(limit: 3\)"):
         await line.enter()
     for task in waiting:
         task.cancel()

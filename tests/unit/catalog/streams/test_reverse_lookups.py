@@ -119,7 +119,7 @@ def downgrade(monkeypatch):
 
     def older_topic_of(message):
         if message.kind == TopicKind.ADDRESS:
-            raise BadRequest("topic.kind 14 is not one that this version knows", field="topic.kind")
+            raise BadRequest("topic.kind 14 is not supported by this version", field="topic.kind")
         return topic_of(message)
 
     monkeypatch.setattr(WatchStream, "_accept", older_accept)

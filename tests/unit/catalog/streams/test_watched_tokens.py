@@ -178,7 +178,7 @@ async def test_too_many_tokens_end_the_stream(world: World, monkeypatch: pytest.
     monkeypatch.setattr(token_watches, limit, 2)
     async with world.streams.watch() as watch:
         await watch.send_tokens(WatchTokens({1: "a", 2: "b", 3: "c"}))
-        with pytest.raises(error, match="at most 2 "):
+        with pytest.raises(error, match=r"must not exceed 2 items|limit of 2 watched tokens"):
             await states(watch)
 
 

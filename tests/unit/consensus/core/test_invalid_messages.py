@@ -119,7 +119,7 @@ async def test_a_leader_that_sends_what_is_no_command_is_refused() -> None:
             yield raft_pb2.ExchangeRequest(hello=make_hello(IDENTITY, "consensus"))
             yield raft_pb2.ExchangeRequest(batch=raft_pb2.RaftBatch(messages=[message]))
 
-        with pytest.raises(BadRequest, match="no command"):
+        with pytest.raises(BadRequest, match="not a command"):
             async for _ in servicer.Exchange(requests(), FROM_OUTSIDE):
                 pass
         last_index(await consensus.propose([COMMAND]))
@@ -133,7 +133,7 @@ async def test_a_second_leader_of_one_term_is_not_believed_and_ends_nobody(caplo
         )
         consensus.deliver([claim, claim])
         last_index(await consensus.propose([COMMAND]))
-    assert [record.message for record in caplog.records].count("dropped a message that contradicts the state of this server") == 1
+    assert [record.message for record in caplog.records].count("dropped a Raft message that conflicts with this server's state") == 1
 
 
 async def test_made_up_servers_get_answers_up_to_a_number_and_members_always(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -47,13 +47,13 @@ def cluster() -> Cluster:
 
 
 def test_a_new_command_is_refused_by_name_until_every_server_understands_it(cluster: Cluster) -> None:
-    with pytest.raises(Unsupported, match="the leader understands level 1"):
+    with pytest.raises(Unsupported, match="the leader supports only level 1"):
         use(cluster["n1"])
     for name in ("n2", "n3"):
         rolled(cluster, name, NEW)
     leader = cluster.elect("n2")
     cluster.advance(0.2)
-    with pytest.raises(Unsupported, match="server n1 understands level 1"):
+    with pytest.raises(Unsupported, match="server n1 supports only level 1"):
         use(leader)
     assert leader.core.configuration.level == 1
     rolled(cluster, "n1", NEW)
@@ -68,7 +68,7 @@ def test_a_server_that_the_leader_never_heard_prevents_the_first_use() -> None:
     cluster.cut.add("n3")
     leader = cluster.elect("n1")
     cluster.deliver()
-    with pytest.raises(Unsupported, match="server n3 does not answer"):
+    with pytest.raises(Unsupported, match="server n3 is not responding"):
         use(leader)
     cluster.cut.clear()
     cluster.advance(0.3)
@@ -116,7 +116,7 @@ def test_an_upgraded_cluster_remembers_the_levels_and_keeps_its_way_back(cluster
     cluster.advance(0.3)
     rolled(cluster, "n3", Options(command_level=1))
     cluster.advance(0.3)
-    with pytest.raises(Unsupported, match="server n3 understands level 1"):
+    with pytest.raises(Unsupported, match="server n3 supports only level 1"):
         use(after_a_power_cut(cluster, "n3"))
     cluster.cut.clear()
     rolled(cluster, "n3", NEW)
@@ -130,7 +130,7 @@ def test_a_member_that_nobody_has_heard_is_not_taken_to_understand_what_the_othe
     cluster.advance(0.2)
     leader.core.change_membership(ChangeAction.ADD_LEARNER, Member(leader.id._replace(node_id="n4"), Suffrage.LEARNER), cluster.now)
     cluster.advance(0.2)
-    with pytest.raises(Unsupported, match="server n4 does not answer"):
+    with pytest.raises(Unsupported, match="server n4 is not responding"):
         use(after_a_power_cut(cluster))
 
 
@@ -142,12 +142,12 @@ def test_a_new_version_can_be_rolled_back_before_the_first_use_and_not_after(clu
     cluster.advance(0.3)
     rolled(cluster, "n3", Options(command_level=1))
     cluster.advance(0.3)
-    with pytest.raises(Unsupported, match="server n3 understands level 1"):
+    with pytest.raises(Unsupported, match="server n3 supports only level 1"):
         use(leader)
     rolled(cluster, "n3", NEW)
     cluster.advance(0.3)
     use(leader)
-    with pytest.raises(Unsupported, match=r"has used commands of level 2, and this version of rostra understands level 1"):
+    with pytest.raises(Unsupported, match=r"uses command level 2, but this version of rostra supports only level 1"):
         rolled(cluster, "n3", Options(command_level=1))
 
 
@@ -180,7 +180,7 @@ def test_an_older_version_refuses_a_newer_store_on_disk(tmp_path: Path) -> None:
     assert ready.write is not None
     store.perform([ready.write])
     found = store.recover()
-    with pytest.raises(Unsupported, match="cluster cluster has used commands of level 2"):
+    with pytest.raises(Unsupported, match="cluster cluster uses command level 2"):
         Core(recovered=found, node_id="n1", reader=store, timing=TIMING, random=Random(1), now=0.0, options=Options(command_level=1))
     store.close()
 
@@ -204,7 +204,7 @@ def test_raising_the_level_waits_for_a_change_under_way_and_for_office() -> None
     cluster.deliver()
     joining_node = Member(leader.id._replace(node_id="n4", store_id="s4"), Suffrage.LEARNER)
     leader.core.change_membership(ChangeAction.ADD_LEARNER, joining_node, cluster.now)
-    with pytest.raises(Unsupported, match="server n4 does not answer"):
+    with pytest.raises(Unsupported, match="server n4 is not responding"):
         leader.core.require_level(2, cluster.now)
     leader.core.step(AppendResponse(CLUSTER, joining_node.id, leader.id, leader.core.term, 0, True, 0, command_level=2), cluster.now)
     with pytest.raises(NotReady, match="not committed yet"):

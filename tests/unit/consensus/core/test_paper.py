@@ -630,7 +630,7 @@ def test_a_conditional_membership_change_needs_exactly_the_current_index(offset:
     change(leader, ChangeAction.ADD_LEARNER, member)
     cluster.advance(0.5)
     index = leader.core.history.latest_index
-    with pytest.raises(Conflict, match="is of index"):
+    with pytest.raises(Conflict, match="is at index"):
         leader.core.change_membership(ChangeAction.REMOVE, member, cluster.now, only_at_index=index + offset)
     assert leader.core.change_membership(ChangeAction.REMOVE, member, cluster.now, only_at_index=index) > index
 
@@ -767,7 +767,7 @@ def test_a_new_store_under_an_old_node_is_another_member_and_votes_only_when_the
     member = Member(wiped.id, Suffrage.LEARNER, "n3")
     change(leader, ChangeAction.ADD_LEARNER, member)
     cluster.advance(0.5)
-    with pytest.raises(Conflict, match="remove that first"):
+    with pytest.raises(Conflict, match="remove that one first"):
         change(leader, ChangeAction.PROMOTE, member)
     change(leader, ChangeAction.REMOVE, Member(old, Suffrage.VOTER))
     cluster.advance(0.5)

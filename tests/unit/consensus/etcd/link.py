@@ -55,7 +55,7 @@ class Link:
         self.transactions += 1
         if not self.may_write and not all(each.HasField("request_range") for each in request.success):
             await self._travel()
-            self.refusal = "etcd refuses: permission denied"
+            self.refusal = "etcd rejected the request: permission denied"
             raise Forbidden(self.refusal)
         return await self._ask(lambda: self.store.txn(request), within_s)
 
@@ -109,7 +109,7 @@ class Link:
             await self._travel()
             self.responded_at = loop.time()
             return response
-        raise UnknownOutcome("etcd did not answer") if is_open else NoLeader
+        raise UnknownOutcome("etcd did not respond") if is_open else NoLeader
 
     async def _travel(self) -> None:
         await asyncio.sleep(self.rng.expovariate(1 / self.faults.delay_s))

@@ -125,7 +125,7 @@ class Streams:
         ended.cancel()
         if not asked.done() or server.ended.is_set():
             asked.cancel()
-            return [UnknownOutcome("the connection to the leader broke") for _ in commands]
+            return [UnknownOutcome("lost the connection to the leader") for _ in commands]
         return asked.result()
 
 

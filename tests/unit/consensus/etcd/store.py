@@ -13,7 +13,7 @@ from rostra.consensus.etcd.failures import Compacted, Declined, Forbidden, OutOf
 from rostra.etcd import wire_pb2 as wire
 
 PUT, DELETE = wire.EVENT_TYPE_PUT_UNSPECIFIED, wire.EVENT_TYPE_DELETE
-FULL = "etcd refuses: mvcc: database space exceeded"
+FULL = "etcd rejected the request: mvcc: database space exceeded"
 COMPARISONS = {wire.COMPARE_RESULT_GREATER: operator.gt, wire.COMPARE_RESULT_LESS: operator.lt}
 
 
@@ -67,11 +67,11 @@ class Store:
         puts = [operation.request_put for operation in operations if operation.HasField("request_put")]
         writes = any(operation.HasField("request_put") for operation in (*request.success, *request.failure))
         if request.ByteSize() > self.max_request_bytes:
-            raise TooLarge("etcd refuses: request is too large")
+            raise TooLarge("etcd rejected the request: request is too large")
         if writes and self.full:
             raise OutOfSpace(FULL)
         if any(put.lease and put.lease not in self.leases for put in puts):
-            raise Declined("etcd refuses: requested lease not found")
+            raise Declined("etcd rejected the request: requested lease not found")
         revision, changed, responses = self.revision + 1, False, []
         for operation in operations:
             if operation.HasField("request_put"):
@@ -97,15 +97,15 @@ class Store:
         """The changes after a revision."""
         self._expire()
         if after < self.compacted - 1:
-            raise Compacted("etcd has forgotten changes", self.compacted)
+            raise Compacted("etcd has compacted revisions", self.compacted)
         late = self.history[bisect_right(self.history, after, key=lambda event: event.kv.mod_revision) :]
         return [event for event in late if request.key <= event.kv.key < request.range_end]
 
     def compact(self, revision: int) -> None:
         if not self.may_compact:
-            raise Forbidden("etcd refuses: permission denied")
+            raise Forbidden("etcd rejected the request: permission denied")
         if revision <= self.compacted:
-            raise Compacted("etcd refuses: required revision has been compacted")
+            raise Compacted("etcd rejected the request: required revision has been compacted")
         self.compacted = revision
         self.history = [event for event in self.history if event.kv.mod_revision >= revision]
 

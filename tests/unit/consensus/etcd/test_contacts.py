@@ -68,7 +68,7 @@ async def test_a_leader_that_is_cut_off_does_no_duty_resigns_and_stays_out(names
             await asyncio.sleep(2.1)  # the others must have asked once
         with pytest.raises(NotLeader):
             await duty(leader)
-        assert "cut off from the other servers: resigning" in caplog.text
+        assert "partitioned from the other servers: stepping down" in caplog.text
         for _ in range(60):
             await asyncio.sleep(0.5)
             assert leader.name not in leaders(cluster)
@@ -138,7 +138,7 @@ async def test_the_survivor_leads_when_all_other_servers_are_dead(survivor_leads
         assert await cluster.leader(4) is survivor
         assert isinstance((await duty(survivor))[0], Committed)
         await asyncio.sleep(10)
-        assert "cut off" not in caplog.text
+        assert "partitioned" not in caplog.text
         assert not troubles(cluster)
 
 
@@ -151,7 +151,9 @@ async def test_a_leader_that_may_not_write_gives_up_its_lease_until_it_may(caplo
             await propose(other, "first")
         await until(lambda: leaders(cluster) == [other.name])
         assert isinstance((await propose(other, "second"))[0], Committed)
-        assert [each.reason for each in caplog.records if "may not write" in each.message] == ["etcd refuses: permission denied"]
+        assert [each.reason for each in caplog.records if "cannot write to etcd" in each.message] == [
+            "etcd rejected the request: permission denied"
+        ]
         await asyncio.sleep(30)
         assert (troubles(cluster), list(other.state.servers)) == ({leader.name: ["etcd_refuses"]}, [other.name])
         assert leader.consensus.leadership.leader is None, "its clients look for another server"

@@ -65,14 +65,14 @@ def test_versions_that_lose_events_are_too_old(version: str, expected: bool) -> 
 
 
 async def test_a_server_does_not_start_on_an_etcd_that_is_too_old() -> None:
-    with pytest.raises(Unsupported, match=r"b has version 3\.5\.9; rostra needs 3\.5\.14"):
+    with pytest.raises(Unsupported, match=r"b is version 3\.5\.9; rostra requires 3\.5\.14"):
         await rounds(Cluster(a=None, b=status(version="3.5.9")))
 
 
 async def test_an_etcd_that_becomes_too_old_later_is_only_reported_once(caplog: pytest.LogCaptureFixture) -> None:
     old = {"a": status(version="3.5.9"), "b": status(version="3.5.9")}
     await rounds(Cluster(a=status(), b=None), old, old)
-    assert caplog.text.count("needs 3.5.14") == 2
+    assert caplog.text.count("requires 3.5.14") == 2
 
 
 async def test_the_log_warns_before_the_database_is_full(caplog: pytest.LogCaptureFixture) -> None:
@@ -87,7 +87,7 @@ async def test_the_log_warns_before_the_database_is_full(caplog: pytest.LogCaptu
 
 
 async def test_a_size_that_etcd_does_not_report_is_unknown_and_the_log_says_so_once(caplog: pytest.LogCaptureFixture) -> None:
-    stats = (await rounds(Cluster(a=Forbidden("etcd refuses: permission denied"), b=None))).stats()
+    stats = (await rounds(Cluster(a=Forbidden("etcd rejected the request: permission denied"), b=None))).stats()
     assert [stats[name] for name in ("answering", "database", "space", "version")] == ["1 of 2 members", *3 * ["unknown"]]
     assert [REGISTRY.get_sample_value(f"rostra_etcd_database{name}_bytes") for name in ("", "_quota")] == [None, None]
     assert caplog.text.count("does not tell its size") == 1
@@ -109,4 +109,4 @@ async def test_a_quota_that_etcd_reports_counts(caplog: pytest.LogCaptureFixture
 async def test_a_full_database_is_an_error_whatever_its_quota(caplog: pytest.LogCaptureFixture) -> None:
     full = StatusResponse(version="3.5.16", db_size=1000, errors=["memberID:1 alarm:NOSPACE "])
     await rounds(Cluster(a=status()), {"a": full}, {"a": full}, {"a": status()}, {"a": full})
-    assert caplog.text.count("is full: it takes no writes") == 2
+    assert caplog.text.count("is full: writes are rejected") == 2

@@ -83,7 +83,7 @@ async def test_a_member_that_refuses_to_report_its_state_is_not_taken_for_a_sile
 @pytest.mark.ci
 @pytest.mark.parametrize("first", [hangs, fails(*LOST), fails(*TOO_LARGE_HERE)])
 async def test_a_refusal_proves_nothing_if_an_earlier_attempt_may_have_been_carried_out(first: Response) -> None:
-    with pytest.raises(UnknownOutcome, match="repetition: mvcc: database space exceeded"):
+    with pytest.raises(UnknownOutcome, match="a retry: mvcc: database space exceeded"):
         await members(a=first, b=fails(*FULL)).put(PutRequest())
 
 

@@ -190,7 +190,7 @@ async def test_a_lost_snapshot_is_named_and_the_next_one_takes_its_place(caplog:
         joining_node = cluster.start("b")
         await asyncio.sleep(1)
         assert not joining_node.state.is_current
-        assert "the snapshot of what is before is missing" in str([getattr(each, "reason", "") for each in caplog.records])
+        assert "the snapshot of the earlier entries is missing" in str([getattr(each, "reason", "") for each in caplog.records])
         await propose_all(server, 100)
         await cluster.settled()
         assert joining_node.machine.applied == server.machine.applied
@@ -247,7 +247,7 @@ async def test_a_corrupt_snapshot_is_noticed(kept: slice) -> None:
         await until(lambda: server.state.newest)
         part = cluster.store.keys[KEYS.part(server.state.newest.id, 0)]
         part.value = part.value[kept]
-        with pytest.raises(RostraError, match="damaged"):
+        with pytest.raises(RostraError, match="corrupt"):
             async for _ in server.consensus.state_machines.read_snapshot(server.state.snapshot):
                 pass
 
@@ -361,7 +361,7 @@ async def test_a_second_process_of_a_node_ends_with_a_message() -> None:
         second = cluster.start("a")
         await until(lambda: second.failure)
         assert isinstance(second.failure, Conflict)
-        assert "has the ID of this node" in str(second.failure)
+        assert "has the same ID as this node" in str(second.failure)
         await first.stop()
 
 
@@ -481,7 +481,7 @@ async def test_the_level_of_commands_rises_when_every_server_understands_it() ->
     async with Cluster() as cluster:
         old, new = cluster.start("a", level=1), cluster.start("b", level=2)
         await until(lambda: len(new.state.servers) == 2)
-        with pytest.raises(Unsupported, match="server a understands level 1"):
+        with pytest.raises(Unsupported, match="server a supports only level 1"):
             await propose(new, "x", level=2)
         await cluster.stop("a")
         await until(lambda: len(new.state.servers) == 1)
@@ -559,7 +559,7 @@ async def test_a_strange_value_is_named_and_ends_nothing(key: bytes, caplog: pyt
         cluster.store.txn(transaction((), [put(key, b"{")]))
         await asyncio.sleep(2)
         assert isinstance((await propose(server, "x"))[0], Committed)
-        assert f"{key.decode()} in etcd was not written by this version" in str([getattr(each, "reason", "") for each in caplog.records])
+        assert f"{key.decode()}, which was not written by this version" in str([getattr(each, "reason", "") for each in caplog.records])
         cluster.store.txn(transaction((), [delete(key)]))
         await asyncio.sleep(1)
         other = cluster.start("b")

@@ -78,7 +78,7 @@ async def test_a_reader_too_many_gets_an_error_that_says_so() -> None:
     reads = ReadBatches(1)
     reads.join(ReadMode.LEASE)
     reads.submit(core, lambda: 0.0)
-    with pytest.raises(Busy, match="too many reads"):
+    with pytest.raises(Busy, match="too many pending reads"):
         reads.join(ReadMode.LEASE)
 
 

@@ -88,8 +88,8 @@ async def test_messages_follow_a_server_although_its_old_address_still_answers(t
         await until(lambda: send(peers) and old.messages)
         peers.book.learn(PEER.node_id, [new.address])
         await until(lambda: send(peers) and new.messages)
-    lines = [(each.msg, vars(each)["address"]) for each in caplog.records if each.msg.startswith("peer ")]
-    assert lines == [("peer connected", old.address), ("peer lost", old.address), ("peer connected", new.address)]
+    lines = [(each.msg, vars(each)["address"]) for each in caplog.records if "peer" in each.msg.split()]
+    assert lines == [("peer connected", old.address), ("lost connection to peer", old.address), ("peer connected", new.address)]
 
 
 async def test_another_node_at_the_address_gets_neither_messages_nor_proposals(tmp_path: Path) -> None:

@@ -64,7 +64,7 @@ def test_a_server_promises_one_configuration_and_names_it_to_whoever_asks_for_an
     promises = Promises(empty(), tmp_path, 3)
     assert promises.promise(FIRST, 3) == (None, "")
     assert promises.promise(FIRST, 3) == (None, ""), "the same again, whose answer was lost"
-    assert promises.promise(SECOND, 3) == (FIRST, "another configuration has been promised")
+    assert promises.promise(SECOND, 3) == (FIRST, "this server has already accepted another bootstrap configuration")
 
 
 def test_a_promise_survives_a_restart_and_is_for_its_owner_only(tmp_path: Path) -> None:
@@ -80,7 +80,7 @@ def test_a_promise_survives_a_restart_and_is_for_its_owner_only(tmp_path: Path) 
     ("configuration", "expect", "reason"),
     [
         (FIRST, 5, "this server expects 3 servers, not 5"),
-        (named("first", "store-8", "store-2", "store-3"), 3, "does not name store store-1 of node n1"),
+        (named("first", "store-8", "store-2", "store-3"), 3, "does not include store store-1 of node n1"),
     ],
 )
 def test_what_does_not_fit_is_not_promised(tmp_path: Path, configuration: Configuration, expect: int, reason: str) -> None:
@@ -95,12 +95,12 @@ def test_only_what_was_promised_is_written_and_only_on_an_empty_server(tmp_path:
     consensus = empty()
     promises = Promises(consensus, tmp_path, 3)
     promises.promise(FIRST, 3)
-    with pytest.raises(Conflict, match="not the configuration that this server promised"):
+    with pytest.raises(Conflict, match="has not accepted this bootstrap configuration"):
         promises.commit(SECOND)
     promises.commit(FIRST)
     promises.commit(FIRST)
     assert consensus.core.cluster_id == "first"
-    assert "belongs to cluster first already" in promises.promise(SECOND, 3)[1]
+    assert "already belongs to cluster first" in promises.promise(SECOND, 3)[1]
 
 
 @dataclass(frozen=True)
@@ -197,7 +197,7 @@ async def test_every_server_stores_the_common_level_with_its_first_entry(tmp_pat
 
 def test_a_promise_that_cannot_be_stored_is_not_given(tmp_path: Path) -> None:
     promises = Promises(empty(), tmp_path / "missing", 3)
-    assert "cannot store its promise" in promises.promise(FIRST, 3)[1]
+    assert "failed to store the bootstrap configuration" in promises.promise(FIRST, 3)[1]
     assert promises.promised is None
 
 
@@ -217,7 +217,7 @@ def test_the_first_index_is_a_durable_part_of_the_promise(tmp_path: Path) -> Non
     """An older server that continues the proposal would ask without it, and begin at 1."""
     assert Promises(empty(), tmp_path, 3).promise(FIRST, 3, 5000) == (None, "")
     again = Promises(empty(), tmp_path, 3)
-    assert again.promise(FIRST, 3) == (FIRST, "another configuration has been promised")
+    assert again.promise(FIRST, 3) == (FIRST, "this server has already accepted another bootstrap configuration")
     assert again.promise(FIRST, 3, 5000) == (None, "")
 
 
@@ -244,8 +244,8 @@ async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"datacenter": "dc2"}, "is in datacenter dc2, this server is in dc1"),
-        ({"protocol": 0}, "speaks protocols 0 to 0, this node speaks 1"),
+        ({"datacenter": "dc2"}, "is in datacenter dc2, but this server is in dc1"),
+        ({"protocol": 0}, "supports protocol versions 0 to 0, but this node uses version 1"),
         ({"expect": 5}, "this server expects 3 servers, not 5"),
     ],
 )
@@ -296,7 +296,7 @@ async def test_promises_that_contradict_each_other_start_nothing_and_are_named(t
         serving(tmp_path, 2, members, addresses[1], 3),
         serving(tmp_path, 3, members, addresses[2], 3),
     ):
-        await until(lambda: "has promised to start cluster other, another server one" in caplog.text)
+        await until(lambda: "has agreed to bootstrap cluster other, but another server has agreed to cluster one" in caplog.text)
         assert first.role.consensus.core.cluster_id == ""
 
 
@@ -305,7 +305,7 @@ async def test_an_address_counts_only_for_the_node_that_responds_there(tmp_path:
     addresses = free_addresses(2)
     members = [shown(1, addresses[0], 3), shown(2, addresses[1], 3), shown(3, addresses[1], 3)]
     async with serving(tmp_path, 1, members, addresses[0], 3) as first, serving(tmp_path, 3, members, addresses[1], 3):
-        await until(lambda: "belongs to node n3 now, not to n2" in caplog.text or first.role.consensus.core.cluster_id)
+        await until(lambda: "now belongs to node n3, not to n2" in caplog.text or first.role.consensus.core.cluster_id)
         assert not first.role.consensus.core.cluster_id
 
 

@@ -130,7 +130,7 @@ async def test_a_state_machine_of_another_cluster_or_ahead_of_the_log_is_refused
     async with leading(open_stores) as consensus:
         with pytest.raises(Conflict, match="belongs to cluster other"):
             consensus.state_machines.attach(cluster_id="other", applied_index=0, applied_term=0, primary=False)
-        with pytest.raises(NotReady, match="ends at 2"):
+        with pytest.raises(NotReady, match="ends at index 2"):
             consensus.state_machines.attach(cluster_id=consensus.core.cluster_id, applied_index=9, applied_term=2, primary=False)
 
 
@@ -155,7 +155,7 @@ async def test_a_duty_of_another_term_is_refused(open_stores: Open) -> None:
 async def test_too_much_is_refused_and_changes_nothing(open_stores: Open) -> None:
     limits = Limits(max_command_bytes=10, max_pending_proposals=5)
     async with leading(open_stores, limits=limits) as consensus:
-        with pytest.raises(BadRequest, match="at most 10 bytes"):
+        with pytest.raises(BadRequest, match="must not exceed 10 bytes"):
             await consensus.propose([b"x" * 11])
         with pytest.raises(Busy):
             await consensus.propose([b"x"] * 6)

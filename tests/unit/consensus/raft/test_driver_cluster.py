@@ -218,7 +218,7 @@ async def test_an_empty_server_joins_by_a_snapshot_and_becomes_a_voter(tmp_path:
         sent = [b"%d" % number for number in range(100)]
         index = committed_indexes(await leader.propose(sent))[-1]
         machine = leader.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
-        with pytest.raises(BadRequest, match="has applied 0"):
+        with pytest.raises(BadRequest, match="has applied only index 0"):
             await machine.offer_snapshot(index, one(b""))
         await applied_by(machine, index)
         await machine.offer_snapshot(index, one(b" ".join(sent)))
@@ -291,7 +291,7 @@ async def test_a_server_that_led_without_the_survivor_of_a_recovery_does_not_mix
         network.start(lost.core.id.node_id)
         await leader.change_membership(ChangeAction.ADD_LEARNER, Member(lost.core.id, Suffrage.LEARNER))
         progress = leader.core.progress[lost.core.id]
-        await until(lambda: progress.match_index or "contradicts the state" in caplog.text)
+        await until(lambda: progress.match_index or "conflicts with this server's state" in caplog.text)
         assert not progress.match_index
 
         refused = network.servers[lost.core.id]

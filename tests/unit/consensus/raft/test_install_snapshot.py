@@ -124,7 +124,7 @@ async def test_a_corrupt_piece_is_refused_and_what_was_there_before_it_stays(tmp
             yield raft_pb2.InstallSnapshotRequest(offer=way_offer(way))
             yield raft_pb2.InstallSnapshotRequest(chunk=corrupt)
 
-        with pytest.raises(BadRequest, match="out of place or damaged"):
+        with pytest.raises(BadRequest, match="out of order or corrupt"):
             async for _ in way.servicer.InstallSnapshot(requests(), None):
                 pass
         assert await way.send()

@@ -46,7 +46,7 @@ def test_a_whole_store_passes_and_so_does_none(directory: Path, tmp_path: Path) 
 def test_a_file_that_is_cut_short_is_found_before_it_is_read(directory: Path) -> None:
     path = directory / LOG_FILE
     os.truncate(path, len(used(path)) // 2)
-    with pytest.raises(StorageDamaged, match="is cut short"):
+    with pytest.raises(StorageDamaged, match="is truncated"):
         StoreCheck(directory).before_start()
 
 
@@ -73,7 +73,7 @@ def test_a_child_that_a_signal_ended_is_explained(directory: Path, monkeypatch: 
     dies.write_text(f"#!/bin/sh\nkill -{int(signal.SIGBUS)} $$\n")
     dies.chmod(0o700)
     monkeypatch.setattr(sys, "executable", str(dies))
-    with pytest.raises(StorageDamaged, match="ended by SIGBUS"):
+    with pytest.raises(StorageDamaged, match="terminated by SIGBUS"):
         StoreCheck(directory).before_start()
 
 
@@ -139,7 +139,7 @@ def flip_a_bit_of_an_entry(directory: Path) -> None:
 @pytest.mark.ci
 def test_the_role_does_not_open_a_corrupt_store(directory: Path) -> None:
     flip_a_bit_of_an_entry(directory)
-    with pytest.raises(StorageDamaged, match=r"entry \d+ has a wrong checksum"):
+    with pytest.raises(StorageDamaged, match=r"checksum mismatch in entry \d+"):
         role_on(directory)
 
 
@@ -151,7 +151,7 @@ async def test_a_large_log_is_walked_while_the_server_runs_which_ends_at_what_is
     flip_a_bit_of_an_entry(directory)
     with pytest.raises(ExceptionGroup) as failure:
         await asyncio.wait_for(role_on(directory).run(), 60)
-    assert failure.group_contains(StorageDamaged, match=r"entry \d+ has a wrong checksum", depth=1)
+    assert failure.group_contains(StorageDamaged, match=r"checksum mismatch in entry \d+", depth=1)
 
 
 def test_entries_that_wait_to_be_deleted_behind_a_snapshot_are_not_missed(directory: Path) -> None:

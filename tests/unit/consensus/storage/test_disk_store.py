@@ -93,7 +93,7 @@ def test_a_corrupt_record_before_a_good_one_is_found_without_a_seal(tmp_path: Pa
 
 def test_a_journal_that_is_missing_or_cut_short_is_damage(directory: Path) -> None:
     os.truncate(directory / JOURNAL_FILE, 3000)
-    with pytest.raises(StorageDamaged, match="cut short: 3000 bytes of"):
+    with pytest.raises(StorageDamaged, match="truncated: 3000 of"):
         DiskStore(directory)
     (directory / JOURNAL_FILE).unlink()
     with pytest.raises(StorageDamaged, match="journal is missing"):

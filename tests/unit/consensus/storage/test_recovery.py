@@ -122,7 +122,7 @@ def test_a_list_that_makes_no_sense_changes_nothing(survivor: Survivor, peers: S
 def test_an_empty_store_has_nothing_to_recover(tmp_path: Path) -> None:
     file = tmp_path / "peers.json"
     file.write_text("[]")
-    with pytest.raises(Conflict, match="belongs to no cluster"):
+    with pytest.raises(Conflict, match="does not belong to a cluster"):
         recover_from_file(file, DiskStore(tmp_path / "consensus"), FileSnapshots(tmp_path / "snapshots"), "n1")
 
 

@@ -227,7 +227,7 @@ def test_a_crash_at_any_point_leaves_the_snapshot_good_that_the_log_names(
     again.close()
 
 
-@pytest.mark.parametrize("harm", ["cut short", "changed", "missing"])
+@pytest.mark.parametrize("harm", ["truncated", "changed", "missing"])
 def test_a_corrupt_snapshot_is_found_at_start(tmp_path: Path, harm: str) -> None:
     store, snapshots = LmdbStore(tmp_path), FileSnapshots(tmp_path / SNAPSHOTS)
     save(snapshots, OLD)
@@ -237,7 +237,7 @@ def test_a_corrupt_snapshot_is_found_at_start(tmp_path: Path, harm: str) -> None
     path = snapshots.path(OLD)
     content = path.read_bytes()
     match harm:
-        case "cut short":
+        case "truncated":
             path.write_bytes(content[:-5000])
         case "changed":
             path.write_bytes(content[:5000] + b"\xff\x00" + content[5002:])

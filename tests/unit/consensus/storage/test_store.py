@@ -243,7 +243,7 @@ def test_a_changed_byte_beside_the_log_is_found(tmp_path: Path, key: bytes) -> N
     value = bytearray(raw(tmp_path, b"meta", key))
     value[0] ^= 1
     change(tmp_path, b"meta", key, bytes(value))
-    with pytest.raises(StorageDamaged, match="wrong checksum"):
+    with pytest.raises(StorageDamaged, match="checksum mismatch"):
         LmdbStore(tmp_path / "raft").recover()
 
 

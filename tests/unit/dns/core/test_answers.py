@@ -165,7 +165,7 @@ def test_a_name_that_does_not_exist_gives_nxdomain_with_soa_and_a_reason(asker: 
 
 
 def test_a_service_whose_instances_are_all_critical_exists_and_the_answer_says_so(asker: Asker) -> None:
-    assert reason(asker.ask("down.service.consul")) == "every instance is critical (1)"
+    assert reason(asker.ask("down.service.consul")) == "all instances are critical (1)"
     assert not asker.ask("down.service.consul", edns=None).options
 
 
@@ -290,7 +290,8 @@ def test_an_address_that_is_no_address_and_no_host_name_is_in_no_answer(address:
         for name in ("alone.service", "adrift.service", "lost.node"):
             response = asker.ask(f"{name}.consul", qtype)
             assert (response.rcode(), response.answer) == (dns.rcode.NOERROR, [])
-            assert qtype == "SRV" or "neither an IP address nor a host name" in str(reason(response))
+            why = "neither an IP address nor a host name" if name == "lost.node" else "no instance has a valid IP address or host name"
+            assert qtype == "SRV" or why in str(reason(response))
     assert {(found.node, found.service_id, found.address) for found in asker.core.unusable} == {
         ("n1", "own", address), ("n1", "alone", address), ("lost", "", address),
     }  # fmt: skip

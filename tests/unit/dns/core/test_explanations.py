@@ -75,7 +75,7 @@ PLAIN = web(9)
         (web(1, "www.example.org"), {}, True, "host_name", ""),
         (web(1, "2001:db8::1"), {}, True, "address_type", "A"),
         (web(1, weights=Weights(0, 0)), {}, True, "weight", ""),
-        (web(1), {"a_record_limit": 1}, True, "limit", "an answer has at most 1 addresses (dns_config.a_record_limit)"),
+        (web(1), {"a_record_limit": 1}, True, "limit", "responses are limited to 1 addresses (dns_config.a_record_limit)"),
         (web(1, PLAIN.node.address), {}, True, "", ""),  # on another node, so with another SRV record
         (make_instance(PLAIN.node, "web", service_id="again"), {}, True, "same_address", ""),
     ],
@@ -93,7 +93,7 @@ async def test_a_single_host_name_is_in_every_answer() -> None:
 async def test_more_than_a_message_can_hold_is_not_in_every_answer() -> None:
     nodes = [Node(f"{'long' * 12}-{number}", f"10.0.{number // 250}.{number % 250}") for number in range(800)]
     explained = await explain(*(make_instance(node, "web") for node in nodes))
-    assert set(explained.instances.values()) == {(True, "limit", "an answer has at most 65535 bytes")}
+    assert set(explained.instances.values()) == {(True, "limit", "responses are limited to 65535 bytes")}
 
 
 async def test_the_dns_name_and_how_long_its_answers_may_be_kept() -> None:

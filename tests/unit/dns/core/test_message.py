@@ -200,7 +200,7 @@ def test_dnssec_ok_and_checking_disabled_come_back(sixty: Catalog) -> None:
 
 def test_a_cut_answer_says_so_in_words_where_there_is_edns(sixty: Catalog) -> None:
     response = Asker(sixty).ask("web.service.consul", "SRV", edns=512)
-    assert [option.to_text() for option in response.options] == ["EDE 0 (Other): cut to fit"]
+    assert [option.to_text() for option in response.options] == ["EDE 0 (Other): response truncated"]
 
 
 @pytest.mark.ci

@@ -189,7 +189,9 @@ def test_more_push_pulls_than_can_wait_are_refused(member: Member) -> None:
     member.core.on_stream_response(exchange, remote, NOW)
     assert [response is not None for response in responses] == [True, True, True, False, False, False]
     assert member.core.refused[Reason.QUEUE_FULL] == 4
-    assert [event.error for event in member.core.take_output().events if isinstance(event, ExchangeDone)] == ["too many push-pulls at once"]
+    assert [event.error for event in member.core.take_output().events if isinstance(event, ExchangeDone)] == [
+        "too many concurrent push/pull requests"
+    ]
     member.finish()
     assert member.core.receive_stream(remote, NOW) is not None
 

@@ -143,7 +143,7 @@ async def test_a_look_up_that_gets_no_thread_says_so(monkeypatch):
 
     with monkeypatch.context() as patch:
         patch.setattr(threading.Thread, "start", refuse)
-        assert await tcp("localhost:80") == Outcome(CRITICAL, "dial tcp: lookup localhost: the system allows the agent no further thread")
+        assert await tcp("localhost:80") == Outcome(CRITICAL, "dial tcp: lookup localhost: cannot start a new thread: system limit reached")
 
 
 async def test_a_name_that_hangs_delays_nothing_but_itself(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -151,7 +151,7 @@ async def test_a_head_without_end_is_not_read_to_its_end() -> None:
 
     async with serving(endless) as port:
         outcome = await check(f"http://127.0.0.1:{port}/", timeout_s=60.0)
-    assert outcome.output.endswith(f"the head of the response is longer than {MAX_HEAD} bytes")
+    assert outcome.output.endswith(f"the response headers exceed the limit of {MAX_HEAD} bytes")
 
 
 @pytest.mark.ci

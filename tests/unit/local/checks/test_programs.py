@@ -198,7 +198,7 @@ def systemctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     [
         ("up", Outcome(PASSING, 'OS service "up" is active')),
         ("down", Outcome(CRITICAL, 'OS service "down" is not active: inactive')),
-        ("slow", Outcome(CRITICAL, 'OS service "slow": systemctl did not answer in time')),
+        ("slow", Outcome(CRITICAL, 'OS service "slow": systemctl did not respond in time')),
         ("--version", Outcome(CRITICAL, 'OS service "--version" is not active: inactive')),
     ],
 )
@@ -211,7 +211,7 @@ async def test_a_service_of_the_system_passes_while_it_is_active(name: str, outc
 async def test_without_systemd_a_service_of_the_system_is_critical(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     outcome = await OsServiceCheck(CheckDefinition(os_service="x")).run()
-    assert (outcome.status, "no systemctl" in outcome.output) == (CRITICAL, True)
+    assert (outcome.status, "cannot run systemctl" in outcome.output) == (CRITICAL, True)
 
 
 # Docker

@@ -43,7 +43,7 @@ def test_other_addresses_need_any_entry_and_names_are_never_permitted() -> None:
     [
         (CheckDefinition(args=("true",)), "script"),
         (CheckDefinition(args=("true",), docker_container_id="c"), "docker"),
-        (CheckDefinition(args=("true",), tcp="db:1"), "exactly one kind"),
+        (CheckDefinition(args=("true",), tcp="db:1"), "exactly one type"),
         (CheckDefinition(os_service="db"), "os_service"),
         (CheckDefinition(alias_node="n"), "alias"),
         (CheckDefinition(grpc="unix:///db.sock"), "Unix"),

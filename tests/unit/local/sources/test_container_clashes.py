@@ -41,7 +41,9 @@ async def test_a_chosen_name_that_a_stranger_gives_to_its_service_is_named() -> 
     chosen = {"SERVICE_80_NAME": "db", "traefik.tcp.routers.db.rule": "HostSNI(`*`)"}
     assert await between(chosen, chosen) == {}
     found = await between(chosen, {"traefik.tcp.services.db.loadbalancer.server.port": "80"})
-    assert found == {"route_clash": ["container shop-front-1: by its SERVICE_NAME, it gets requests for tcp.services.db of front."]}
+    assert found == {
+        "route_clash": ["container shop-front-1: because of its SERVICE_NAME, it receives requests for tcp.services.db of front."]
+    }
     namesake = {"SERVICE_80_NAME": "db", "traefik.tcp.routers.other.rule": "HostSNI(`*`)"}
     assert await between(chosen, namesake) == {}
     assert "route_clash" in await between(chosen, namesake | {"traefik.tcp.services.db.loadbalancer.server.port": "80"})

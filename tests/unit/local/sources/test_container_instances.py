@@ -46,7 +46,7 @@ def test_a_network_gives_its_address_and_the_inner_ports() -> None:
     group = mapped(recorded("many", {"SERVICE_NAME": "m"}), network="shop")
     assert [(each.address, each.port) for each, _ in group.services] == [("10.89.0.2", port) for port in (53, 443, 7000, 9000)]
     assert mapped(recorded("web"), network="shop") == Group(
-        "container web", problem="it is not in the network shop of containers.network: connect it"
+        "container web", problem="it is not connected to the network shop (containers.network): connect it"
     )
 
 
@@ -205,7 +205,7 @@ def test_a_variable_without_effect_is_named_without_its_value(key: str) -> None:
 @pytest.mark.parametrize(
     ("key", "value", "problem"),
     [
-        ("middlewares.a.forwardauth.address", "http://login:9091/verify", "only its own network knows login"),
+        ("middlewares.a.forwardauth.address", "http://login:9091/verify", "login resolves only in the container's own network"),
         ("services.front.loadbalancer.healthcheck.port", "81", "publish port 81"),
     ],
 )
@@ -217,22 +217,25 @@ def test_an_inner_address_that_cannot_be_translated_is_named(key: str, value: st
 @pytest.mark.parametrize(
     ("labels", "problem"),
     [
-        ({"SERVICE_80_CHECK_SCRIPT": "true"}, "SERVICE_80_CHECK_SCRIPT is refused"),
-        ({"SERVICE_CHECK_HTPP": "/"}, "SERVICE_CHECK_HTPP is no known setting"),
+        ({"SERVICE_80_CHECK_SCRIPT": "true"}, "SERVICE_80_CHECK_SCRIPT is not allowed"),
+        ({"SERVICE_CHECK_HTPP": "/"}, "SERVICE_CHECK_HTPP is not a known check setting"),
         ({"SERVICE_CHECK_HTTP": "@other.example/"}, "SERVICE_CHECK_HTTP: expected a path"),
-        ({"SERVICE_CHECK_HTTP": "/\r\nHost: x"}, "SERVICE_CHECK_HTTP has a control character"),
-        ({"SERVICE_NAME": "a\x1b[2J"}, "SERVICE_NAME has a control character"),
+        ({"SERVICE_CHECK_HTTP": "/\r\nHost: x"}, "SERVICE_CHECK_HTTP contains a control character"),
+        ({"SERVICE_NAME": "a\x1b[2J"}, "SERVICE_NAME contains a control character"),
         ({"SERVICE_80_CHECK_INTERVAL": "10"}, 'SERVICE_80_CHECK_INTERVAL: "10" is not a duration'),
-        ({"SERVICE_CHECK_TTL": "-1s"}, "SERVICE_CHECK_TTL: expected a duration above 0"),
+        ({"SERVICE_CHECK_TTL": "-1s"}, "SERVICE_CHECK_TTL: expected a positive duration"),
         ({"SERVICE_CHECK_HTTP_METHOD": "GET /x"}, "SERVICE_CHECK_HTTP_METHOD: expected a method"),
         ({"SERVICE_CHECK_INITIAL_STATUS": "fine"}, "SERVICE_CHECK_INITIAL_STATUS: expected passing"),
-        ({"SERVICE_TAGS": "a," * 20_000}, "more than 32768 characters"),
-        ({f"traefik.{number}": "" for number in range(300)}, "more than 256 labels"),
-        ({"traefik.enable": "true", PORT("a"): "http"}, "expected the number of a port"),
+        ({"SERVICE_TAGS": "a," * 20_000}, "or 32768 characters"),
+        ({f"traefik.{number}": "" for number in range(300)}, "exceed the limit of 256 labels"),
+        ({"traefik.enable": "true", PORT("a"): "http"}, "expected a port number"),
         ({"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "81"}, 'containers.network = "podman"'),
-        ({"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "8080"}, "port 8080 is the published one: name the inner port, 80"),
+        (
+            {"SERVICE_NAME": "", "traefik.enable": "true", PORT("a"): "8080"},
+            "port 8080 is the published port: specify the container port, 80",
+        ),
         ({"SERVICE_NAME": "", PORT("a"): "80"}, "set traefik.enable"),
-        ({"SERVICE_NAME": ""}, "set SERVICE_NAME, or containers.all"),
+        ({"SERVICE_NAME": ""}, "set SERVICE_NAME or containers.all"),
     ],
 )
 def test_a_wrong_label_leaves_the_container_out_and_is_named(labels: dict[str, str], problem: str) -> None:
@@ -271,7 +274,7 @@ def test_a_default_rule_with_a_chosen_name_is_named_if_it_differs(labels: dict[s
     labels = {"traefik.enable": "true", **labels}
     assert mapped(recorded("web", labels)).problem == ""
     problem = mapped(recorded("web", {**labels, "SERVICE_NAME": "shop"})).problem
-    assert problem == "its default rule has the name shop, not web: set traefik.http.routers.shop.rule"
+    assert problem == "its default rule uses the name shop, not web: set traefik.http.routers.shop.rule"
 
 
 @pytest.mark.parametrize("key", ["middlewares.a.compress", "routers.a.tls", "services.a.loadbalancer.sticky.cookie"])
@@ -284,7 +287,7 @@ def test_routes_in_registrators_tags_get_no_further_router_or_service(key: str) 
 @pytest.mark.parametrize("key", ["SERVICE_TAGS", "SERVICE_80_TAGS"])
 def test_tags_may_be_a_block_of_yaml(key: str) -> None:
     assert mapped(recorded("web", {key: "a,\nb\t,\r\n c\n"})).services[0][0].tags == ("a", "b", "c")
-    assert mapped(recorded("web", {key: "a\nb"})).problem == f"{key} has a control character"
+    assert mapped(recorded("web", {key: "a\nb"})).problem == f"{key} contains a control character"
 
 
 def test_a_heartbeat_of_the_image_beside_a_labelled_check_is_named_until_a_label_decides() -> None:

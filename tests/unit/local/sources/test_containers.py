@@ -144,15 +144,15 @@ async def test_a_container_follows_the_one_whose_network_it_uses(engine: Recorde
         await until(seen.has(a="passing", b="passing"))
         del engine.containers[id_of("a")]
         engine.announce("die", "a")
-        await until(lambda: "whose network it uses has ended" in seen.lists[-1]["b"])
+        await until(lambda: "whose network it uses has exited" in seen.lists[-1]["b"])
         engine.add("a")["State"]["StartedAt"] = "2099-01-01T00:00:00.123456789Z"
         engine.announce("start", "a")
-        await until(seen.has(a="passing", b="it has lost its network in a restart of a: restart it too"))
+        await until(seen.has(a="passing", b="it lost its network when a restarted: restart it too"))
 
 
 async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, directory: Path) -> None:
     huge = {"Id": id_of("nobody"), "x": "y" * (2 << 20)}
-    too_large = "its labels and settings have more than 1048576 bytes"
+    too_large = "its labels and settings exceed the limit of 1048576 bytes"
     engine.add("c", huge)
     async with following(engine, directory) as seen:
         assert seen.lists == [{"a": "passing", "b": "passing", id_of("c")[:12]: too_large}]
@@ -191,7 +191,10 @@ async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEng
 async def test_a_refused_list_is_a_silence_and_no_empty_list(engine: RecordedEngine, directory: Path) -> None:
     engine.statuses["/containers/json"] = 403
     async with following(engine, directory) as seen:
-        assert (seen.lists, seen.failure) == ([], "The container engine does not answer: no complete list of containers, with status 403.")
+        assert (seen.lists, seen.failure) == (
+            [],
+            "The container engine is not responding: failed to get a complete container list (status 403).",
+        )
 
 
 async def test_a_docker_that_has_closed_its_socket_is_heard_to_the_end(
@@ -260,7 +263,7 @@ async def test_an_agent_in_a_container_does_not_take_its_address_for_the_machine
         [found] = seen.lists
         assert {name for name, status in found.items() if status == "passing"} == registered
         assert found["host"].startswith("the agent needs network_mode: host")
-        assert found["host"].endswith("192.0.2.3 is not the machine's, but that of the container agent")
+        assert found["host"].endswith("192.0.2.3 belongs not to the host but to the container agent")
 
 
 @pytest.mark.ci

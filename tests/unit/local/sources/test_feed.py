@@ -182,7 +182,7 @@ async def test_requests_cannot_remove_or_replace_an_instance_but_maintenance_wor
             lambda state, now: state.register_service(Service("other", "other"), [ttl], now=now),
             lambda state, now: state.register_check(ttl, now),
         ):
-            with pytest.raises(BadRequest, match="belongs to box a"):
+            with pytest.raises(BadRequest, match="is managed by box a"):
                 await life.driver.change(change)
         await life.driver.change(lambda state, now: state.set_maintenance("a", enable=True, reason="", now=now))
         await life.deliver(box("a", port=81))
@@ -232,7 +232,7 @@ async def test_a_silent_source_keeps_its_instances_and_after_a_minute_they_are_w
         assert (life.statuses, present()) == ({"box:a": PASSING, "box:b": CRITICAL}, {})
         await asyncio.sleep(2)
         assert (life.statuses, present()) == ({"box:a": WARNING, "box:b": CRITICAL}, {"source_silent": "The engine is off."})
-        assert life.cluster.catalog.checks["box:a"].output == "The status is not known. The engine is off."
+        assert life.cluster.catalog.checks["box:a"].output == "The status is unknown. The engine is off."
         assert REGISTRY.get_sample_value("rostra_local_source_up", {"source": "boxes"}) == 0
         await life.deliver(box("a"))
         assert REGISTRY.get_sample_value("rostra_local_source_up", {"source": "boxes"}) == 1

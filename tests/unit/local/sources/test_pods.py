@@ -129,7 +129,7 @@ def test_a_service_without_a_selector_is_named_until_one_of_its_slices_has_the_l
 def test_a_pod_without_the_target_port_is_no_instance() -> None:
     lacking = part(pod(2), name="web-y", ports=None)
     assert [each.address for each, _ in instances(service(), part(pod(1)), lacking)] == ["10.1.0.1"]
-    assert "target of the port http" in groups([service()], lacking)[0].problem
+    assert "target port for port http" in groups([service()], lacking)[0].problem
 
 
 def test_a_headless_service_needs_no_port() -> None:
@@ -248,8 +248,8 @@ async def test_a_failure_is_reported_and_removes_nothing_and_lists_become_rare()
     async with followed() as world:
         world.is_down = True
         first, *others = await world.send(SERVICES, Unavailable("silent"))
-        assert first == "Cannot read the Services of Kubernetes: silent"
-        assert others == ["Cannot read the Services of Kubernetes: refused"] * (world.lists - 1)
+        assert first == "Cannot read Kubernetes Services: silent"
+        assert others == ["Cannot read Kubernetes Services: refused"] * (world.lists - 1)
         assert world.lists < 20
         world.is_down = False
         assert await world.send(SERVICES) == [["10.1.0.1", "10.1.0.2"]]

@@ -16,7 +16,7 @@ from rostra.views.failover.upstreams import FixedUpstreams, Upstream
 from .known_tokens import KnownTokens
 
 OFF, REPORT, ON, UNKNOWN = AccessMode.OFF, AccessMode.REPORT, AccessMode.ON, AccessMode.UNKNOWN
-LACKS = "the catalog of node a lacks the acl block, but the gateway of node b enforces access control"
+LACKS = "the catalog of node a has no acl block, but the gateway of node b enforces access control"
 
 
 @dataclass

@@ -66,8 +66,8 @@ async def test_a_token_that_no_server_can_check_gets_an_error_that_clients_repea
 
 async def test_a_server_without_access_control_grants_nothing() -> None:
     catalog = catalog_of(TOKENS)
-    catalog.refusal = BadRequest("topic.kind 9 is not one that this version knows")
-    with pytest.raises(PermissionDenied, match="without access control"):
+    catalog.refusal = BadRequest("topic.kind 9 is not supported by this version")
+    with pytest.raises(PermissionDenied, match="does not support access control"):
         await Callers(catalog, "dc1", DownPolicy.ALLOW).permissions("web")
 
 

@@ -99,7 +99,7 @@ def test_busy_is_reported_unless_an_earlier_attempt_may_have_succeeded(writes: W
 
 
 def test_a_refusal_of_the_log_is_reported_immediately_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
-    full = error_from_detail(detail_from_error(Refused("etcd refuses: database space exceeded")))
+    full = error_from_detail(detail_from_error(Refused("etcd rejected the request: database space exceeded")))
     old = writes.add("a", 1, "A", 0.0, 7.0)
     writes.take(0.0)
     writes.on_stream_lost()

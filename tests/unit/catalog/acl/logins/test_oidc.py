@@ -50,9 +50,9 @@ async def test_a_redirect_uri_must_equal_a_listed_one(company: Company, uri: str
 async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(company: Company) -> None:
     state, other = await company.begin(), await company.begin()
     for wrong in ("", "é.é", state[:-1], f"{other.partition('.')[0]}.{state.partition('.')[2]}"):
-        with pytest.raises(PermissionDenied, match="State is not one of this auth method"):
+        with pytest.raises(PermissionDenied, match="State is not valid for this auth method"):
             await company.finish(wrong)
-    with pytest.raises(PermissionDenied, match="its client secret has changed"):
+    with pytest.raises(PermissionDenied, match="the client secret has changed"):
         await company.finish(state, OIDCClientSecret="new")
     with pytest.raises(PermissionDenied, match="no longer in AllowedRedirectURIs"):
         await company.finish(state, AllowedRedirectURIs=["http://localhost/"])
@@ -78,11 +78,11 @@ async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(c
         ({}, {"BoundAudiences": ["other"]}, "aud claim does not match"),
         ({"aud": "other"}, {"BoundAudiences": ["other"]}, "for another client"),
         ({"aud": ["rostra", "other"], "azp": "other"}, {}, "for another client"),
-        ({"nonce": "other"}, {}, "of another login"),
-        ({"nonce": None}, {}, "of another login"),
-        ({"sub": ""}, {}, "names nobody"),
+        ({"nonce": "other"}, {}, "belongs to another login"),
+        ({"nonce": None}, {}, "belongs to another login"),
+        ({"sub": ""}, {}, "has no subject"),
         ({"sub": "a\nb"}, {}, "control character"),
-        ({"sub": "a" * 256}, {}, "more than 255"),
+        ({"sub": "a" * 256}, {}, "exceeds 255"),
         ({"iss": "https://other.example"}, {}, "a different provider"),
         ({"exp": 1}, {}, "token is expired"),
         ({"exp": None}, {}, "no expiration time"),
@@ -110,7 +110,7 @@ async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login
     assert (person.identity["list"], person.name) == ({"groups": ("staff",)}, "signed@example.org")
     assert "Bearer access\r\n" in company.asked("/me")[0][0]
     company.pages["/me"] = (200, {"sub": "8", "groups": ["ops"]})
-    with pytest.raises(PermissionDenied, match="about another person"):
+    with pytest.raises(PermissionDenied, match="for a different subject"):
         await company.finish(state)
     company.pages["/me"] = (500, "")
     with pytest.raises(Unavailable, match=r"the UserInfo request .* 500"):
@@ -124,16 +124,16 @@ async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login
     ("page", "problem"),
     [
         ((503, ""), "503 Service Unavailable"),
-        ((401, {"error": "invalid_client", "error_description": SECRET}), "refuses OIDCClientID or OIDCClientSecret"),
+        ((401, {"error": "invalid_client", "error_description": SECRET}), "rejected OIDCClientID or OIDCClientSecret"),
         ((400, {"error": "unauthorized_client"}), "400 Bad Request: unauthorized_client"),
         ((400, {"error": SECRET}), r"400 Bad Request \(client_secret_post\)$"),
         ((403, {"error": "x", "error_description": "has\nexpired"}), "403 Forbidden: x: has expired"),
         ((500, {"error": "x", "error_description": "got the%20secret%2B"}), r"Error: x \(client_secret_basic\)$"),
         ((200, {"id_token": 5}), "no ID token"),
-        ((200, []), "no JSON object"),
-        ((200, {"id_token": "x" * fetch.MAX_BYTES}), "longer than"),
+        ((200, []), "not a JSON object"),
+        ((200, {"id_token": "x" * fetch.MAX_BYTES}), "exceeds the limit of"),
         (SECRET.encode(), "not HTTP"),
-        (redirect("http://127.45.1.2:9/", 307), "credentials go only to the configured host"),
+        (redirect("http://127.45.1.2:9/", 307), "credentials are sent only to the configured host"),
     ],
     ids=range(11),
 )
@@ -150,7 +150,7 @@ async def test_all_requests_of_a_login_share_one_time_limit(company: Company, mo
     await server.prepare()
     company.pages["/token"] = b""
     monkeypatch.setattr(oidc_requests, "TIMEOUT_S", 0.05)
-    with pytest.raises(Unavailable, match=f"{company.url} failed: no answer within"):
+    with pytest.raises(Unavailable, match=f"{company.url} failed: no response within"):
         await server.finish_login("company", OidcCallback(state, "code", "mine"))
 
 
@@ -188,7 +188,7 @@ async def test_a_code_leaves_only_for_its_issuer(company: Company, is_announced:
     for iss in ("https://other.example", f"{company.url}/", company.url.upper(), *([""] if is_announced else [])):
         with pytest.raises(PermissionDenied, match=r"^Iss is"):
             await server.finish_login("company", OidcCallback(state, "code", "mine", iss))
-    for iss, problem in (("other", "^Iss is"), (company.url, "answered invalid_scope to the authorization request")):
+    for iss, problem in (("other", "^Iss is"), (company.url, "rejected the authorization request: invalid_scope")):
         with pytest.raises(PermissionDenied, match=problem):
             await server.finish_login("company", OidcCallback(state, "code", "mine", iss, "invalid_scope"))
     assert company.asked("/token") == []

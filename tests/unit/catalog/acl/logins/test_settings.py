@@ -20,8 +20,8 @@ from rostra.errors import BadRequest
         ({"JWKSCACert": "x"}, "'JWKSCACert' should not be set unless 'JWKSURL' is set"),
         ({"ClaimMappings": {"a": "x", "b": "x"}}, 'ClaimMappings contains multiple mappings for key "x"'),
         ({"ClaimMappings": 5}, "'ClaimMappings' expected a map, got 'float64'"),
-        ({"ClockSkewLeeway": "soon"}, "ClockSkewLeeway is no duration"),
-        ({"JWKSURL": "example.com/keys"}, "error checking JWKSURL: the URL must begin with https:// or http://"),
+        ({"ClockSkewLeeway": "soon"}, "ClockSkewLeeway must be a duration"),
+        ({"JWKSURL": "example.com/keys"}, "error checking JWKSURL: the URL must start with https:// or http://"),
         ({"BoundIssuer": 5}, "'BoundIssuer' expected type 'string', got 'float64'"),
     ],
 )
@@ -56,7 +56,7 @@ def test_the_credentials_for_kubernetes_never_leave_the_machine_without_encrypti
 
 
 def test_a_password_in_a_url_is_not_repeated() -> None:
-    with pytest.raises(BadRequest, match=r"^the URL has a user or a fragment$"):
+    with pytest.raises(BadRequest, match=r"^the URL must not contain a user name or a fragment$"):
         check_url("https://user:password@example.com")
 
 

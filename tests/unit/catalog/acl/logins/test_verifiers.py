@@ -76,7 +76,7 @@ async def test_an_unreadable_key_is_not_a_bad_signature(provider, clock):
     _, document = provider.pages["/keys"] = key_set(one=CURVE)
     good = document["keys"][0]
     document["keys"] = [{**good, "kid": "two", "crv": "P-999"}]
-    reason = 'the key "two" of the provider cannot be read: Unsupported crv'
+    reason = 'cannot parse the provider key "two": Unsupported crv'
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
     consequence, cause = await verifier.prepare()
     assert (consequence, cause.startswith(reason)) == (key_sets.NO_KEYS, True)
@@ -162,7 +162,7 @@ async def test_every_key_of_a_large_set_counts_but_one_login_tries_only_so_many(
     provider.pages["/keys"] = key_set(**others, last=CURVE)
     verifier = Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys"))
     await verifier.verify(signed(headers={"kid": "last"}))
-    with pytest.raises(PermissionDenied, match="it needs a key ID"):
+    with pytest.raises(PermissionDenied, match="it must have a key ID"):
         await verifier.verify(signed())
     given = [pem(ec.generate_private_key(ec.SECP256R1())) for _ in range(40)]
     await Verifiers(clock).of(method(JWTValidationPubKeys=[*given, pem(CURVE)])).verify(signed())
@@ -189,7 +189,7 @@ async def test_redirects_are_followed_also_to_https(provider: Provider, clock: C
 
 async def test_redirects_are_limited(provider: Provider, clock: Clock) -> None:
     provider.pages["/keys"] = redirect("/keys")
-    with pytest.raises(BadRequest, match="was not reached within 10 redirects"):
+    with pytest.raises(BadRequest, match="stopped after 10 redirects"):
         await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys")).prepare()
     assert len(provider.requests) == fetch.MAX_REDIRECTS + 1
 
@@ -205,7 +205,7 @@ async def test_https_never_leads_to_plain_http(provider: Provider, clock: Clock,
             {"JWKSURL": f"{secure.url}/keys", "JWKSCACert": authority},
             {"OIDCDiscoveryURL": secure.url, "OIDCDiscoveryCACert": authority},
         ):
-            with pytest.raises(BadRequest, match=f"leads to {provider.url}/keys, which is not encrypted"):
+            with pytest.raises(BadRequest, match=f"points to {provider.url}/keys, which is not encrypted"):
                 await Verifiers(clock).of(method(**config)).prepare()
     assert not provider.requests
 
@@ -264,7 +264,7 @@ async def test_a_provider_with_tls_needs_a_certificate_of_the_given_authority(cl
         authority = (tmp_path / "certificate.pem").read_text()
         for text in (authority, f"# Főtanúsítvány\n{authority}# 证书\n", f"\ufeff{authority}"):
             await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys", JWKSCACert=text)).prepare()
-        with pytest.raises(BadRequest, match="cannot be read"):
+        with pytest.raises(BadRequest, match="cannot fetch"):
             await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys", JWKSCACert="é")).prepare()
         for config in ({"JWKSCACert": certificate(key=STRANGER)}, {}):
             with pytest.raises(BadRequest, match="certificate verify failed"):
@@ -276,20 +276,20 @@ async def test_a_provider_with_tls_needs_a_certificate_of_the_given_authority(cl
     [
         ((404, ""), "404 Not Found"),
         ((302, ""), "302 Found"),
-        (b"HTTP/1.1 200 OK\r\n\r\nhello", "no JSON object"),
+        (b"HTTP/1.1 200 OK\r\n\r\nhello", "not a JSON object"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{}", "closed too early"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n{}", "closed too early"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n", "closed too early"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\nz\r\n", "malformed"),
         (b"HTTP/1.1 200 OK\r\n", "closed too early"),
-        (b"hello", "cannot be read(?!.*hello)"),
-        (b"HTTP/1.1 101 x\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n", "cannot be read"),
-        (redirect("gopher://" + HOST), "must begin with https"),
-        (redirect(f"//user:password@{HOST}"), "has a user"),
-        (redirect("http://[::1"), "cannot be read"),
+        (b"hello", "cannot fetch(?!.*hello)"),
+        (b"HTTP/1.1 101 x\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n", "cannot fetch"),
+        (redirect("gopher://" + HOST), "must start with https"),
+        (redirect(f"//user:password@{HOST}"), "must not contain a user name"),
+        (redirect("http://[::1"), "cannot fetch"),
         (redirect("/é"), "printable ASCII"),
-        (b"HTTP/1.1 200 OK\r\n\r\n" + b" " * (fetch.MAX_BYTES + 1), "longer than"),
-        (b"HTTP/1.1 200 OK\r\n\r\n" + b"[" * 200_000, "no JSON object"),
+        (b"HTTP/1.1 200 OK\r\n\r\n" + b" " * (fetch.MAX_BYTES + 1), "exceeds the limit of"),
+        (b"HTTP/1.1 200 OK\r\n\r\n" + b"[" * 200_000, "not a JSON object"),
     ],
 )
 async def test_a_bad_answer_of_the_provider_refuses_the_auth_method(provider: Provider, clock: Clock, page: Any, problem: str) -> None:
@@ -302,7 +302,7 @@ async def test_a_bad_answer_of_the_provider_refuses_the_auth_method(provider: Pr
 async def test_a_provider_that_does_not_answer_has_little_time(provider: Provider, clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fetch, "TIMEOUT_S", 0.05)
     provider.pages["/keys"] = b""
-    with pytest.raises(BadRequest, match=r"did not answer within 0\.05 s"):
+    with pytest.raises(BadRequest, match=r"did not respond within 0\.05 s"):
         await Verifiers(clock).of(method(JWKSURL=f"{provider.url}/keys")).prepare()
 
 
@@ -330,7 +330,7 @@ async def test_the_api_server_verifies_a_service_account(provider: Provider, clo
         ({"authenticated": "true"}, "lookup failed: service account jwt not valid"),
         ({"error": "bad token", "authenticated": True}, "lookup failed: bad token"),
         ({"authenticated": True, "user": {"username": "bob"}}, "unexpected username format"),
-        ({"authenticated": True, "user": {"username": "system:serviceaccount:ns1:gone"}}, "no service account ns1/gone"),
+        ({"authenticated": True, "user": {"username": "system:serviceaccount:ns1:gone"}}, "service account ns1/gone does not exist"),
     ],
 )
 async def test_what_the_api_server_does_not_confirm_is_refused(provider: Provider, clock: Clock, status: Any, problem: str) -> None:
@@ -368,7 +368,7 @@ async def test_the_credentials_of_the_reviewer_follow_redirects_only_within_the_
     assert all(f"Authorization: Bearer {own}\r\n" in head for head in provider.heads)
     async with started() as other:
         provider.pages[path] = redirect(other.url + path, 307)
-        with pytest.raises(Unavailable, match="credentials go only to the configured host"):
+        with pytest.raises(Unavailable, match="credentials are sent only to the configured host"):
             await verifier.verify(signed())
     assert not other.requests
 

@@ -148,7 +148,7 @@ def test_a_claim_that_cannot_be_followed_is_not_absent(pointer: str) -> None:
 @pytest.mark.parametrize("value", [False, [], {}, ""])
 @pytest.mark.parametrize("name", ["exp", "nbf"])
 def test_an_empty_value_of_another_type_is_no_absent_time(name: str, value: object) -> None:
-    with pytest.raises(PermissionDenied, match=f"{name} is no time"):
+    with pytest.raises(PermissionDenied, match=f"{name} is not a valid timestamp"):
         check_claims({"iat": 1e9, name: value}, JwtSettings(), 1e9)
 
 
