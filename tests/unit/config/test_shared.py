@@ -108,7 +108,7 @@ def test_a_server_is_valid_if_each_service_accepts_it(shared, more):
 
 def test_a_problem_names_its_services_once():
     with pytest.raises(ConfigError) as refusal:
-        node_of("-full-gateway -server -observer -dns-port=x")
+        node_of("-full-gateway -server -observer -dns-port=x", as_services=True)
     assert [each.partition("rejected by ")[2] for each in refusal.value.problems] == ["", "gossip, consensus, dns, gateway)"]
 
 
