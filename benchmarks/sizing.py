@@ -43,7 +43,7 @@ def memory_mb(server: Node) -> float:
 
 def disk_mb(server: Node) -> float:
     blocks = 0
-    for path in server.data.rglob("*"):
+    for path in (server.directory / "data").rglob("*"):
         with suppress(FileNotFoundError):  # compaction has removed it
             blocks += path.stat().st_blocks
     return blocks * 512 / 1e6
