@@ -7,7 +7,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli.commands.node import FORBIDDEN, kind_of, print_with_policies, removal_advice
+from rostra.cli.commands.node import EXPORT_ADVICE, FORBIDDEN, kind_of, print_with_policies, removal_advice
 from rostra.cli.commands.rotate import ca_rotations_left
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
@@ -106,6 +106,7 @@ def run_revoke(arguments: Sequence[str]) -> None:
     if not options.node:
         api.change("DELETE", path_of("acl", "invitation", options.arguments[0]), "revoking the invitation")
         print_line("Revoked the invitation")
+        print_error(EXPORT_ADVICE)
         return
     path = path_of("acl", "token", node_accessor(options.node))
     found = api.request("GET", path, "reading the node's token", accepted=(OK, FORBIDDEN, NOT_FOUND))

@@ -20,6 +20,11 @@ from rostra.errors import BadRequest, NotFound, RostraError, Unsupported
 FORBIDDEN = 403
 TOO_OLD_STATUSES = (405, 501)
 """The HTTP statuses that indicate an older version: the agent lacks the route (405), or its server lacks the method (501)."""
+EXPORT_ADVICE = (
+    "If that invitation is in cluster.json or invite, revoking it stops new nodes from joining with that file. "
+    "Run rostra secrets export DIR after the revocation, and redistribute the files"
+)
+"""The advice about a revoked invitation. The API does not report which invitations are in the files of ``rostra init``."""
 
 
 def run_list(arguments: Sequence[str]) -> None:
@@ -166,6 +171,8 @@ def removal_advice(removal: Mapping[str, Any]) -> Iterator[str]:
         yield f"Revoked its invitation {removal['InvitationID']}"
     elif removal["InvitationID"]:
         yield f"The node can rejoin with its invitation. Revoke it with: rostra invite revoke {removal['InvitationID']}"
+    if removal["InvitationID"]:
+        yield EXPORT_ADVICE
     if removal["Services"]:
         yield (
             f"The node had the tokens of these services: {', '.join(removal['Services'])}. Replace them; "
