@@ -9,7 +9,8 @@ from datetime import datetime, timedelta
 from datetime import time as clock_time
 from typing import Any, Final
 
-from rostra.cli.http_api import Api, Refused
+from rostra.cli.http_api import NO_TOKEN_HINT, Api, Refused
+from rostra.cli.output import print_hint
 from rostra.errors import BadRequest, Unavailable
 
 Row = Mapping[str, Any]
@@ -47,6 +48,12 @@ def caveats(response: Mapping[str, Any]) -> list[str]:
     if not response.get("known_leader", True):
         found.append("Results may be old: the server that answered knows no leader.")
     return found
+
+
+def hint_if_no_token(api: Api, response: Mapping[str, Any]) -> None:
+    """Prints how to supply a token if the response hides results and none was given."""
+    if response.get("hidden") and not api.has_token:
+        print_hint(NO_TOKEN_HINT)
 
 
 def first_line(text: str) -> str:

@@ -37,6 +37,7 @@ OVERLOAD_PAUSE_S = 0.25
 """The pause before retrying a write that an overloaded cluster has refused."""
 OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file created by rostra grant."
+NO_TOKEN_HINT = f"No token was given. {HOW_TO_SIGN_IN}"
 UNCHECKED_SUFFIX = "so the token cannot be checked"
 """The end of the error message of an agent that has no leader, for example before the first election."""
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
@@ -50,14 +51,18 @@ Query = Mapping[str, str | Sequence[str]]
 
 
 class Refused(RostraError):
-    """The agent responded with an error status. ``code`` is the HTTP status, and ``reason`` the text of the response."""
+    """The agent responded with an error status. ``code`` is the HTTP status, and ``reason`` the text of the response.
 
-    def __init__(self, doing: str, code: int, body: str) -> None:
+    ``needs_token`` is true if the request had no token and was denied for lack of a permission, unlike a failed login or bootstrap.
+    """
+
+    def __init__(self, doing: str, code: int, body: str, *, has_token: bool = True) -> None:
         reason = " ".join(body.split())
         advice = ". Run rostra status, which shows the cause without a token" if reason.endswith(UNCHECKED_SUFFIX) else ""
         super().__init__(f"{_error_prefix(doing)}: Unexpected response code: {code}" + (f" ({reason})" if reason else "") + advice)
         self.code = code
         self.reason = reason
+        self.needs_token = code == FORBIDDEN and not has_token and "lacks permission" in reason
 
 
 class ApiResponse:
@@ -265,7 +270,7 @@ class Api:
         if self._prints_lists:
             self._hint_if_filtered(response.headers)
         if response.status not in accepted:
-            raise Refused(doing, response.status, response.read().decode(errors="replace"))
+            raise Refused(doing, response.status, response.read().decode(errors="replace"), has_token=self.has_token)
         return response
 
     @contextmanager

@@ -18,9 +18,9 @@ from collections.abc import Callable, Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import HELP_FLAGS, HelpRequested
-from rostra.cli.output import discard_pending_output, print_error, print_line, print_text
+from rostra.cli.output import discard_pending_output, print_error, print_hint, print_line, print_text
 from rostra.common.terminal import width
-from rostra.errors import RostraError
+from rostra.errors import NoLeader, RostraError
 
 SERVERS = {
     "agent": "Run an agent: all roles of a node in one process",
@@ -188,6 +188,8 @@ NOT_ON_WINDOWS = frozenset(
     }
 )
 """The commands that signal other processes or load parts of the agent, neither of which works on Windows."""
+STALE_READS = frozenset({"catalog nodes", "catalog services", "kv export", "kv get", "operator raft list-peers", "snapshot save"})
+"""The commands for which ``-stale`` is suggested when there is no leader. Many others accept the flag, but write."""
 WIDTH = 120
 """The width of help that is redirected to a file."""
 WORDS_MAX = max(command.count(" ") for command in COMMANDS) + 1
@@ -204,6 +206,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stdout.flush()
     except RostraError as error:
         print_error(str(error))
+        _print_next_step(error, arguments)
         return exits.FAILED
     except KeyboardInterrupt:
         return exits.INTERRUPTED
@@ -220,6 +223,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         discard_pending_output()
         return exits.FAILED
     return code
+
+
+def _print_next_step(error: RostraError, arguments: Sequence[str]) -> None:
+    """Prints advice after those errors of Consul's API that give none."""
+    from rostra.cli.http_api import NO_TOKEN_HINT, Refused  # imported lazily, to keep startup fast
+
+    if not isinstance(error, Refused):
+        return
+    if error.needs_token:
+        print_error(NO_TOKEN_HINT)
+    elif error.reason == str(NoLeader()):
+        words = _leading_words(arguments)
+        is_read = not STALE_READS.isdisjoint((" ".join(words[:2]), " ".join(words)))
+        is_stale = any(argument.lstrip("-") in ("stale", "stale=true") for argument in arguments if argument.startswith("-"))
+        stale = " To read the last known data without a leader, add -stale." if is_read and not is_stale else ""
+        print_hint(f"Run rostra status to see why there is no leader.{stale}")
 
 
 def _open_streams() -> None:

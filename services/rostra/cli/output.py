@@ -144,6 +144,12 @@ def print_error(message: str) -> None:
         print(_escape_controls(message) if sys.stderr.isatty() else message, file=sys.stderr)
 
 
+def print_hint(message: str) -> None:
+    """Prints advice on standard error if that is a terminal. Use it after messages that scripts may compare whole."""
+    if sys.stderr.isatty():
+        print_error(message)
+
+
 def discard_pending_output() -> None:
     """Discards buffered output that cannot be written, so that the interpreter's final flush reports no error."""
     for stream in (sys.stdout, sys.stderr):

@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_time, parse_since_ms
+from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_time, hint_if_no_token, parse_since_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_error, print_json, print_line, print_text
@@ -82,6 +82,7 @@ def _show(api: Api, options: Namespace) -> None:
         warnings.append(f"The server remembers only the changes since {format_time(newest['reaches_ms'])}.")
     for text in warnings:
         print_error(text)
+    hint_if_no_token(api, newest)
     rows = _in_order(pages)
     if rows and newest.get("hides_authors"):
         print_error("The authors of the changes are hidden: the token lacks acl:read.")

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_duration, format_time
+from rostra.cli.console_data import Row, caveats, fetch_pages, first_line, format_duration, format_time, hint_if_no_token
 from rostra.cli.explain.dns_names import FAILING, TAG, Lookup, as_resolved, explain_other, look_up, with_tag
 from rostra.cli.explain.refused_entries import refusals_text, refused_entries
 from rostra.cli.flags import Namespace, Parser, add_http_flags
@@ -142,6 +142,7 @@ def _show(api: Api, found: _Service, options: Namespace, datacenter: str = "") -
     service, first_page, rows, refused = found
     for text in (warnings := caveats(first_page)):
         print_error(text)
+    hint_if_no_token(api, first_page)
     if not found.exists:
         raise NotFound(f'No instance of "{service}" is visible' if warnings else _unknown_service_message(api, service, datacenter))
     if first_page.get("dns_service") == UNKNOWN:
