@@ -141,6 +141,7 @@ Wrote the secrets of a new cluster to {directory}
 
 Copy cluster.json to {copy}. -bootstrap-expect must be the total number of servers:
     rostra agent -init-from cluster.json -bootstrap-expect {count}{join} -data-dir /var/lib/rostra -ui -https-bind 0.0.0.0 -https-port 8501
+Add -backup-to with a directory on remote storage, or s3://BUCKET/PREFIX. Otherwise, backups stay on each server's own disk.
 Copy the invite file to each client, and start its agent:
     rostra agent -invite-file invite{join} -data-dir /var/lib/rostra
 To run commands on one of these machines, load the management token:
