@@ -142,11 +142,15 @@ class BackupKeys:
         from rostra.common.backup.seal import WrongKey, recipient_of, unseal
 
         if not (keys := self.load()):
-            raise WrongKey(f"{name} is encrypted: specify the key file with -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
+            raise WrongKey(_key_required(name))
         try:
             return unseal(parts, keys)
         except WrongKey:
             raise WrongKey(f"{name} was sealed to another key: {self.path} contains only {', '.join(map(recipient_of, keys))}") from None
+
+
+def _key_required(name: str) -> str:
+    return f"{name} is encrypted: specify the key file with -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}"
 
 
 def list_backups(source: str, key_file: str = "") -> list[Candidate]:
@@ -194,6 +198,9 @@ def _open(source: str, keys: BackupKeys, *, needs_secrets: bool) -> tuple[str, S
         # The error must offer the newest readable file, which may be one that was skipped.
         if earlier := _before_unreadable(destination, files, candidates, keys):
             choose([*candidates, *earlier], time.time(), has_key=bool(keys.path))
+        backups = [each for each in candidates if not each.is_other]
+        if not keys.path and all(each.is_sealed for each in backups) and len({each.named_cluster for each in backups}) == 1:
+            raise BadRequest(_key_required(f"The newest backup in {source}")) from None
         raise
     return chosen.source, notes, *destination.read(chosen.source.rpartition("/" if bucket else os.sep)[2])
 

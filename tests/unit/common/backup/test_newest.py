@@ -215,3 +215,10 @@ def test_a_date_in_the_datacenter_is_not_the_cluster_id(destination, datacenter,
     newest = destination.save(cluster, 20, 60, datacenter=datacenter, server=server)
     assert destination.chosen() == (newest,)
     assert {each.cluster for each in list_backups(str(destination.path))} == {cluster[:8]}
+
+
+def test_encrypted_backups_without_a_key_give_a_short_error(destination):
+    destination.save(A, 10, 0)
+    destination.save(A, 20, 60, server="s2")
+    with pytest.raises(BadRequest, match=r"^The newest backup in \S+ is encrypted: specify the key file"):
+        destination.chosen(key="")
