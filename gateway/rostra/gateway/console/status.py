@@ -197,7 +197,10 @@ class StatusEndpoint(EndpointGroup):
         elif not processes or not all(each.state.is_up for each in processes):
             incomplete = verdicts.query_failed("not all processes of this node are reporting")
         may_see = partial(request.permissions.caller.allows, Resource.NODE, Level.READ)
-        found = trouble_verdicts(Observations(self._settings.node_name, processes, visible(members or (), request), may_see, incomplete))
+        has_leader = self._backends.reader.contact.known_leader
+        found = trouble_verdicts(
+            Observations(self._settings.node_name, processes, visible(members or (), request), may_see, incomplete, has_leader=has_leader)
+        )
         if found["sync"].state is verdicts.State.PASSING:
             found["sync"] = verdicts.first_sync_verdict(processes, is_caught_up=self._backends.reader.contact.caught_up) or found["sync"]
         return found

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess
-from rostra.common.model.troubles import KINDS, LOST_CLUSTER, Trouble, TroubleKind, reports_troubles, troubles_in
+from rostra.common.model.troubles import KINDS, LOST_CLUSTER, NO_SERVER, Trouble, TroubleKind, reports_troubles, troubles_in
 from rostra.common.text.durations import parse_duration
 from rostra.gateway.console.verdicts import MAX_NAMES, State, Verdict, merged, sentences_of
 
@@ -31,6 +31,8 @@ REJECTION_KINDS: Final = ("new_cluster", "no_member", "log_lost", "log_diverged"
 UNKNOWN_KIND: Final = TroubleKind(
     "progress", False, "The node reports a problem that this version does not recognize.", "Run rostra status on that node."
 )
+NO_LEADER_ADVICE: Final = "This node sees no cluster leader either: fix the servers row first."
+"""Replaces the advice for ``NO_SERVER``. Without a leader every node reports that trouble, even the last running server."""
 _SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
 _GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 _DURATION: Final = re.compile(r"(?<= )(?:[0-9]{1,4}[hms]){1,3}(?=[ .,;]|$)")
@@ -46,6 +48,8 @@ class Observations(Struct, frozen=True):
     members: Sequence[Member]
     may_see: Callable[[str], bool]
     incomplete: Verdict | None
+    has_leader: bool = True
+    """Whether this node knows of a cluster leader."""
 
 
 def trouble_verdicts(observed: Observations) -> dict[str, Verdict]:
@@ -93,7 +97,8 @@ def _subject_verdict(observed: Observations, subject: str, own: Sequence[Trouble
         sentences.append(f"{nodes}: {kind.text.removesuffix('.')} (affected: {about})." if about else f"{nodes}: {kind.text}")
         sentences += _details(each for each in own if each.kind == name and _is_visible(observed, each))
     is_critical = any(kinds[each.kind].is_critical for each in own if each.kind in kinds)
-    advice = " ".join(dict.fromkeys(each.advice for each in kinds.values()))
+    steps = (NO_LEADER_ADVICE if name == NO_SERVER and not observed.has_leader else kind.advice for name, kind in kinds.items())
+    advice = " ".join(dict.fromkeys(steps))
     return Verdict(State.CRITICAL if is_critical else State.WARNING, " ".join(sentences), advice)
 
 

@@ -131,3 +131,9 @@ def test_the_tag_stays_short_and_loses_warnings_first():
     assert sorted(in_tag(some)) == some
     kept = [KINDS[name].is_critical for name in in_tag(KINDS)]
     assert kept == sorted((kind.is_critical for kind in gossiped.values()), reverse=True)[: len(kept)]
+
+
+def test_without_a_leader_no_port_is_blamed_for_a_node_that_reaches_none():
+    members = [with_tags("s1", trouble=trouble_tag([Trouble("no_server")]))]
+    verdict = trouble_verdicts(Observations("here", (), members, lambda name: True, None, has_leader=False))["network"]
+    assert (verdict.state, verdict.advice) == ("warning", "This node sees no cluster leader either: fix the servers row first.")
