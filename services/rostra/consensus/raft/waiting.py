@@ -31,7 +31,8 @@ class WaitLog:
 
 
 def why_no_leader(configuration: Configuration, own: PeerId, alive: Collection[str]) -> str:
-    """Explains why a server of an existing cluster has no leader. ``alive`` has the node IDs that gossip lists as alive."""
+    """Explains why a server of an existing cluster has no leader. ``alive`` has the node IDs that gossip lists as alive, which
+    includes suspected members until they are declared failed."""
     voters = [member for member in configuration.members if member.id in configuration.voters]
     if not voters:
         return "waiting for the leader to replicate the Raft log"
@@ -43,4 +44,7 @@ def why_no_leader(configuration: Configuration, own: PeerId, alive: Collection[s
     if len(voters) - len(missing) < quorum:
         return f"{needs}; waiting for {', '.join(missing)}"
     addresses = ", ".join(each.address for each in voters)
-    return f"{needs}, and enough are alive in gossip; check their logs, and that they can connect to each other at {addresses}"
+    return (
+        f"{needs}; check that they are running (gossip takes a while to detect a failure), "
+        f"read their logs, and check that they can connect to each other at {addresses}"
+    )
