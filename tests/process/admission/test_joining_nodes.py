@@ -84,7 +84,7 @@ def test_a_client_joins_once_works_with_its_token_and_is_removed(site: Site, fir
     assert eventually(lambda: audited(site, "client"), SOON_S)[0] == (invitation_id, "applied")
     assert "used up" in site.machine("second").start(f"-invite={made.stdout}").refusal()
     namesake = site.machine("CLIENT").start(f"-invite={first.invite(Server=True)}")
-    eventually(lambda: "the name CLIENT is in use by a live node" in namesake.output, SOON_S, "the namesake waits")
+    eventually(lambda: "the name CLIENT is in use by a" in namesake.output, SOON_S, "the namesake waits")
     namesake.kill()
 
     # Neither the file nor the flag is needed again.

@@ -102,7 +102,7 @@ class Comparison:
         until_s = history.now_s() + seconds + extra_s(WORK_S) + WORK_S
         while (began := history.now_s()) < until_s:
             response = await self._calls.ask(fleet.intruder, "GET", "/v1/agent/members", within_s=PAUSE_S)
-            if response.status or "is in use by a live node" in fleet.intruder.output:  # a secure cluster lets it wait with closed ports
+            if response.status or "is in use by a" in fleet.intruder.output:  # a secure cluster lets it wait with closed ports
                 until_s = min(until_s, began + seconds)
             if not (response := await self._get(original, f"/v1/health/service/{SERVICE}")).problem:
                 seen = truth.instances_in(entry for entry in response.body if entry["Node"]["Node"].lower() not in others)

@@ -391,11 +391,19 @@ class Admissions:
         is_alive_elsewhere = any(each.status not in gone and not same_host(each.address, host) for each in self._members.named(name))
         if health is None and known.is_server and all(each.status in gone for each in self._members.named(name)):
             is_alive = False
-        if is_alive or is_alive_elsewhere or self._is_recent(old.create_time_ns):
-            raise Unavailable(f"the name {name} is in use by a live node: {advice}")
-        if terms.for_servers:
-            return
-        if known.is_server:
-            raise Unavailable(f"the name {name} is in use by a server: {advice}")
-        if not any(address and same_host(address, host) for address in (known.address, node.address if node is not None else "")):
-            raise Unavailable(f"the name {name} is in use by a member at another address, which may rejoin: {advice}")
+        has_same_host = any(address and same_host(address, host) for address in (known.address, node.address if node is not None else ""))
+        may_replace = terms.for_servers or (has_same_host and not known.is_server)
+        if is_alive_elsewhere:
+            hint = (
+                "; if that node has just stopped, this one is admitted automatically once gossip detects the failure" if may_replace else ""
+            )
+            raise Unavailable(f"the name {name} is in use by a live node: {advice}{hint}")
+        if is_alive or self._is_recent(old.create_time_ns):  # neither is proof: the catalog lags behind gossip, as after a quorum loss
+            if may_replace:
+                advice = (
+                    "this node is admitted automatically once that one is known to be gone; to run both, choose another name with -node"
+                )
+            raise Unavailable(f"the name {name} is in use by a node that may still be running: {advice}")
+        if not may_replace:
+            holder = "a server" if known.is_server else "a member at another address, which may rejoin"
+            raise Unavailable(f"the name {name} is in use by {holder}: {advice}")

@@ -100,7 +100,7 @@ async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions
     for name in ("registered", "gossips", "new"):
         await admit(admissions, invitation, name)
     admissions._clock_ns = lambda: token_of(world, "new").create_time_ns + ARRIVAL_GRACE_NS - 1
-    with pytest.raises(Unavailable, match="in use by a live node"):
+    with pytest.raises(Unavailable, match="may still be running: this node is admitted automatically"):
         await admit(admissions, invitation, "new")
     admissions._clock_ns = clock
     for name in ("printer", "registered"):
@@ -108,8 +108,12 @@ async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions
     world.gossip.change(member("registered", address=HOST))
     world.gossip.change(member("gossips", id=ID_2))
     await world.until(lambda: {"registered", "gossips"} <= set(world.role.members.members))
-    for name, host in (("printer", HOST), ("Registered", HOST), ("gossips", "10.0.0.2")):
-        with pytest.raises(Unavailable, match="choose another with -node"):
+    for name, host, holder in (
+        ("printer", HOST, "a node in the catalog"),
+        ("Registered", HOST, "a node that may still be running"),
+        ("gossips", "10.0.0.2", "a live node"),
+    ):
+        with pytest.raises(Unavailable, match=f"in use by {holder}: .*with -node"):
             await admit(admissions, invitation, name, host=host)
 
 
@@ -121,7 +125,7 @@ async def test_without_serf_health_only_a_server_that_gossip_lacks_is_replaced(
     await world.role.writes.write(Registration(Node("a", HOST)))
     invitation = await invite(world, for_servers=is_server)
     later(admissions, ARRIVAL_GRACE_NS)
-    with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="in use by a live node"):
+    with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="may still be running"):
         await admit(admissions, invitation, "a", host=HOST)
 
 

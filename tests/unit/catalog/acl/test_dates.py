@@ -77,7 +77,7 @@ async def test_a_valid_invitation_admits_and_needs_level_4_only_if_the_log_is_pa
     await admit(admissions, invitation, "a")
     commands = [command_pb2.Command.FromString(entry.data) for entry in world.consensus.log if entry.kind == raft_pb2.ENTRY_KIND_COMMAND]
     assert max(map(level_of, commands)) == level
-    with pytest.raises(Unavailable, match="in use by a live node"):
+    with pytest.raises(Unavailable, match="may still be running"):
         await admit(admissions, invitation, "a")
 
 
