@@ -43,6 +43,8 @@ BOOTSTRAP: Final = (
     "Start gossip with -server. For a new cluster, gossip and consensus also need -bootstrap or -bootstrap-expect; "
     "for an existing one, gossip needs -retry-join."
 )
+QUORUM_RECOVERY: Final = "docs/guides/operate/recovery.md#recover-from-quorum-loss"
+FULL_RECOVERY: Final = "docs/guides/operate/recovery.md#if-all-servers-are-lost"
 SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
 _SILENT_REASONS: Final = (
     "it has not responded to the leader",
@@ -50,6 +52,7 @@ _SILENT_REASONS: Final = (
     "it has not answered the leader",  # this and the next come from a leader before 0.12
     "no answer to the leader",
 )
+_NOT_READY: Final = "not ready: "
 _SENTENCE_BREAK: Final = re.compile(r"(?<=\.) +")
 
 
@@ -106,8 +109,8 @@ def with_unchecked_token(verdict: Verdict) -> Verdict:
     return query_failed("no server could verify the token") if verdict.text == FORBIDDEN else verdict
 
 
-def query_failed(reason: str) -> Verdict:
-    return Verdict(State.UNKNOWN, f"The query failed: {reason}.", "Fix the other problems first, then try again.")
+def query_failed(reason: str, advice: str = "Fix any other problems first, then try again.") -> Verdict:
+    return Verdict(State.UNKNOWN, f"The query failed: {reason}.", advice)
 
 
 def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool = False, has_consensus: bool = False) -> Verdict:
@@ -131,7 +134,7 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
         else:
             advice = "Check that a server and its catalog are running, and that its port is reachable."
             advice += " With TLS, check that this node's certificate is valid."
-            advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
+            advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else f" If all servers are permanently lost, see {FULL_RECOVERY}."
         return Verdict(state, f"This node cannot reach any server: {unreachable_reason.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
         if cluster["from_leader"]:
@@ -146,7 +149,7 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
                 "check that they can reach each other's server port."
             )
             return Verdict(state, text, advice)
-        return Verdict(state, text, "Start the servers that are down. If most are permanently lost, follow the recovery guide.")
+        return Verdict(state, text, f"Start the servers that are down. If most are permanently lost, see {QUORUM_RECOVERY}.")
     if state is State.WARNING:
         is_short, steps = cluster["voters"] < cluster["expected_voters"], []
         if cluster["reasons"] or not is_short:
@@ -158,7 +161,9 @@ def servers_verdict(cluster: Fields, unreachable_reason: str, *, is_secure: bool
     if state is State.UNKNOWN:
         if "operator" in cluster["hidden"]:
             return forbidden("operator:read")
-        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else query_failed("the leader does not respond")
+        if cluster["on_etcd"]:
+            return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
+        return query_failed("the leader does not respond", "Try again in a few seconds: an election may be in progress.")
     return Verdict(state, text)
 
 
@@ -184,7 +189,7 @@ def _election_advice(cluster: Fields) -> str:
     if cluster["voters"] - len(missing) < cluster["needed"]:
         return (
             f"Start {', '.join(missing)} with the existing data directory. If a missing server is running, check its server port and "
-            "certificate. If too many are permanently lost, follow the recovery guide."
+            f"certificate. If too many are permanently lost, see {QUORUM_RECOVERY}."
         )
     advice = (
         "Enough servers are running. Check that they can reach each other's server port, and read their logs. After rostra leave, a "
@@ -255,8 +260,22 @@ def _down_processes(processes: Sequence[NodeProcess]) -> list[NodeProcess]:
 
 
 def _states(processes: Sequence[NodeProcess]) -> str:
-    reasons = ((each, f": {each.reason}" if each.reason and each.state is not ProcessState.STOPPED else "") for each in processes)
+    reasons = (
+        (each, f": {_reworded(each.reason)}" if each.reason and each.state is not ProcessState.STOPPED else "") for each in processes
+    )
     return " ".join(f"{each.name} is {each.state.value}{reason}." for each, reason in reasons)
+
+
+def _reworded(reason: str) -> str:
+    """Rewords a process's reason ``not ready: consensus, local``. The process cannot do that itself, because programs parse that form."""
+    if not reason.startswith(_NOT_READY):
+        return reason
+    listed, *details = reason.removeprefix(_NOT_READY).split("; ", 1)
+    parts = listed.split(", ")
+    causes = ["no cluster leader is known"] if "consensus" in parts else []  # consensus is ready whenever it knows a leader
+    if others := [each for each in parts if each != "consensus"]:
+        causes.append(f"{', '.join(others)} {'is' if len(others) == 1 else 'are'} not ready")
+    return "; ".join([*causes, *details])
 
 
 _RENEW_MANUALLY: Final = "Replace the files, then run rostra reload on each of these nodes."

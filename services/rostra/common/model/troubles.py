@@ -214,8 +214,8 @@ KINDS: Final[Mapping[str, TroubleKind]] = {
         True,
         "The servers have bootstrapped a new cluster, which has no record of this node. The node was not removed.",
         "Keep this node's data directory unchanged. On a server, run rostra snapshot restore FILE with the latest backup of the lost "
-        "cluster: the node then rejoins automatically. If the new cluster is intended, admit the node again, as the recovery guide "
-        "describes.",
+        "cluster: the node then rejoins automatically. If the new cluster is intended, admit the node again: see "
+        "docs/guides/operate/recovery.md#empty-cluster-after-data-loss.",
     ),
     "change_waits": TroubleKind(
         "progress",

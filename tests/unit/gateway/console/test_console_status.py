@@ -53,6 +53,9 @@ def seen(cluster, hidden=()):
         (seen(by_gossip([], has_leader=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
         (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "refused", "critical", "cannot reach any server: refused"),
         (seen(by_gossip([member("s1")], has_leader=True, shows_servers=True)), "", "unknown", "leader does not respond"),
+        (seen(by_gossip([member("s1")], has_leader=True, shows_servers=True)), "", "unknown", "Try again in a few seconds"),
+        (seen(by_gossip([member("s1")], has_leader=False, shows_servers=True)), "refused", "critical", "md#if-all-servers-are-lost"),
+        (seen(by_gossip([member("s1", MemberStatus.FAILED)], has_leader=False, shows_servers=True)), "", "critical", "md#recover-from"),
         (seen(by_gossip([member("s1")], has_leader=True, shows_servers=False), ["operator"]), "", "unknown", "operator:read"),
     ],
 )
@@ -404,3 +407,16 @@ async def test_the_endpoint_drops_repeated_sentences(world):
     with patch.object(status, "backups_verdict", return_value=Verdict(State.WARNING, "It failed. It failed.", "Retry. Retry.")):
         rows = (await world.get("/v1/console/status")).json["verdicts"]
     assert {"subject": "backups", "state": "warning", "text": "It failed.", "advice": "Retry."} in rows
+
+
+@pytest.mark.parametrize(
+    ("reason", "said"),
+    [
+        ("not ready: consensus", "no cluster leader is known"),
+        ("not ready: consensus, catalog, local", "no cluster leader is known; catalog, local are not ready"),
+        ("not ready: local; a port is taken", "local is not ready; a port is taken"),
+        ("it is starting", "it is starting"),
+    ],
+)
+def test_a_waiting_process_says_what_it_waits_for(reason, said):
+    assert verdicts.services_verdict([replace(process("gossip", "waiting"), reason=reason)]).text == f"gossip is waiting: {said}."
