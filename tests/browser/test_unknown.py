@@ -211,7 +211,7 @@ def test_a_cluster_whose_leader_was_not_asked_is_unknown(visitor: Visitor) -> No
 
 def test_a_cluster_with_fewer_servers_than_it_expects_says_so(visitor: Visitor) -> None:
     alter(visitor, "cluster", state="warning", voters=2, expected_voters=3)
-    expect(show(visitor, "all", "cluster")).to_contain_text("The cluster expects 3 servers, and has 2.")
+    expect(show(visitor, "all", "cluster")).to_contain_text("The cluster expects 3 servers, but has 2.")
 
 
 def test_now_has_a_line_for_each_certificate_that_ends_soon(visitor: Visitor) -> None:

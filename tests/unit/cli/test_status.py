@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 import re
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ import pytest
 
 from rostra.agent.directory import DataDirectory
 from rostra.cli.commands import status as command
+from rostra.gateway.console.verdicts import forbidden, with_unchecked_token
 from rostra.views.access.callers import UNREACHABLE
 
 from .conftest import FakeAgent, Rostra
@@ -144,3 +146,33 @@ def test_a_dead_gateway_is_critical_except_on_the_host_of_another_service(monkey
     assert command.run(["-format=json"]) == 2
     output = capsys.readouterr().out
     assert (json.loads(output)["state"], "gateway:8500" in output) == (state, names_address)
+
+
+def row(subject, verdict):
+    return {"subject": subject, "state": verdict.state, "text": verdict.text, "advice": verdict.advice}
+
+
+def test_a_missing_token_is_reported_first_and_its_effect_once(rostra, agent, monkeypatch):
+    needs = {"servers": "operator:read", "access": "agent:read", "clock": "agent:read"}
+    verdicts = [row(subject, forbidden(permission)) for subject, permission in needs.items()]
+    agent.responses[PATH] = status("unknown") | {"verdicts": verdicts, "hidden": ["agent"]}
+    with monkeypatch.context() as patch:
+        patch.setattr("sys.stdout", both := io.StringIO())
+        patch.setattr("sys.stderr", both)
+        rostra("status")
+    lines = both.getvalue().splitlines()
+    assert "No token was given." in lines[0]
+    assert lines[-4:] == [
+        "servers  unknown  The token lacks permission to read this. Also unknown: access, clock.",
+        "                  To do: Use a token with operator:read, agent:read.",
+        "access   unknown  See servers.",
+        "clock    unknown  See servers.",
+    ]
+
+
+@pytest.mark.parametrize(("state", "cause"), [("critical", "servers"), ("passing", "roles")])
+def test_rows_that_need_a_server_point_to_the_cause(rostra, agent, state, cause):
+    unchecked = [row(subject, with_unchecked_token(forbidden("agent:read"))) for subject in ("services", "clock")]
+    servers = {"subject": "servers", "state": state, "text": "Three servers.", "advice": ""}
+    agent.responses[PATH] = status("critical") | {"verdicts": [servers, *unchecked]}
+    assert rostra("status").out.splitlines()[-1].split() == ["clock", "unknown", "See", f"{cause}."]

@@ -52,7 +52,11 @@ def by_autopilot(found: AutopilotState, expired: Container[str] = (), gossip_ser
         text = f"Too few servers are healthy: at most {healthy} of {len(voters)}, and {needed} {'is' if needed == 1 else 'are'} needed."
         text += " Writes are failing, or may fail at any moment."
     elif len(voters) == 1:
-        text = "The cluster has only one server. Writes fail whenever it is down."
+        text = (
+            "Writes fail whenever the only server is down."
+            if expected > 1
+            else "The cluster has only one server. Writes fail whenever it is down."
+        )
     elif can_lose:
         text = f"The cluster of {_count(len(voters))} tolerates {can_lose} failure{'' if can_lose == 1 else 's'}."
     else:

@@ -92,6 +92,7 @@ class StatusEndpoint(EndpointGroup):
         found |= {subject: verdict for subject, verdict in runners.result().items() if verdict is not None}
         for subject, verdict in self._check_troubles(request, processes, members.result(), hidden).items():
             found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
+        found["sync"] = verdicts.without_shared_error(found["sync"], found["servers"], self._backends.unreachable_reason())
         # Only one server reports that the cluster's data is lost, but that is critical at every node.
         if has_lost_cluster(each for each in visible(members.result() or (), request) if each.name != settings.node_name):
             found["identity"] = msgspec.structs.replace(found["identity"], state=verdicts.State.CRITICAL)

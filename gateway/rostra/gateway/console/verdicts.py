@@ -208,6 +208,13 @@ def with_own_outage(servers: Verdict, processes: Sequence[NodeProcess]) -> Verdi
     return Verdict(servers.state, servers.text, f"Restart {', '.join(names)} on this node. If that does not help: {servers.advice}")
 
 
+def without_shared_error(sync: Verdict, servers: Verdict, unreachable_reason: str) -> Verdict:
+    """Replaces the last error in the ``sync`` verdict with a reference, if the ``servers`` verdict already shows that error."""
+    if not unreachable_reason or unreachable_reason.removeprefix(FOR_CLIENTS) not in servers.text:
+        return sync
+    return Verdict(sync.state, sync.text.replace(f"Last error: {unreachable_reason}.", "Last error: see the servers row."), sync.advice)
+
+
 def _with_role(reason: str) -> str:
     """Adds a hint about the consensus role to a reason that only says that a server does not respond to the leader."""
     is_silent = reason.partition(": ")[2].startswith(_SILENT_REASONS)

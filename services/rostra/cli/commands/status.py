@@ -50,6 +50,11 @@ HEADINGS: Final = {"passing": "is well", "unknown": "could not be fully checked"
 NO_SERVER: Final = "no server answers"
 """A substring of the error with which an agent before version 0.5 reports that it cannot look up the token."""
 QUERY_FAILED: Final = "The query failed"
+NO_SERVER_RESPONDS: Final = f"{QUERY_FAILED}: no server"
+"""The start of the results that are unknown because the node reaches no server."""
+LACKS_PERMISSION: Final = "The token lacks permission to read this."
+PERMISSION_ADVICE: Final = "Use a token with "
+"""The start of the advice for ``LACKS_PERMISSION``, which continues with a permission."""
 UNKNOWN_PATH: Final = (404, 501)
 
 Status = Mapping[str, Any]
@@ -85,9 +90,9 @@ def run(arguments: Sequence[str]) -> int:
     if options.format == "json":
         print_json(status)
     else:
-        _show(status)
         if status["hidden"] and not api.has_token:
             print_error(f"No token was given. {HOW_TO_SIGN_IN}")
+        _show(status)
     return exits.OK if status["state"] == "passing" else exits.UNHEALTHY
 
 
@@ -181,16 +186,28 @@ def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[St
 
     With ``keeps_rows``, the repetitions are shortened instead of removed, because scripts need a row for each subject.
     """
+    are_servers_critical = any((each["subject"], each["state"]) == ("servers", "critical") for each in verdicts)
     shown: list[Status] = []
     for verdict in verdicts:
-        first, *others = (each["subject"] for each in verdicts if each["text"] == verdict["text"])
-        if not (others and verdict["text"].startswith(QUERY_FAILED)):
+        text = verdict["text"]
+        alike = [each for each in verdicts if each["text"] == text]
+        first, *others = (LABELS.get(each["subject"]) or each["subject"] for each in alike)
+        if not (others and (text.startswith(QUERY_FAILED) or text == LACKS_PERMISSION)):
             shown.append(verdict)
-        elif verdict["subject"] == first:
-            shown.append({**verdict, "text": f"{verdict['text']} Also unknown: {', '.join(LABELS.get(each, each) for each in others)}."})
+        elif verdict is alike[0]:
+            shown.append({**verdict, "text": f"{text} Also unknown: {', '.join(others)}.", "advice": _joint_advice(alike)})
         elif keeps_rows:
-            shown.append({**verdict, "text": f"See {LABELS.get(first, first)}.", "advice": ""})
+            cause = "servers" if are_servers_critical and text.startswith(NO_SERVER_RESPONDS) else first
+            shown.append({**verdict, "text": f"See {cause}.", "advice": ""})
     return shown
+
+
+def _joint_advice(verdicts: Sequence[Status]) -> str:
+    """Returns the advice of all results, with each step once, and all missing permissions in one sentence."""
+    steps = dict.fromkeys(each["advice"] for each in verdicts)
+    if all(each.startswith(PERMISSION_ADVICE) for each in steps):
+        return f"{PERMISSION_ADVICE}{', '.join(each.removeprefix(PERMISSION_ADVICE).removesuffix('.') for each in steps)}."
+    return " ".join(steps)
 
 
 def _with_both_labels(rows: Rows, renamed: Sequence[tuple[str, int, Rows]]) -> str:

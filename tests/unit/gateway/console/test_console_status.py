@@ -420,3 +420,16 @@ async def test_the_endpoint_drops_repeated_sentences(world):
 )
 def test_a_waiting_process_says_what_it_waits_for(reason, said):
     assert verdicts.services_verdict([replace(process("gossip", "waiting"), reason=reason)]).text == f"gossip is waiting: {said}."
+
+
+def test_a_lone_server_of_several_is_counted_once():
+    found = by_autopilot(replace(state(), configuration=AutopilotConfiguration(min_quorum=3)))
+    assert found["text"] == "Writes fail whenever the only server is down. The cluster expects 3 servers, but has 1."
+
+
+@pytest.mark.parametrize(("has_leader", "said"), [(False, "see the servers row"), (True, "s1 cannot be reached")])
+def test_sync_repeats_no_error_that_the_servers_row_shows(has_leader, said):
+    reason = "s1 cannot be reached"
+    servers = verdicts.servers_verdict(seen(by_gossip([member("s1")], has_leader=has_leader, shows_servers=True)), reason)
+    sync = Verdict(State.CRITICAL, f"Stale. Last error: {reason}.", "Fix it.")
+    assert verdicts.without_shared_error(sync, servers, reason).text == f"Stale. Last error: {said}."
