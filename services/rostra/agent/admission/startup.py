@@ -310,7 +310,11 @@ async def _bootstrap_cluster(
     )
     keys.directory.write_credentials(credentials)
     file = keys.directory.admin_env if shares_directory_with_catalog(settings) else "admin.env in the data directory of the catalog"
-    log.info("cluster created: load the management token, then run rostra invite", extra={"file": file})
+    if settings.admission.init_from:
+        guide = "docs/guides/operate/recovery.md#bootstrap-from-a-backup"
+        log.info("cluster created from a backup: continue with the recovery steps", extra={"guide": guide, "token_file": file})
+    else:
+        log.info("cluster created: load the management token, then run rostra invite", extra={"file": file})
 
 
 def _store_secrets(keys: NodeKeys, cluster_secrets: ClusterSecrets, datacenter: str) -> None:

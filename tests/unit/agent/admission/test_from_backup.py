@@ -8,6 +8,7 @@ import pytest
 
 from rostra.agent.admission.from_backup import pending_backup, secrets_in_backup
 from rostra.agent.admission.keys import new_authority
+from rostra.agent.admission.startup import ensure_admitted
 from rostra.agent.tls.authority import fingerprint
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
@@ -67,3 +68,9 @@ def test_only_the_server_that_has_begun_from_a_copy_restores_it(begun: str, tmp_
         NodeCredentials(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
     )
     assert (pending_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))
+
+
+async def test_the_log_points_to_the_recovery_steps(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO")
+    await ensure_admitted(starting(tmp_path, FILE), None)
+    assert ("continue with the recovery steps" in caplog.text, "rostra invite" in caplog.text) == (True, False)
