@@ -14,7 +14,7 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 from rostra.errors import Unavailable
-from rostra.gossip.joining import FIRST_RETRY_S, ONLY_ITSELF, JoinResult, RetryJoin, join_once, join_with_retries
+from rostra.gossip.joining import FIRST_RETRY_S, ONLY_ITSELF, JoinResult, RetryJoin, describe_failures, join_once, join_with_retries
 
 _log = logging.getLogger("rostra.gossip")
 
@@ -102,8 +102,7 @@ class PoolDiscovery:
         if settings.start:
             results = await self._join(settings.start, ignore_old_events=is_new)
             if all(each.error for each in results):
-                problems = "; ".join(f"{each.address}: {each.error}" for each in results)
-                raise Unavailable(f"failed to join the {self._pool.upper()} pool: {problems}")
+                raise Unavailable(f"failed to join the {self._pool.upper()} pool: {describe_failures(results)}")
             self._record_attempt(succeeded=True)
         rejoining = asyncio.create_task(self._rejoin_known_peers(settings), name=f"gossip {self._pool}: known peers")
         try:

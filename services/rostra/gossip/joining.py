@@ -95,7 +95,18 @@ async def join_once(
     results += [result for search in searches for result in search.result()]
     if any(not result.error for result in results):
         return ""
-    return "; ".join(f"{result.address}: {result.error}" for result in results) or "no addresses to join"
+    return describe_failures(results) or "no addresses to join"
+
+
+def describe_failures(results: Sequence[JoinResult]) -> str:
+    """Lists each error once. A member may be configured both with and without its port."""
+    return "; ".join(dict.fromkeys(map(_describe_failure, results)))
+
+
+def _describe_failure(result: JoinResult) -> str:
+    """Returns the error with the address once. A connection error already starts with the resolved address."""
+    has_address = result.error.startswith((f"{result.address}:", f"[{result.address}]:"))
+    return result.error if has_address else f"{result.address}: {result.error}"
 
 
 async def join_with_retries(
