@@ -153,7 +153,7 @@ def read_sources(argv: Sequence[str], environ: Mapping[str, str], diagnostics: D
                 diagnostics.problem(source.name, str(error))
     config_format = "".join(values_of(sources, "config-format")[-1:])
     if config_format not in ("", *READERS):
-        diagnostics.problem("-config-format", f"{shown(config_format)} must be one of: {', '.join(READERS)}")
+        diagnostics.problem("-config-format", f"invalid value {shown(config_format)}: must be one of: {', '.join(READERS)}")
         config_format = ""
     read_files(sources, config_format, diagnostics)
     read_variables(variables, diagnostics)

@@ -82,7 +82,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.BOOL:
             if text in _TRUE or text in _FALSE:
                 return text in _TRUE
-            raise ValueError(f"{shown(text)} must be true or false")
+            raise ValueError(f"invalid value {shown(text)}: must be true or false")
         case Kind.INT | Kind.PORT:
             return _check(key, _number(text, int, "an integer"))
         case Kind.FLOAT:
@@ -96,7 +96,7 @@ def from_text(key: Key, text: str) -> Value:
         case Kind.MAP:
             name, colon, value = text.partition(":")
             if not colon:
-                raise ValueError(f"{shown(text)} must be key:value")
+                raise ValueError(f"invalid value {shown(text)}: must be key:value")
             return {name: value}
         case _:
             return _check(key, text)
@@ -257,7 +257,7 @@ def _choice(key: Key, text: str) -> str:
     if lowered not in key.choices:
         lowered = {"err": "error", "warning": "warn"}.get(lowered, lowered)
     if lowered not in key.choices:
-        raise ValueError(f"{shown(text)} must be one of: {', '.join(key.choices)}")
+        raise ValueError(f"invalid value {shown(text)}: must be one of: {', '.join(key.choices)}")
     return lowered
 
 
@@ -306,7 +306,7 @@ def _split_port(text: str, *, needed: bool) -> tuple[str, str]:
         host, colon, port = text.partition(":")
         valid = _HOST.fullmatch(host) is not None and bool(port) == bool(colon)
     if not valid or (needed and not port):
-        raise ValueError(f"{shown(text)} must be host:port" if needed else f"{shown(text)} must be host or host:port")
+        raise ValueError(f"invalid value {shown(text)}: must be {'host:port' if needed else 'host or host:port'}")
     if port and not (port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535):
         raise ValueError(f"{shown(text)}: {shown(port)} is not a valid port: must be 1 to 65535")
     return host, port

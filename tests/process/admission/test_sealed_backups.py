@@ -23,7 +23,7 @@ def test_only_a_sealed_file_has_the_secrets(tmp_path: Path) -> None:
         assert (key.stat().st_mode & 0o777, recipient in key.read_text()) == (0o600, True)
 
         assert server.cli("snapshot", "save", f"-key-file={key}", str(sealed)).startswith("Saved and verified")
-        assert server.cli("snapshot", "save", str(sealed)).startswith("Saved encrypted snapshot")
+        assert server.cli("snapshot", "save", str(sealed)).startswith("Saved sealed (encrypted) snapshot")
         assert "is encrypted" in server.run("snapshot", "inspect", str(sealed)).stderr
         assert "the authority's key" in server.cli("snapshot", "inspect", f"-key-file={key}", str(sealed))
         refused = httpx.put(f"http://{server.api.address}/v1/snapshot?token={site.token}", content=sealed.read_bytes(), timeout=SOON_S)

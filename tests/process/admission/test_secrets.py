@@ -109,7 +109,7 @@ def test_both_secrets_change_under_traffic_and_nodes_that_were_off_follow(tmp_pa
         # The command line of a member may have an invitation of any authority of its cluster.
         late.kill()
         late.start(f"-invite={client.invite()}").serves()
-        assert "no rotation in progress" in late.cli("rotate", "status")
+        assert "no change is under way" in late.cli("rotate", "status")
         assert [each.name for each in site.machines for secret in (*keys_of(other), "PRIVATE KEY") if secret in each.output] == []
 
 

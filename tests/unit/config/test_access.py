@@ -76,7 +76,9 @@ def test_an_empty_policy_is_none_and_does_not_open_what_the_old_name_closes() ->
 
 @pytest.mark.parametrize("path", ["default_policy", "down_policy"])
 def test_another_policy_is_an_error_that_names_the_key(path: str, problems: Problems) -> None:
-    assert problems("-dev", f'-hcl=acl {{ {path} = "permit" }}')[0].startswith(f'-hcl:1: acl.{path}: "permit" must be one of: ')
+    assert problems("-dev", f'-hcl=acl {{ {path} = "permit" }}')[0].startswith(
+        f'-hcl:1: acl.{path}: invalid value "permit": must be one of: '
+    )
 
 
 @pytest.mark.parametrize("secret", [" s3cret", "s3cret ", "s3cr\\u00e9t", "s3cret\\n", "s3cret" * 200])

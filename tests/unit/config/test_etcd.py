@@ -43,7 +43,7 @@ def test_the_block_of_a_file_has_everything(loaded: Callable[..., Loaded]) -> No
     [
         (("-server", "-data-dir=/tmp/x", "-consensus-engine=etcd"), "add -etcd-endpoint=HOST:PORT"),
         (("-server", "-data-dir=/tmp/x", "-bootstrap", "-etcd-endpoint=a"), "etcd.endpoints requires the etcd backend"),
-        (("-server", "-data-dir=/tmp/x", "-consensus-engine=paxos"), '"paxos" must be one of: raft, etcd'),
+        (("-server", "-data-dir=/tmp/x", "-consensus-engine=paxos"), 'invalid value "paxos": must be one of: raft, etcd'),
         ((*ON_ETCD, "-etcd-endpoint=http://10.0.0.1:2379/v3"), "is not a valid port"),
         ((*ON_ETCD, "-etcd-endpoint=ftp://10.0.0.1:2379"), "must be host or host:port"),
         ((*ON_ETCD, "-etcd-endpoint=https://a:2379"), '"https://a:2379" requires etcd.ca_file'),

@@ -138,7 +138,7 @@ def test_files_that_cannot_be_read_are_named(write: Write, problems: Callable[..
         "-config-dir nowhere: no such file or directory",
         "-config-file latin.hcl: not UTF-8 at byte 13 (line 1): save it as UTF-8",
     )
-    assert problems("-dev", "-config-format=toml") == ('-config-format: "toml" must be one of: json, hcl',)
+    assert problems("-dev", "-config-format=toml") == ('-config-format: invalid value "toml": must be one of: json, hcl',)
 
 
 def test_the_format_can_be_said_for_files_of_any_name(write: Write, loaded: Callable[..., Any]) -> None:

@@ -26,7 +26,7 @@ def test_a_value_follows_its_flag_or_an_equals_sign_after_one_dash_or_two(argv: 
 def test_a_bool_flag_needs_no_value_and_takes_one_after_an_equals_sign(loaded: Callable[..., Any], problems: Callable[..., Any]) -> None:
     assert loaded("-dev", "-log-json").settings.logs.json is True
     assert loaded("-dev", "-log-json=false").settings.logs.json is False
-    assert problems("-dev", "-log-json=maybe") == ('-log-json: "maybe" must be true or false',)
+    assert problems("-dev", "-log-json=maybe") == ('-log-json: invalid value "maybe": must be true or false',)
     assert problems("-dev", "-log-json", "true") == ('"true": unexpected argument: the agent accepts only flags',)
 
 
@@ -72,7 +72,7 @@ def test_variables_are_named_after_keys_and_an_unknown_one_is_warned_of(loaded: 
     assert result.settings.identity.node_meta == {"a": "1", "b": "2"}
     assert result.settings.identity.node_name == "host-1"
     assert result.warnings == ('ROSTRA_PORTS_DN: unknown environment variable (did you mean "ROSTRA_PORTS_DNS"?)',)
-    assert problems("-dev", env={"ROSTRA_LOG_JSON": "x"}) == ('ROSTRA_LOG_JSON: "x" must be true or false',)
+    assert problems("-dev", env={"ROSTRA_LOG_JSON": "x"}) == ('ROSTRA_LOG_JSON: invalid value "x": must be true or false',)
 
 
 def test_what_kubernetes_says_of_its_services_is_no_misspelt_setting(loaded: Callable[..., Any]) -> None:

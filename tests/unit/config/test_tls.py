@@ -78,7 +78,7 @@ def test_a_listener_can_be_left_out_of_the_defaults(loaded: Load) -> None:
         ("verify_server_hostname = true", "verify_server_hostname requires TLS between agents"),
         ("tls { grpc { verify_incoming = true } }", "tls.grpc.verify_incoming requires TLS: add cert_file and key_file to tls.grpc"),
         ('tls { https { cert_file = "a" key_file = "b" verify_incoming = true } }', "tls.https.verify_incoming requires ca_file"),
-        ('tls { defaults { tls_min_version = "TLSv2" } }', 'tls.defaults.tls_min_version: "TLSv2" must be one of:'),
+        ('tls { defaults { tls_min_version = "TLSv2" } }', 'tls.defaults.tls_min_version: invalid value "TLSv2": must be one of:'),
         ('tls { https { tls_cipher_suites = "A" } }', 'tls.https.tls_cipher_suites: "A" is not a TLS 1.2 ECDHE cipher suite'),
         ('tls_cipher_suites = "TLS_RSA_WITH_AES_128_CBC_SHA"', "is not a TLS 1.2 ECDHE cipher suite"),
         ("auto_encrypt { tls = true }", "stores a certificate in the data directory"),

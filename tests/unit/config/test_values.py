@@ -56,10 +56,10 @@ def test_a_duration_is_written_short(seconds: float, text: str) -> None:
             "-client=unix:///run/x",
             '-client: "unix:///run/x": unix sockets are supported only in addresses.http, https, grpc and dns',
         ),
-        ("-retry-join=a b", '-retry-join: "a b" must be host or host:port'),
+        ("-retry-join=a b", '-retry-join: invalid value "a b": must be host or host:port'),
         ("-retry-join=a:x", '-retry-join: "a:x": "x" is not a valid port: must be 1 to 65535'),
-        ("-log-level=loud", '-log-level: "loud" must be one of: trace, debug, info, warn, error'),
-        ("-grpc-addr=9000", '-grpc-addr: "9000" must be host:port'),
+        ("-log-level=loud", '-log-level: invalid value "loud": must be one of: trace, debug, info, warn, error'),
+        ("-grpc-addr=9000", '-grpc-addr: invalid value "9000": must be host:port'),
         ("-grpc-addr=localhost:9000", '-grpc-addr: "localhost:9000": "localhost" is not an IP address'),
         ("-roles=gossip,dsn", '-roles: unknown role "dsn": must be one of: gossip, consensus, catalog, dns, gateway, local'),
         ("-check_output_max_size=0", "-check_output_max_size: 0 is too small: must be at least 1"),
@@ -68,7 +68,7 @@ def test_a_duration_is_written_short(seconds: float, text: str) -> None:
             "-serf-lan-allowed-cidrs=10.0.0.0/99",
             '-serf-lan-allowed-cidrs: "10.0.0.0/99" is not a valid CIDR network, such as 192.168.1.0/24',
         ),
-        ("-node-meta=x", '-node-meta: "x" must be key:value'),
+        ("-node-meta=x", '-node-meta: invalid value "x": must be key:value'),
     ],
 )
 def test_a_bad_value_is_quoted_with_its_flag(argument: str, problem: str, problems: Callable[..., Any]) -> None:

@@ -52,7 +52,7 @@ def backups_verdict(servers: Sequence[Member], now_s: float, current_mark: Recov
     elif not ages:
         return Verdict(State.UNKNOWN, text, "Try again when the cluster has a leader.")
     if cannot_delete := [name for name, each in reports.items() if each.cannot_delete]:
-        advice = 'Look for "failed to delete old backups" in the logs of those servers.'
+        advice = 'Look for "old backups cannot be deleted" in the logs of those servers.'
         problems.append(Verdict(State.WARNING, f"Old backups cannot be deleted on {_names(cannot_delete)}.", advice))
     if saving := {name: each for name, each in reports.items() if name not in overdue}:
         problems.append(_content_problem(alive, saving, current_mark))

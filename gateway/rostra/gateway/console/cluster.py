@@ -201,10 +201,10 @@ def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration
     if server.serf_status in _GOSSIP_REASONS:
         return _GOSSIP_REASONS[server.serf_status]
     if server.last_contact_ms is None:
-        return "it has not responded to the leader yet"
+        return "it has not answered the leader yet"
     if behind > limits.max_trailing_logs:
         return f"{behind:,} entries behind (limit {limits.max_trailing_logs:,})"
-    return f"no response to the leader for {format_duration(round(server.last_contact_ms / 1000, 1))}"
+    return f"no answer to the leader for {format_duration(round(server.last_contact_ms / 1000, 1))}"
 
 
 def _voter_row(voter: Voter, in_gossip: Member | None, *, is_expired: bool) -> Fields:

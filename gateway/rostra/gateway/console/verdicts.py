@@ -46,12 +46,8 @@ BOOTSTRAP: Final = (
 QUORUM_RECOVERY: Final = "docs/guides/operate/recovery.md#recover-from-quorum-loss"
 FULL_RECOVERY: Final = "docs/guides/operate/recovery.md#if-all-servers-are-lost"
 SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
-_SILENT_REASONS: Final = (
-    "it has not responded to the leader",
-    "no response to the leader",
-    "it has not answered the leader",  # this and the next come from a leader before 0.12
-    "no answer to the leader",
-)
+_SILENT_REASONS: Final = ("it has not answered the leader", "no answer to the leader")
+"""The leader sends these texts, and agents of every version match them."""
 _NOT_READY: Final = "not ready: "
 _SENTENCE_BREAK: Final = re.compile(r"(?<=\.) +")
 

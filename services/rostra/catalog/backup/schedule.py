@@ -369,7 +369,7 @@ class BackupSchedule:
         except Exception as error:
             problem = str(error) or repr(error)
         if problem:
-            log.warning("failed to delete old backups", extra={"to": self._to, "error": problem})
+            log.warning("old backups cannot be deleted", extra={"to": self._to, "error": problem})
         return not problem
 
     async def _save(self, earlier: list[StoredFile]) -> None:

@@ -137,9 +137,9 @@ def _raft_problem(
     if member.cannot_write:
         return "its disk is full"
     if contact_ms is None:
-        return "it has not responded to the leader yet"
+        return "it has not answered the leader yet"
     if contact_ms > (settings.last_contact_threshold_s + observation.heartbeat_s) * 1000:
-        return f"no response to the leader for {format_duration(round(contact_ms / 1000, 1))}"
+        return f"no answer to the leader for {format_duration(round(contact_ms / 1000, 1))}"
     if behind > settings.max_trailing_logs:
         return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
     if previous.behind_since is not None and observation.now - previous.behind_since > STALLED_S:

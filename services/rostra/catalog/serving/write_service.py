@@ -72,7 +72,7 @@ class ClientWrites:
     ) -> None:
         """Performs a write from a stream that ``admit`` could not decide, once the state is fresh. Calls ``on_done`` exactly once, even if
         cancelled."""
-        outcome, step = CLIENT_LEFT, start_step("catalog", "check permissions", trace) if trace else Step("")
+        outcome, step = CLIENT_LEFT, start_step("catalog", "check rights", trace) if trace else Step("")
         STEP.set(step)
         try:
             await self._reads.wait(Consistency.DEFAULT, timeout_s)

@@ -92,23 +92,23 @@ def run_status(arguments: Sequence[str]) -> None:
     if options.format == "json":
         print_json(status)
         return
-    for what, name in (("gossip-key", "Gossip key"), ("authority", "CA")):
+    for what, name in (("gossip-key", "Gossip key"), ("authority", "Authority")):
         found = status[_FIELDS[what]]
         if found["Step"] < found["Steps"]:
             print_line(f"{name}: {_progress(status, what)}")
         elif found["Waiting"]:  # the pending step may belong to the other secret
             print_line(f"{name}: no steps remaining. {_waiting(status, what)}")
         else:
-            print_line(f"{name}: no rotation in progress.")
+            print_line(f"{name}: no change is under way.")
     if advice := skipped_advice(status.get("SkippedClients", ())):
         print_line(advice)
-    print_line(f"CA fingerprint: {status['Fingerprint']}")
+    print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
     if backups := status.get("Backups"):
         own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
         print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to overrides it on {own}." if own else ""))
         print_line(f"Backups: {_backup_progress(status)[1]}")
     if dates := status.get("Dates"):
-        for field, name in (("GossipKey", "gossip key"), ("Authority", "CA"), ("BackupKey", "backup key")):
+        for field, name in (("GossipKey", "gossip key"), ("Authority", "authority"), ("BackupKey", "backup key")):
             print_line(f"Last change of the {name}: {_last_change(dates[field], dates['First'])}")
 
 

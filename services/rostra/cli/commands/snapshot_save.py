@@ -67,7 +67,7 @@ def run(arguments: Sequence[str]) -> None:
         else:
             meta = _verified(keys.decrypt("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
-        report("Saved encrypted snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
+        report("Saved sealed (encrypted) snapshot. To verify it, pass its key to rostra snapshot inspect -key-file")
         return
     if options.format == "consul" and not reader.is_consul_format:
         print_error(
@@ -75,7 +75,7 @@ def run(arguments: Sequence[str]) -> None:
         )
     report(f"Saved and verified snapshot to index {meta.index}")
     if is_sealed:
-        report("It is encrypted")
+        report("It is sealed (encrypted)")
     elif options.plain:
         report(f"It is not sealed (not encrypted), and {'has' if meta.cluster_secrets else 'does not have'} the CA key and the gossip keys")
         report("It contains every token's secret, and the private key of every outbound link")

@@ -82,8 +82,8 @@ _RECORD_CLASSES: Final[Mapping[int, type[Any]]] = {
 _TYPE_OF: Final = {kind: number for number, kind in _RECORD_CLASSES.items()}
 _MESH_INTERNAL_TYPES: Final = {
     13: "root certificate",
-    14: "CA key",
-    15: "CA configuration",
+    14: "key of the authority",
+    15: "configuration of the authority",
     30: "federation state",
 }
 _NO_MESH: Final = "rostra has no service mesh"

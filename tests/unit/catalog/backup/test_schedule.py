@@ -150,7 +150,7 @@ async def test_what_cannot_be_cleaned_up_stops_no_backup(server, refused, caplog
         names = await server.after(HOUR)
     assert (names[0], len(names)) == (locked, 3 if refused == "delete" else 5)
     assert server.schedule.report == BackupReport(HOUR, server.now, cannot_delete=True, mark="")
-    assert "failed to delete old backups" in caplog.text
+    assert "old backups cannot be deleted" in caplog.text
     setattr(destination, refused, real)
     assert len(await server.after(HOUR)) == 2
     assert server.schedule.report == BackupReport(HOUR, server.now, mark="")

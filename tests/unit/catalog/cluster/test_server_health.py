@@ -32,9 +32,9 @@ def test_three_healthy_servers_may_lose_one() -> None:
 @pytest.mark.parametrize(
     ("third", "reason"),
     [
-        (raft("3", match=0), "it has not responded to the leader yet"),
-        (raft("3", contact_ms=None), "it has not responded to the leader yet"),
-        (raft("3", contact_ms=4000), "no response to the leader for 4s"),
+        (raft("3", match=0), "it has not answered the leader yet"),
+        (raft("3", contact_ms=None), "it has not answered the leader yet"),
+        (raft("3", contact_ms=4000), "no answer to the leader for 4s"),
         (replace(raft("3"), cannot_write=True), "its disk is full"),
         (replace(raft("3"), unfit="its gossip is partitioned"), "its gossip is partitioned"),
     ],

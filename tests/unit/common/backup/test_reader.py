@@ -127,7 +127,7 @@ def test_access_control_stays_closed() -> None:
         ((17, {**TOKEN, "AccessorID": ""}), "Skipped token (old): its accessor ID or secret is missing"),
         ((12, {"SourceName": "a", "DestinationName": "b"}), "Skipped intention a => b"),
         ((22, ENTRY), "Skipped configuration entry service-defaults/web"),
-        ((14, {"ID": "i", "PrivateKey": SECRET}), "Skipped mesh's CA key"),
+        ((14, {"ID": "i", "PrivateKey": SECRET}), "Skipped mesh's key of the authority"),
         ((45, {"Policy": {}}), "Skipped feature gate state"),
         ((31, {"Key": "server-management-token", "Value": SECRET}), "Skipped system metadata server-management-token"),
         ((4, {"ID": SECRET, "Name": "older"}), "Skipped record of type 4 older"),

@@ -32,8 +32,8 @@ def test_healthy_servers_say_how_many_may_fail():
         ({"last_index": 80_110}, "1,094 entries behind (limit 250)"),
         ({"serf_status": "failed", "last_index": 0}, "gossip reports it as failed"),
         ({"serf_status": "none"}, "it is not a gossip member"),
-        ({"last_contact_ms": None}, "it has not responded to the leader yet"),
-        ({"last_contact_ms": 12_541}, "no response to the leader for 12.5s"),
+        ({"last_contact_ms": None}, "it has not answered the leader yet"),
+        ({"last_contact_ms": 12_541}, "no answer to the leader for 12.5s"),
     ],
 )
 def test_an_unhealthy_server_has_a_reason(fields, reason):
@@ -44,7 +44,7 @@ def test_an_unhealthy_server_has_a_reason(fields, reason):
 
 def test_a_server_whose_log_is_unknown_is_not_behind_by_the_whole_index():
     row = by_autopilot(state(server("s2", healthy=False, voter=False, last_index=0, last_contact_ms=None)))["servers"][1]
-    assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not responded to the leader yet")
+    assert (row["last_index"], row["behind"], row["reason"]) == (0, 0, "it has not answered the leader yet")
 
 
 def test_without_a_leader_gossip_says_which_servers_are_alive():

@@ -207,7 +207,7 @@ def test_without_a_leader_the_backups_row_names_only_servers_that_announce_an_ol
 
 
 @pytest.mark.parametrize(
-    ("tag", "event"), [("3600:9000:failing", "scheduled backup failed"), ("3600:9000:ok:kept", "failed to delete old backups")]
+    ("tag", "event"), [("3600:9000:failing", "scheduled backup failed"), ("3600:9000:ok:kept", "old backups cannot be deleted")]
 )
 def test_the_backups_row_quotes_events_that_the_servers_log(tag, event):
     assert f'Look for "{event}"' in backups_verdict(backing_up(tag), 10_000, RecoveryMark()).advice
