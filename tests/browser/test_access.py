@@ -44,10 +44,10 @@ def test_settings_say_whose_token_it_is_and_forget_it(visitor: Visitor) -> None:
     expect(visitor.page.get_by_role("link", name="reader")).to_have_text(["token: reader", "reader"])
     assert READER not in visitor.page.url
     assert visitor.page.evaluate("Object.values(localStorage).join() + document.cookie") == ""
-    visitor.click("Forget the token")
-    expect(visitor.page.get_by_text("None is entered.")).to_be_visible()
+    visitor.click("Clear token")
+    expect(visitor.page.get_by_text("No token is set.")).to_be_visible()
     enter(visitor, "33333333-2222-3333-4444-555555555555")
-    expect(visitor.page.get_by_text("This token is not accepted")).to_be_visible()
+    expect(visitor.page.get_by_text("Invalid token:")).to_be_visible()
 
 
 def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token(visitor: Visitor, guarded: Deployment) -> None:
@@ -55,19 +55,19 @@ def test_a_pasted_link_is_a_login_page_and_then_opens_with_the_menu_of_the_token
     guarded.api.put("/v1/kv/shop/size", 4).raise_for_status()
     visitor.allow("status of 404")
     visitor.open("dc1/kv/shop/size")
-    expect(page.get_by_role("heading", level=1)).to_have_text("Login")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Log in")
     expect(menu).to_have_count(0)
     expect(page.get_by_role("main")).to_contain_text("admin.env")
     visitor.check_accessibility()
     page.get_by_label("Secret ID").fill("wrong")
     visitor.click("Use this token")
-    expect(page.get_by_role("alert")).to_contain_text("not accepted")
+    expect(page.get_by_role("alert")).to_contain_text("Invalid token")
     page.get_by_label("Secret ID").fill(READER)
     visitor.click("Use this token")
     expect(page.locator("pre.value")).to_have_text("4")
     expect(menu).to_have_text(["Overview", "Keys", "Access"])
-    visitor.click("Forget the token")
-    expect(page.get_by_role("heading", level=1)).to_have_text("Login")
+    visitor.click("Clear token")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Log in")
 
 
 def test_unknown_permissions_hide_no_page(visitor: Visitor) -> None:
@@ -75,7 +75,7 @@ def test_unknown_permissions_hide_no_page(visitor: Visitor) -> None:
     visitor.page.route("**/v1/console/rights*", lambda route: route.fulfill(status=500, body="No cluster leader"))
     for path in ("dc1/kv/", "dc1/locks", "dc1/services"):
         visitor.open(path)
-        expect(visitor.page.get_by_text("No token is entered, so you see what everyone may see.")).to_be_visible()
+        expect(visitor.page.get_by_text("Only data that anonymous users can read is shown.")).to_be_visible()
     expect(visitor.page.get_by_role("link", name="Cluster", exact=True)).to_be_visible()
 
 
@@ -83,25 +83,25 @@ def test_why_a_request_is_refused(visitor: Visitor) -> None:
     enter(visitor, READER)
     visitor.click("Access")
     visitor.page.get_by_label("Method").select_option("PUT")
-    visitor.page.get_by_label("Path of the request").fill("/v1/kv/shop/colour")
+    visitor.page.get_by_label("Request path").fill("/v1/kv/shop/colour")
     visitor.click("Explain")
-    expect(visitor.page.get_by_text("This request is refused.")).to_be_visible()
+    expect(visitor.page.get_by_text("This request is denied.")).to_be_visible()
     decision = visitor.page.get_by_role("status").get_by_role("listitem")
     expect(decision).to_contain_text("key:write on “shop/colour”")
-    expect(decision).to_contain_text("decided by shop line 1")
+    expect(decision).to_contain_text("matched shop line 1")
     visitor.check_accessibility()
 
 
 def test_a_mistake_in_the_rules_is_shown_at_its_position(visitor: Visitor, guarded: Deployment) -> None:
     enter(visitor, MANAGEMENT)
-    expect(visitor.page.get_by_text("In use:")).to_be_visible()
+    expect(visitor.page.get_by_text("Current token:")).to_be_visible()
     visitor.open("dc1/acls/policies/shop")
     visitor.click("Edit")
     rules = visitor.page.get_by_label("Rules")
     rules.fill(RULES.replace("read", "reed"))
     visitor.click("Review …")
     visitor.allow("status of 500")
-    visitor.click("Write")
+    visitor.click("Save")
     expect(dialog(visitor)).to_contain_text('Invalid key_prefix policy: "reed"')
     visitor.click(dialog(visitor).get_by_role("button", name="Cancel"))
     visitor.click("Go to line 2")
@@ -113,17 +113,17 @@ def test_a_mistake_in_the_rules_is_shown_at_its_position(visitor: Visitor, guard
 def test_two_people_edit_one_policy(visitor: Visitor, guarded: Deployment) -> None:
     policy = create(guarded.api, "policy", Name="both", Rules=RULES)
     enter(visitor, MANAGEMENT)
-    expect(visitor.page.get_by_text("In use:")).to_be_visible()
+    expect(visitor.page.get_by_text("Current token:")).to_be_visible()
     visitor.open(f"dc1/acls/policies/{policy['ID']}")
     visitor.click("Edit")
     visitor.page.get_by_label("Rules").fill(RULES.replace("read", "write"))
     guarded.api.put(f"/v1/acl/policy/{policy['ID']}", {**policy, "Description": "theirs"})
     visitor.click("Review …")
-    visitor.click("Write")
-    visitor.click("Look at the new state")
+    visitor.click("Save")
+    visitor.click("Show current version")
     expect(visitor.page.get_by_label("Description")).to_have_value("theirs")
     visitor.click("Review …")
-    visitor.click("Write")
+    visitor.click("Save")
     expect(dialog(visitor)).to_have_count(0)
     written = guarded.api.get(f"/v1/acl/policy/{policy['ID']}").json()
     assert (written["Description"], written["Rules"]) == ("theirs", RULES.replace("read", "write"))
@@ -131,13 +131,13 @@ def test_two_people_edit_one_policy(visitor: Visitor, guarded: Deployment) -> No
 
 def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deployment) -> None:
     enter(visitor, MANAGEMENT)
-    expect(visitor.page.get_by_text("In use:")).to_be_visible()
+    expect(visitor.page.get_by_text("Current token:")).to_be_visible()
     visitor.click("Access")
     visitor.click("Tokens")
     visitor.click("New token")
     visitor.page.get_by_label("Description").fill('<b>"job"</b>')
     visitor.page.get_by_label("Add to: Policies").select_option("shop")
-    visitor.page.get_by_label("Acts for services").fill("web\napi:dc1")
+    visitor.page.get_by_label("Service identities").fill("web\napi:dc1")
     visitor.click("Review …")
     visitor.click("Create")
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text('<b>"job"</b>')
@@ -147,7 +147,7 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
     assert token["ServiceIdentities"] == [{"ServiceName": "api", "Datacenters": ["dc1"]}, {"ServiceName": "web"}]
 
     assert token["SecretID"] not in visitor.page.content()
-    visitor.click("Show it")
+    visitor.click("Show")
     expect(visitor.page.get_by_text(token["SecretID"])).to_be_visible()
     visitor.click("Delete …")
     visitor.click("Delete")
@@ -157,7 +157,7 @@ def test_a_token_is_created_shown_and_deleted(visitor: Visitor, guarded: Deploym
 
 def test_the_addresses_of_consuls_console(visitor: Visitor) -> None:
     enter(visitor, MANAGEMENT)
-    expect(visitor.page.get_by_text("In use:")).to_be_visible()
+    expect(visitor.page.get_by_text("Current token:")).to_be_visible()
     locations = (("policies/shop", "shop", "Policies"), ("tokens/create", "Access", "Tokens"), ("auth-methods", "Access", "Auth methods"))
     for address, heading, tab in locations:
         visitor.open(f"dc1/acls/{address}")
@@ -175,8 +175,8 @@ def test_a_merge_does_not_restore_a_policy_that_was_revoked_meanwhile(visitor: V
     visitor.page.get_by_label("Add to: Policies").select_option("shop")
     guarded.api.put(f"/v1/acl/token/{token['AccessorID']}", {**token, "Policies": [], "Description": "theirs"}).raise_for_status()
     visitor.click("Review …")
-    visitor.click("Write")
-    visitor.click("Look at the new state")
+    visitor.click("Save")
+    visitor.click("Show current version")
     expect(visitor.page.get_by_role("textbox", name="Policies")).to_have_value("shop")
     expect(visitor.page.get_by_label("Description")).to_have_value("mine")
 
@@ -188,7 +188,7 @@ def test_a_policy_that_was_opened_by_name_is_shown_after_a_rename(visitor: Visit
     visitor.click("Edit")
     visitor.page.get_by_role("textbox", name="Name", exact=True).fill("renamed")
     visitor.click("Review …")
-    visitor.click("Write")
+    visitor.click("Save")
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text("renamed")
 
 
@@ -199,11 +199,11 @@ def test_an_edit_keeps_the_datacenters_of_templates_and_identities(visitor: Visi
     enter(visitor, MANAGEMENT)
     visitor.open(f"dc1/acls/tokens/{accessor}")
     visitor.click("Edit")
-    templates = visitor.page.get_by_label("Templates")
+    templates = visitor.page.get_by_label("Templated policies")
     templates.fill(templates.input_value().replace("web", "api") + "\nbuiltin/service:db")
-    visitor.page.get_by_label("Acts for services").fill("web: dc1, dc2")
+    visitor.page.get_by_label("Service identities").fill("web: dc1, dc2")
     visitor.click("Review …")
-    visitor.click("Write")
+    visitor.click("Save")
     expect(dialog(visitor)).to_have_count(0)
     written = guarded.api.get(f"/v1/acl/token/{accessor}").json()
     everywhere = {"TemplateName": "builtin/service", "TemplateVariables": {"Name": "db"}}
@@ -216,13 +216,13 @@ def test_a_merge_keeps_the_revocations_and_additions_of_both_editors(visitor: Vi
     enter(visitor, MANAGEMENT)
     visitor.open(f"dc1/acls/tokens/{token['AccessorID']}")
     visitor.click("Edit")
-    services = visitor.page.get_by_label("Acts for services")
+    services = visitor.page.get_by_label("Service identities")
     services.fill("a\nb\nmine")
     theirs = [{"ServiceName": name} for name in ("a", "theirs")]
     guarded.api.put(f"/v1/acl/token/{token['AccessorID']}", {**token, "ServiceIdentities": theirs}).raise_for_status()
     visitor.click("Review …")
-    visitor.click("Write")
-    visitor.click("Look at the new state")
+    visitor.click("Save")
+    visitor.click("Show current version")
     expect(services).to_have_value("a\ntheirs\nmine")
 
 

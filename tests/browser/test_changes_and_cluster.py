@@ -19,7 +19,7 @@ def test_one_click_shows_what_changed(visitor, agent, way, value):
     expect(newest).to_contain_text("config/colour written")
     assert visitor.clicks <= 1
     agent.api.register("app-1", "10.0.3.1", Check={"CheckID": "disk", "Name": "disk", "Status": "critical", "Output": f"{MARKUP}\nmore"})
-    expect(newest).to_contain_text(f"disk on app-1 new: critical (2 instances) {MARKUP}")
+    expect(newest).to_contain_text(f"disk on app-1 added: critical (2 instances) {MARKUP}")
     agent.api.put("/v1/catalog/deregister", {"Node": "app-1", "CheckID": "disk"})
     expect(newest).to_contain_text("disk on app-1 removed")
 
@@ -36,10 +36,10 @@ def test_the_changes_of_a_service_are_found_by_its_name(visitor):
 
 def test_every_page_says_how_many_servers_may_fail_and_one_click_why(visitor):
     visitor.open("dc1/nodes")
-    state = visitor.page.get_by_role("link", name="cluster works, but tolerates no failure")
+    state = visitor.page.get_by_role("link", name="cluster available, no fault tolerance")
     expect(state).to_be_visible()
     visitor.click(state)
-    expect(visitor.page.get_by_text("One server. If it stops, nothing can be written.")).to_be_visible()
+    expect(visitor.page.get_by_text("Single server: if it stops, writes are unavailable.")).to_be_visible()
     expect(visitor.page.get_by_role("row", name="here leader")).to_contain_text("healthy")
     upkeep = visitor.page.get_by_role("table", name="Certificates, gossip keys and backups").locator("tbody tr")
     expect(upkeep).to_contain_text(["No node has a certificate that expires soon.", "gossip is not encrypted.", "no server has -backup-to"])

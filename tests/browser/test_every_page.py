@@ -35,7 +35,7 @@ def test_a_phone_shows_the_whole_menu_the_hits_and_what_each_value_means(visitor
     row = page.get_by_role("row", name="web-3")
     expect(row.get_by_role("cell", name="Node: app-3")).to_be_visible()
     expect(row.get_by_role("cell", name="In DNS: no:")).to_be_visible()
-    page.get_by_role("combobox", name="Find").fill("web")
+    page.get_by_role("combobox", name="Search").fill("web")
     expect(page.get_by_role("listbox")).to_be_visible()
     assert max(page.locator("header nav a, #hits").evaluate_all("all => all.map((one) => one.getBoundingClientRect().right)")) <= NARROW
 

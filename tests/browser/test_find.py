@@ -11,7 +11,7 @@ from .visitor import Visitor
 def test_enter_opens_the_first_hit_for_the_whole_text_even_if_its_answer_is_late(visitor: Visitor) -> None:
     held: list[Route] = []
     visitor.open()
-    field = visitor.page.get_by_role("combobox", name="Find")
+    field = visitor.page.get_by_role("combobox", name="Search")
     field.fill("app")
     expect(visitor.page.get_by_role("option").first).to_contain_text("app-1")
     visitor.page.route("**/v1/console/find?*", held.append)
@@ -27,7 +27,7 @@ def test_a_prepared_query_is_found_and_shows_what_it_gives(visitor: Visitor, age
     query = {"Name": "nearest/web", "Service": {"Service": "web", "OnlyPassing": True}}
     agent.api.ask("POST", "/v1/query", query).raise_for_status()
     visitor.open()
-    visitor.page.get_by_role("combobox", name="Find").fill("nearest")
+    visitor.page.get_by_role("combobox", name="Search").fill("nearest")
     visitor.click(visitor.page.get_by_role("option", name="nearest/web prepared query for web"))
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text("Prepared query nearest/web")
     expect(visitor.page.get_by_role("cell")).to_have_text(["web-1", "10.0.3.1:8080", "app-1"])

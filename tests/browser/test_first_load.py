@@ -131,6 +131,6 @@ def test_behind_a_proxy_with_a_prefix_every_page_is_reached(proxied: Visitor) ->
 
 def test_the_settings_lead_to_the_list_of_endpoints(proxied: Visitor) -> None:
     proxied.open("setting")
-    proxied.click("All endpoints of this agent")
+    proxied.click("API reference")
     expect(proxied.page.get_by_role("heading", level=1)).to_contain_text("rostra")
     expect(proxied.page.get_by_role("link", name="/v1/catalog/nodes", exact=True)).to_be_visible()

@@ -39,7 +39,7 @@ def write(visitor: Visitor, action: str) -> None:
 def test_a_key_is_found_and_edited_within_four_clicks(visitor: Visitor, stored: Stored) -> None:
     stored.write("config/task/limits.json", LIMITS)
     visitor.open()
-    visitor.page.get_by_role("combobox", name="Find").fill("task/limits")
+    visitor.page.get_by_role("combobox", name="Search").fill("task/limits")
     visitor.click(visitor.page.get_by_role("option", name="config/task/limits.json"))
     visitor.click("Edit")
     value(visitor).fill(LIMITS.replace("200", "400"))
@@ -48,13 +48,13 @@ def test_a_key_is_found_and_edited_within_four_clicks(visitor: Visitor, stored: 
     expect(dialog(visitor).locator("ins")).to_have_text('+   "per_client": 400,\n')
     visitor.check_accessibility()
     assert stored.value("config/task/limits.json") == LIMITS.encode()
-    visitor.click("Write 1 line")
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    visitor.click("Save 1 line")
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()
     assert stored.value("config/task/limits.json") == LIMITS.replace("200", "400").encode()
     assert visitor.clicks <= 4
 
-    visitor.click("Restore the old value …")
-    visitor.click("Write 1 line")
+    visitor.click("Restore previous value …")
+    visitor.click("Save 1 line")
     expect(visitor.page.locator("pre.value")).to_have_text(LIMITS)
     assert stored.value("config/task/limits.json") == LIMITS.encode()
 
@@ -76,8 +76,8 @@ def test_by_keyboard_alone(visitor: Visitor, stored: Stored) -> None:
     keyboard.press("Enter")
     expect(dialog(visitor)).to_be_visible()
     assert stored.value("config/keyboard") == b"4\n"
-    visitor.press("Write 1 line")
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    visitor.press("Save 1 line")
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()
     assert stored.value("config/keyboard") == b"64\n"
 
 
@@ -88,16 +88,16 @@ def test_the_second_writer_sees_the_change_of_the_first_and_loses_nothing(visito
     value(visitor).fill("a\nMINE\nc\nd\ne\n")
     visitor.click("Review …")
     stored.write("config/two", "a\nb\nc\nd\nTHEIRS\n")
-    visitor.click("Write 1 line")
-    expect(dialog(visitor)).to_contain_text("Nothing was written")
+    visitor.click("Save 1 line")
+    expect(dialog(visitor)).to_contain_text("Your changes were not saved")
     assert stored.value("config/two") == b"a\nb\nc\nd\nTHEIRS\n"
 
-    visitor.click("Look at the new state")
-    visitor.click("Show their change")
+    visitor.click("Show current version")
+    visitor.click("Show their changes")
     expect(visitor.page.locator("ins")).to_have_text("+ THEIRS\n")
     visitor.click("Merge my changes")
     expect(value(visitor)).to_have_value("a\nMINE\nc\nd\nTHEIRS\n")
-    write(visitor, "Write 1 line")
+    write(visitor, "Save 1 line")
     assert stored.value("config/two") == b"a\nMINE\nc\nd\nTHEIRS\n"
 
 
@@ -108,7 +108,7 @@ def test_what_both_changed_is_said(visitor: Visitor, stored: Stored) -> None:
     value(visitor).fill("mine\n")
     stored.write("config/clash", "theirs\n")
     visitor.click("Merge my changes")
-    expect(visitor.page.get_by_text("both of you changed the same lines")).to_be_visible()
+    expect(visitor.page.get_by_text("both edits changed the same lines")).to_be_visible()
     visitor.click("Review …")
     expect(dialog(visitor).locator("del")).to_have_text("- theirs\n")
 
@@ -121,11 +121,11 @@ def test_a_key_that_was_deleted_meanwhile_is_not_created_unseen(visitor: Visitor
     value(visitor).fill("new")
     visitor.click("Review …")
     stored.remove("config/gone")
-    visitor.click("Write 1 line")
-    visitor.click("Look at the new state")
+    visitor.click("Save 1 line")
+    visitor.click("Show current version")
     assert stored.value("config/gone") is None
-    visitor.click("Create it again with my text")
-    write(visitor, "Create the key")
+    visitor.click("Recreate with my value")
+    write(visitor, "Create key")
     assert stored.value("config/gone") == b"new"
 
 
@@ -146,7 +146,7 @@ def test_line_ends_and_flags_stay(visitor: Visitor, stored: Stored) -> None:
     visitor.click("Edit")
     value(visitor).press("Control+End")
     visitor.page.keyboard.type("0\nd=3")
-    write(visitor, "Write 2 lines")
+    write(visitor, "Save 2 lines")
     assert stored.value("config/dos.ini") == b"\xef\xbb\xbf[a]\r\nb=1\r\nc=20\r\nd=3"
     assert stored.flags("config/dos.ini") == flags
 
@@ -164,8 +164,8 @@ def test_an_empty_value_can_be_edited_and_bad_json_is_a_warning(visitor: Visitor
     visitor.open("dc1/kv/config/empty.json")
     visitor.click("Edit")
     value(visitor).fill('{"a": 1,}')
-    expect(visitor.page.get_by_text("This is not valid JSON")).to_be_visible()
-    write(visitor, "Write 1 line")
+    expect(visitor.page.get_by_text("the value is not valid JSON")).to_be_visible()
+    write(visitor, "Save 1 line")
     assert stored.value("config/empty.json") == b'{"a": 1,}'
 
 
@@ -178,14 +178,14 @@ def test_names_and_values_stay_text(visitor: Visitor, stored: Stored, name: str)
     visitor.page.get_by_label("Name of the new key").fill(name)
     visitor.click("Enter a value")
     value(visitor).fill("<script>alert(1)</script>")
-    write(visitor, "Create the key")
+    write(visitor, "Create key")
     assert stored.value(name) == b"<script>alert(1)</script>"
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()  # until then, the address is that of a new key
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()  # until then, the address is that of a new key
     visitor.page.reload()
     expect(visitor.page.get_by_role("heading", level=1)).to_have_text(f"Keys {name}")
     expect(visitor.page.locator("pre.value")).to_have_text("<script>alert(1)</script>")
     visitor.click("Delete …")
-    visitor.click("Delete the key")
+    visitor.click("Delete key")
     expect(visitor.page.get_by_text("Deleted.")).to_be_visible()
     assert stored.value(name) is None
 
@@ -197,19 +197,19 @@ def test_a_created_key_is_not_taken_for_somebody_elses(visitor: Visitor, stored:
     value(visitor).fill("mine")
     held = []
     visitor.page.route("**/v1/kv/slow*", lambda route: held.append(route) if route.request.method == "GET" else route.continue_())
-    write(visitor, "Create the key")
+    write(visitor, "Create key")
     expect(value(visitor)).to_have_count(0)
     visitor.page.unroute_all()
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()
     expect(visitor.page.locator("pre.value")).to_have_text("mine")
 
 
-@pytest.mark.parametrize("action", ["Create the key", "Write 1 line"])
+@pytest.mark.parametrize("action", ["Create key", "Save 1 line"])
 def test_a_write_is_confirmed_although_the_next_read_fails(visitor: Visitor, stored: Stored, action: str) -> None:
     visitor.allow(NOT_THERE)
     visitor.allow("status of 500")
     key = f"unread/{action.split()[0]}"
-    if action == "Create the key":
+    if action == "Create key":
         visitor.open(f"dc1/kv/{key}?new=1")
     else:
         stored.write(key, "old")
@@ -221,7 +221,7 @@ def test_a_write_is_confirmed_although_the_next_read_fails(visitor: Visitor, sto
         lambda route: route.fulfill(status=500, body="No cluster leader") if route.request.method == "GET" else route.continue_(),
     )
     write(visitor, action)
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()
     assert stored.value(key) == b"new"
 
 
@@ -233,10 +233,10 @@ def test_a_directory_with_many_keys_comes_in_windows_and_is_deleted_by_its_name(
     expect(visitor.page.get_by_role("row")).to_have_count(201)
     visitor.click("Next 200")
     expect(visitor.page.get_by_role("link", name="200/", exact=True)).to_be_visible()
-    visitor.page.get_by_role("searchbox", name="Starts with").fill("01")
+    visitor.page.get_by_role("searchbox", name="Filter by prefix").fill("01")
     expect(visitor.page.get_by_role("row")).to_have_count(11)
 
-    visitor.click("Delete this prefix …")
+    visitor.click("Delete prefix …")
     delete = dialog(visitor).get_by_role("button", name="Delete 201 keys")
     expect(delete).to_be_disabled()
     visitor.page.keyboard.type("many/")
@@ -260,17 +260,17 @@ def test_a_refused_write_promises_no_retry(visitor: Visitor, stored: Stored, sta
     visitor.page.route("**/limited?cas=*", lambda route: route.fulfill(status=status, body="rate limit exceeded"))
     visitor.open("dc1/kv/config/limited")
     visitor.click("Delete …")
-    visitor.click("Delete the key")
-    expect(dialog(visitor).get_by_role("alert")).to_have_text("The server says: rate limit exceeded")
+    visitor.click("Delete key")
+    expect(dialog(visitor).get_by_role("alert")).to_have_text("Request failed: rate limit exceeded")
 
 
 def test_a_missing_key_is_not_mistaken_for_the_one_with_its_clean_name(visitor: Visitor, stored: Stored) -> None:
     stored.write("config/twin", "clean")
     visitor.open("dc1/kv/?key=config//twin")
-    expect(visitor.page.locator("main")).to_contain_text("There is no key with this name.")
-    visitor.click("Create the key")
+    expect(visitor.page.locator("main")).to_contain_text("Key not found.")
+    visitor.click("Create key")
     value(visitor).fill("other")
-    write(visitor, "Create the key")
+    write(visitor, "Create key")
     assert (stored.value("config/twin"), stored.value("config//twin")) == (b"clean", b"other")
 
 
@@ -279,5 +279,5 @@ def test_a_write_that_was_sent_offers_no_cancellation(visitor: Visitor, stored: 
     visitor.page.route("**/slow?cas=*", lambda _route: None)
     visitor.open("dc1/kv/config/slow")
     visitor.click("Delete …")
-    visitor.click("Delete the key")
-    expect(dialog(visitor).get_by_role("button")).to_have_text(["Delete the key", "Close", "Copy the command"])
+    visitor.click("Delete key")
+    expect(dialog(visitor).get_by_role("button")).to_have_text(["Delete key", "Close", "Copy command"])

@@ -30,12 +30,12 @@ def test_a_page_survives_a_restart_of_its_agent(tabs, own):
         names = visitor.page.get_by_role("table").get_by_role("link")
         expect(names).to_have_text(["consul", "web"])
         own.kill()
-        expect(visitor.page.get_by_text("Not connected since")).to_be_visible()
+        expect(visitor.page.get_by_text("Disconnected since")).to_be_visible()
         expect(names).to_have_text(["consul", "web"])
         own.start()
         own.api.register("app-2", "10.0.3.2", Service={"Service": "auth", "Port": 80})
         expect(visitor.page.get_by_role("link", name="auth", exact=True)).to_be_visible()
-        expect(visitor.page.get_by_text("Not connected since")).to_be_hidden()
+        expect(visitor.page.get_by_text("Disconnected since")).to_be_hidden()
 
 
 def test_after_a_load_balancers_502_a_read_is_repeated_and_a_write_is_called_unanswered(visitor, agent):
@@ -48,7 +48,7 @@ def test_after_a_load_balancers_502_a_read_is_repeated_and_a_write_is_called_una
     visitor.page.get_by_role("textbox", name="Value").fill("2")
     visitor.click("Review …")
     visitor.page.route("**/v1/**", lambda route: route.fulfill(status=502) if route.request.method == "PUT" else route.fallback())
-    visitor.click("Write 1 line")
+    visitor.click("Save 1 line")
     expect(visitor.page.get_by_role("dialog")).to_contain_text("The agent is not responding.")
 
 
@@ -67,7 +67,7 @@ def test_ten_open_tabs_are_all_live(browser, agent):
 
 def test_a_page_is_not_live_while_its_agent_is_frozen(browser, own):
     with browser.new_context(locale="en-GB") as context, visiting(context, own.http_address) as visitor:
-        page, lost = visitor.page, visitor.page.get_by_text("Not connected since")
+        page, lost = visitor.page, visitor.page.get_by_text("Disconnected since")
         page.clock.install()
         visitor.open("dc1/nodes")
         for name in ("first", "second", "third"):
@@ -88,4 +88,4 @@ def test_a_filter_resumes_a_paused_list(visitor: Visitor) -> None:
     visitor.open("dc1/services")
     visitor.click("Pause")
     visitor.page.get_by_role("searchbox").fill("no such name")
-    expect(visitor.page.get_by_text("No service matches.")).to_be_visible()
+    expect(visitor.page.get_by_text("No matching services.")).to_be_visible()

@@ -37,7 +37,7 @@ def test_the_holder_of_a_lock_is_two_clicks_away(visitor: Visitor, hold: Hold) -
     visitor.click("Locks")
     row = visitor.page.get_by_role("row", name="jobs/leader")
     expect(row).to_contain_text("worker-3 on here")
-    expect(row).to_contain_text("here fails, or it is not renewed for 1 min")
+    expect(row).to_contain_text("here fails, or the session is not renewed for 1 min")
     assert visitor.clicks == 2
 
     visitor.open()
@@ -52,7 +52,7 @@ def test_a_release_says_first_which_locks_go_with_it(visitor: Visitor, hold: Hol
     visitor.open("dc1/locks")
     visitor.click(visitor.page.get_by_role("row", name="jobs/a").get_by_role("button"))
     dialog = visitor.page.get_by_role("dialog")
-    expect(dialog.get_by_role("heading")).to_have_text('End the session <b>cron</b> "x" on here?')
+    expect(dialog.get_by_role("heading")).to_have_text('Invalidate session <b>cron</b> "x" on here?')
     expect(dialog.get_by_role("listitem")).to_have_text(["jobs/a", "jobs/b"])
     visitor.check_accessibility()
     assert agent.api.get(f"/v1/session/info/{session}").json()
@@ -70,8 +70,8 @@ def test_a_lock_that_was_lost_meanwhile(visitor: Visitor, hold: Hold, agent: Dep
     agent.api.put(f"/v1/session/destroy/{session}")
     hold("second", "jobs/leader")
     visitor.click("Release 1 lock")
-    expect(visitor.page.get_by_role("dialog")).to_contain_text("This session has ended in the meantime")
-    visitor.click("Look at the new state")
+    expect(visitor.page.get_by_role("dialog")).to_contain_text("This session no longer exists")
+    visitor.click("Show current version")
     expect(visitor.page.get_by_role("row", name="jobs/leader")).to_contain_text("second on here")
 
 
@@ -112,10 +112,10 @@ def test_a_session_is_not_ended_with_a_lock_that_its_review_does_not_list(visito
     visitor.page.get_by_text("Sessions without locks").click()
     expect(visitor.page.get_by_role("row", name="standby")).to_be_visible()
     assert agent.api.put(f"/v1/kv/jobs/first?acquire={session}").json()
-    visitor.click("End …")
+    visitor.click("Invalidate …")
     dialog = visitor.page.get_by_role("dialog")
     expect(dialog).to_contain_text("jobs/first")
     assert agent.api.put(f"/v1/kv/jobs/second?acquire={session}").json()
     visitor.click("Release 1 lock")
-    expect(dialog).to_contain_text("Nothing was written")
+    expect(dialog).to_contain_text("Your changes were not saved")
     assert agent.api.get(f"/v1/session/info/{session}").json()

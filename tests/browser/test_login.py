@@ -73,12 +73,12 @@ def test_a_logout_that_fails_says_so_and_an_entered_token_is_never_ended(visitor
     visitor.allow("ERR_FAILED")
     page.route("**/v1/acl/logout", lambda route: route.abort(), times=1)
     visitor.click("Log out")
-    expect(page.get_by_role("dialog")).to_contain_text("may be valid until it expires")
+    expect(page.get_by_role("dialog")).to_contain_text("may remain valid until it expires")
     assert secret_of(visitor) is None
 
     enter(visitor, secret)
-    visitor.click("Forget the token")
-    expect(page.get_by_text("None is entered.")).to_be_visible()
+    visitor.click("Clear token")
+    expect(page.get_by_text("No token is set.")).to_be_visible()
     assert is_valid(agent, secret)
 
     # A token that has ended leads to a new login.
@@ -98,18 +98,18 @@ def test_only_the_answer_to_this_tabs_login_counts(visitor: Visitor, agent: Depl
         expect(page).to_have_url(callback)
         return page.get_by_role("alert").inner_text()
 
-    assert "did not begin this login" in refused("code=1")
+    assert "was started in another tab" in refused("code=1")
     with page.expect_request(f"{provider.url}/auth?*") as asked:
         visitor.click(BUTTON)
     expect(page.locator("input[name=login]")).to_be_visible()
     others = agent.api.ask("POST", "/v1/acl/oidc/auth-url", {"AuthMethod": "company", "RedirectURI": callback, "ClientNonce": "theirs"})
-    assert "did not begin this login" in refused(provider.log_in(others.json()["AuthURL"], "ada").partition("?")[2])
+    assert "was started in another tab" in refused(provider.log_in(others.json()["AuthURL"], "ada").partition("?")[2])
     assert "Call" not in refused("state=other&error=Call+this+number")
 
     state = next(part for part in asked.value.url.partition("?")[2].split("&") if part.startswith("state="))
     error = f"{state}&{urlencode({'error': 'access_denied', 'error_description': '<b>not today</b>'})}"
-    assert refused(error) == "The provider refused the login: access_denied: <b>not today</b>"
-    assert "or it is over" in refused(error)
+    assert refused(error) == "The identity provider denied the login: access_denied: <b>not today</b>"
+    assert "is no longer valid" in refused(error)
     assert (len(exchanges), secret_of(visitor)) == (1, None)  # only the error, for the log
 
 
@@ -136,6 +136,6 @@ def test_refusals_of_the_server_are_shown(visitor: Visitor, agent: Deployment, p
 
     visitor.click(BUTTON)
     fill_in(page, "bob")
-    expect(page.get_by_role("alert")).to_contain_text("The login failed. ")
+    expect(page.get_by_role("alert")).to_contain_text("Login failed. ")
     expect(page).to_have_url(f"{visitor.console}oidc/callback")
     assert secret_of(visitor) is None

@@ -45,11 +45,11 @@ def test_a_removed_node_is_no_member_and_its_gossip_key_is_changed(tabs: Browser
 
             open_with(site.token)
             visitor.click("Remove …")
-            expect(dialog).to_contain_text("can return only with an invitation")
-            expect(dialog).to_contain_text("The gossip key, which the machine knows, is changed")
+            expect(dialog).to_contain_text("will need an invitation to rejoin")
+            expect(dialog).to_contain_text("The gossip key will be rotated")
             visitor.click("Remove desk")
-            expect(dialog).to_contain_text("Changed the gossip key on 1 node.", timeout=SOON_S * 1000)
-            expect(dialog.get_by_role("listitem")).to_contain_text(["rostra invite revoke ", "tokens of these services: mail."])
+            expect(dialog).to_contain_text("Rotated the gossip key on 1 node.", timeout=SOON_S * 1000)
+            expect(dialog.get_by_role("listitem")).to_contain_text(["rostra invite revoke ", "tokens for these services: mail."])
             visitor.check_accessibility()
             visitor.click("Close")
             expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
@@ -79,6 +79,6 @@ def test_a_replica_is_shown_below_the_nodes_and_its_removal_changes_no_key(tabs,
             page.locator("tr", has_text=name).get_by_role("button", name="Remove …").click()
             dialog.get_by_role("textbox").fill(name)
             visitor.click(f"Remove {name}")
-            expect(dialog.get_by_role("status")).to_contain_text("no gossip key to change")
+            expect(dialog.get_by_role("status")).to_contain_text("no rotation is needed")
         exits_as_removed(replica)
         assert gossip_keys(server) == before

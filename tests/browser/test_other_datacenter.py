@@ -18,7 +18,7 @@ def test_copied_commands_query_the_datacenter_of_the_page(visitor, agent, tmp_pa
         eventually(lambda: agent.api.get("/v1/catalog/service/consul?dc=dc2").text.count("ServiceID"), SOON_S, "dc2 is reachable")
         visitor.page.add_init_script("delete Navigator.prototype.clipboard")  # the page then shows the text
         curls = [(path, "Copy as curl", "dc=dc2") for path in ("services?q=consul", "nodes", "locks", "changes", "cluster")]
-        commands = [(path, "Copy the command", "-datacenter='dc2'") for path in ("changes", "cluster")]
+        commands = [(path, "Copy command", "-datacenter='dc2'") for path in ("changes", "cluster")]
         for path, button, expected in curls + commands:
             visitor.open(f"dc2/{path}")
             visitor.click(button)

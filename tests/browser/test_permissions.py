@@ -40,13 +40,13 @@ OFFERS: dict[str, dict[str, str]] = {
     "dc1/now": {"link to a token": "reader"},
     "dc1/services": {},
     "dc1/services/web": {},
-    "dc1/services/web/instances/here/web-0": {"Maintenance …": "web", "Deregister …": "web"},
-    "dc1/services/auth/instances/here/auth-0": {"Maintenance …": "", "Deregister …": ""},
+    "dc1/services/web/instances/here/web-0": {"Enable maintenance …": "web", "Deregister …": "web"},
+    "dc1/services/auth/instances/here/auth-0": {"Enable maintenance …": "", "Deregister …": ""},
     "dc1/services/web/instances/app-1/web-1": {"Deregister …": "web"},
     "dc1/services/auth/instances/app-1/auth-1": {"Deregister …": ""},
     "dc1/services/billing/instances/db-1/billing-1": {"Deregister …": "web"},
     "dc1/nodes": {},
-    "dc1/nodes/here": {"Maintenance …": ""},
+    "dc1/nodes/here": {"Enable maintenance …": ""},
     "dc1/nodes/db-1": {"Remove …": "web"},
     "dc1/changes?kind=key": {"link to a token": "reader"},
     "dc1/cluster": {"Query all members": "reader"},
@@ -55,14 +55,14 @@ OFFERS: dict[str, dict[str, str]] = {
     "dc1/map": {},
     "dc1/queries/QUERY": {},
     "dc1/kv/": {"New key": "config"},
-    "dc1/kv/config/": {"New key": "config", "Delete this prefix …": ""},
-    "dc1/kv/config/web/?create=1": {"New key": "config", "Enter a value": "config", "form": "config", "Delete this prefix …": "config"},
-    "dc1/kv/jobs/?create=1": {"New key": "", "Enter a value": "", "form": "", "Delete this prefix …": ""},
+    "dc1/kv/config/": {"New key": "config", "Delete prefix …": ""},
+    "dc1/kv/config/web/?create=1": {"New key": "config", "Enter a value": "config", "form": "config", "Delete prefix …": "config"},
+    "dc1/kv/jobs/?create=1": {"New key": "", "Enter a value": "", "form": "", "Delete prefix …": ""},
     "dc1/kv/config/web/limits.json": {"Edit": "config", "Delete …": "config", "Enable history …": ""},
     "dc1/kv/jobs/leader": {"Edit": "", "Delete …": "", "Enable history …": ""},
-    "dc1/kv/config/web/none": {"Create the key": "config", "Enable history …": ""},
+    "dc1/kv/config/web/none": {"Create key": "config", "Enable history …": ""},
     "dc1/kv/jobs/none?new=1": {"text area": "", "Review …": "", "Cancel": "", "Enable history …": ""},
-    "dc1/locks": {"Release …": "config", "End …": "web"},
+    "dc1/locks": {"Release …": "config", "Invalidate …": "web"},
     "dc1/acls/?method=GET&path=/v1/kv/a": {**TABS, "link to a policy": "reader"},
     "dc1/acls/tokens": {**TABS, "New token": "", "link to a token": "reader"},
     "dc1/acls/roles": {**TABS, "New role": ""},
@@ -197,7 +197,7 @@ def test_an_unknown_right_is_not_offered_and_is_asked_for_again(visitor: Visitor
     assert visit(visitor, "nowhere/kv/")[1] == set()  # the permissions in this datacenter do not count there
     visitor.page.route("**/acl/authorize*", lambda route: route.fulfill(status=500, body="No cluster leader"))
     assert visit(visitor, "dc1/kv/jobs/leader")[1] == set()
-    expect(main).to_contain_text("the token's permissions are unknown")
+    expect(main).to_contain_text("the token's permissions could not be loaded")
     visitor.page.unroute("**/acl/authorize*")
     expect(main.get_by_role("button", name="Edit")).to_be_visible(timeout=stretched(15) * 1000)
     expect(main).not_to_contain_text("unknown")

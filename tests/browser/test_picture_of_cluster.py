@@ -42,7 +42,7 @@ def test_the_picture_follows_the_death_of_the_leader_without_a_reload(tabs, port
         visitor.open("dc1/cluster")
         page, loads = visitor.page, []
         page.on("load", loads.append)
-        picture = page.get_by_role("figure", name="Picture of the cluster")
+        picture = page.get_by_role("figure", name="Cluster topology")
         expect(page.locator("header")).to_contain_text("tolerates 1 failure", **soon)
         expect(picture.get_by_text(re.compile(r"lag: \d"))).to_have_count(2, **soon)
         leader = picture.locator(".leader").get_attribute("aria-label")
@@ -59,6 +59,6 @@ def test_the_picture_follows_the_death_of_the_leader_without_a_reload(tabs, port
         expect(old).to_contain_text("the server does not respond", **soon)
         expect(old.locator(".passing")).to_have_count(0)
         expect(picture.get_by_text("lag unknown")).to_have_count(1, **soon)
-        expect(page.locator("header")).to_contain_text("tolerates no failure", **soon)
+        expect(page.locator("header")).to_contain_text("no fault tolerance", **soon)
         visitor.check_accessibility()
         assert loads == []

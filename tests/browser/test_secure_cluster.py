@@ -68,7 +68,7 @@ def test_a_person_follows_a_link_signs_on_breaks_a_key_and_undoes_it(visitor: Vi
     cluster.server.cli("kv", "put", KEY, "workers: 4\n")
     open_with(visitor, cluster.alice, f"dc1/kv/{KEY}")
     visitor.click("Enable history …")
-    page.get_by_label("Versions of each key").fill("5")
+    page.get_by_label("Versions per key").fill("5")
     check_appearance(visitor)
     visitor.click("Enable history")
     expect(page.get_by_text("It keeps 5 versions")).to_be_visible()
@@ -87,11 +87,11 @@ def test_a_person_follows_a_link_signs_on_breaks_a_key_and_undoes_it(visitor: Vi
     visitor.click("Edit")
     page.locator("textarea.value").fill("workers: 0\n")
     visitor.click("Review …")
-    visitor.click("Write 1 line")
+    visitor.click("Save 1 line")
     expect(versions).to_contain_text(["ada@example.org", ""])
     assert api.get(f"/v1/kv/{KEY}?raw").text == "workers: 0\n"
     visitor.click("Restore …")
-    visitor.click("Write 1 line")
+    visitor.click("Save 1 line")
     expect(versions).to_contain_text(["ada@example.org", "ada@example.org", ""])
     assert api.get(f"/v1/kv/{KEY}?raw").text == "workers: 4\n"
 
@@ -103,22 +103,22 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
     open_with(visitor, cluster.alice, "dc1/now")
     visitor.click("Access")
     visitor.click("Tokens")
-    expect(page.get_by_role("row", name="invitation for servers")).to_contain_text("admits servers: full control")
+    expect(page.get_by_role("row", name="invitation for servers")).to_contain_text("invitation for servers: full control")
     visitor.click("Nodes")
     visitor.click("Members")
     expect(page.get_by_role("search").get_by_role("button")).to_have_count(0)
     visitor.click("Invite …")
     for label, bad, said, good in (("Number", "one", "Uses", "2"), ("Policies", "global-management", "only rules for", "web-machines")):
         dialog.get_by_label(label).fill(bad)
-        visitor.click("Create the invitation")
+        visitor.click("Create invitation")
         expect(dialog.get_by_role("alert")).to_contain_text(said)
         dialog.get_by_label(label).fill(good)
     dialog.get_by_label("Invite servers").check()
     expect(dialog).to_contain_text("gives full control of the cluster")
     check_appearance(visitor)
     dialog.get_by_label("Invite servers").uncheck()
-    visitor.click("Create the invitation")
-    expect(dialog).to_contain_text("is shown only now")
+    visitor.click("Create invitation")
+    expect(dialog).to_contain_text("will not be shown again")
     check_appearance(visitor)
     invitation, command = dialog.locator("pre").all_inner_texts()
     visitor.click("Close")
@@ -132,17 +132,17 @@ def test_an_invited_machine_has_its_policy_and_can_be_removed_without_a_new_key(
     expect(made).to_contain_text("1 of 2", timeout=SOON_MS)
     check_appearance(visitor)
     visitor.click(made.get_by_role("button"))
-    visitor.click("Revoke the invitation")
+    visitor.click("Revoke invitation")
     expect(made).to_have_count(0)
     assert "web-machines" not in server.api.get("/v1/acl/invitations").text
 
     epoch = server.api.get("/v1/operator/secrets").json()["Epoch"]
     visitor.click(rows(visitor, "Members", "web-1").get_by_role("button"))
-    dialog.get_by_label("Keep the gossip key").check()
+    dialog.get_by_label("Do not rotate the gossip key").check()
     dialog.get_by_label("Also revoke its invitation").check()
     dialog.get_by_role("textbox").fill("web-1")
     visitor.click("Remove web-1")
-    expect(dialog).to_contain_text(re.compile("Removed web-1.*still has the gossip key.*Revoked no invitation.*these services: web"))
+    expect(dialog).to_contain_text(re.compile("Removed web-1.*still has the gossip key.*No invitation was revoked.*these services: web"))
     assert server.api.get("/v1/operator/secrets").json()["Epoch"] == epoch
     web.kill()
 
@@ -154,7 +154,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     open_with(visitor, cluster.alice)
     expect(rows(visitor, "Secrets", "at least")).to_have_count(3)
     visitor.click(rows(visitor, "Members", server.name).get_by_role("button"))
-    expect(dialog).to_contain_text("cannot finish its own removal")
+    expect(dialog).to_contain_text("cannot remove itself")
     expect(dialog.get_by_role("button", name="Remove")).to_have_count(0)
     visitor.click("Close")
 
@@ -171,7 +171,7 @@ def test_a_machine_that_is_removed_while_it_runs_gets_no_secret(visitor: Visitor
     eventually(lambda: {each["Name"]: each["Status"] for each in server.api.get("/v1/agent/members").json()}["desk"] == LEFT, SOON_S)
     expect(rows(visitor, "Members", "desk")).to_have_count(0)
     expect(rows(visitor, "Secrets", "Gossip key")).to_contain_text(re.compile(r"key\d+ (s|min)No rotation"), timeout=SOON_MS)
-    expect(rows(visitor, "Backups", "has the current members and secrets, and needs the backup key")).to_have_count(3, timeout=SOON_MS)
+    expect(rows(visitor, "Backups", "current members and secrets. Restoring requires the backup key")).to_have_count(3, timeout=SOON_MS)
     assert re.search(r"gossip key: 2.*\n.*authority: none since 2", server.cli("rotate", "status"))
     backups = server.api.get("/v1/operator/secrets").json()["Backups"]
     assert {each["SealedTo"] for each in backups["Servers"]} == {backups["Key"]}
@@ -194,7 +194,7 @@ def test_a_token_gets_only_the_sections_and_buttons_of_its_permissions(visitor: 
     ):
         create(api, "policy", Name=name, Rules=rules)
         open_with(visitor, create(api, "token", Policies=[{"Name": name}])["SecretID"])
-        expect(main).to_contain_text("This needs a token with")
+        expect(main).to_contain_text("This requires a token with")
         assert [each.get_attribute("aria-label") for each in main.get_by_role("table").all()] == tables
         eventually(lambda wanted=buttons: set(main.get_by_role("button").all_inner_texts()) == wanted, SOON_S)
 

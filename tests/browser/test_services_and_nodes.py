@@ -105,36 +105,36 @@ def test_one_click_says_why_an_instance_is_not_in_dns(operator: Operator) -> Non
     expect(operator.row("web-3")).to_contain_text("no: “http” is critical")
     expect(operator.row("web-3")).to_contain_text("timeout after 10 s")
     expect(operator.row("web-1")).to_contain_text("yes")
-    expect(operator.page.get_by_text("DNS answers now:")).to_contain_text("SRV 2 · A 2 · AAAA 0")
+    expect(operator.page.get_by_text("Current DNS records:")).to_contain_text("SRV 2 · A 2 · AAAA 0")
     assert operator.clicks <= 1
 
 
 def test_the_page_of_an_instance_says_if_it_has_no_agent(visitor: Visitor) -> None:
     visitor.open("dc1/services/web/instances/app-3/web-3")
-    expect(visitor.page.get_by_text("on app-3")).to_have_text("on app-3 (no agent)")
+    expect(visitor.page.get_by_text("Node: app-3")).to_have_text("Node: app-3 (no agent)")
 
 
 def test_two_clicks_say_what_is_gone_without_a_node(operator: Operator) -> None:
     operator.choose("Nodes")
     operator.choose("app-1")
-    expect(operator.page.get_by_text("Fewer are left of")).to_contain_text("auth 1 of 2, web 1 of 2")
+    expect(operator.page.get_by_text("Services left with reduced capacity:")).to_contain_text("auth 1 of 2, web 1 of 2")
     assert operator.clicks <= 2
 
 
 def test_three_clicks_take_an_instance_out_of_use_and_three_put_it_back(operator: Operator, agent: Deployment) -> None:
     operator.find("cart-1")
-    operator.choose("Maintenance …")
-    expect(operator.page.get_by_role("dialog")).to_contain_text("Nothing is left of cart")
+    operator.choose("Enable maintenance …")
+    expect(operator.page.get_by_role("dialog")).to_contain_text("Services left with no available instance: cart")
     operator.page.keyboard.type("disk 'swap'")
     assert not _reasons_of_maintenance(agent), "written before the last click"
-    operator.choose("Take cart-1 out of use")
+    operator.choose("Enable maintenance for cart-1")
     expect(operator.heading).to_contain_text("maintenance")
     expect(operator.page.get_by_text("no: in maintenance")).to_be_visible()
     assert _reasons_of_maintenance(agent) == ["disk 'swap'"]
     assert operator.clicks <= 3
 
-    operator.choose("End maintenance …")
-    operator.choose("Put cart-1 back into use")
+    operator.choose("Disable maintenance …")
+    operator.choose("Disable maintenance for cart-1")
     expect(operator.heading).to_contain_text("passing")
     assert not _reasons_of_maintenance(agent)
 
@@ -176,19 +176,19 @@ def worker(agent: Deployment, tmp_path: Path) -> Iterator[Deployment]:
 def test_another_machine_is_put_into_maintenance_and_removed_when_dead(visitor: Visitor, agent: Deployment, worker: Deployment) -> None:
     operator = Operator(visitor, has_mouse=True)
     visitor.open("dc1/services/mail/instances/worker/mail")
-    operator.choose("Maintenance …")
+    operator.choose("Enable maintenance …")
     dialog = visitor.page.get_by_role("dialog")
     expect(dialog.get_by_role("textbox")).to_be_focused()
     visitor.page.keyboard.type("new disk")
     visitor.check_accessibility()
-    operator.choose("Take mail out of use")
+    operator.choose("Enable maintenance for mail")
     expect(operator.heading).to_contain_text("maintenance", timeout=stretched(JOIN_S) * 1000)
     assert _reasons_of_maintenance(worker) == ["new disk"]
     worker.api.put("/v1/agent/service/maintenance/mail?enable=false").raise_for_status()
     operator.choose("worker")
     for button, action, state in (
-        ("Maintenance …", "Take worker out of use", "maintenance"),
-        ("End maintenance …", "Put worker back into use", "passing"),
+        ("Enable maintenance …", "Enable maintenance for worker", "maintenance"),
+        ("Disable maintenance …", "Disable maintenance for worker", "passing"),
     ):
         operator.choose(button)
         operator.choose(action)
@@ -200,8 +200,8 @@ def test_another_machine_is_put_into_maintenance_and_removed_when_dead(visitor: 
     visitor.open()
     visitor.clicks = 0
     failed = operator.row("worker")
-    expect(failed).to_contain_text("nothing is left of mail", timeout=stretched(FAILED_S) * 1000)
-    expect(failed).to_contain_text("fewer are left of auth")
+    expect(failed).to_contain_text("Services with no available instance: mail", timeout=stretched(FAILED_S) * 1000)
+    expect(failed).to_contain_text("Services with reduced capacity: auth")
     expect(failed).to_contain_text("0 of 2")
     operator.choose("worker", failed)
     operator.choose("Remove …")
@@ -211,7 +211,7 @@ def test_another_machine_is_put_into_maintenance_and_removed_when_dead(visitor: 
     assert operator.clicks <= 3
     eventually(lambda: not agent.api.get("/v1/health/service/mail").json(), JOIN_S)
     operator.choose("Overview")
-    expect(operator.heading).to_contain_text("1 service is gone")
+    expect(operator.heading).to_contain_text("1 service was removed")
     expect(operator.row("mail")).to_contain_text("removed with the failed node worker")
 
 
@@ -219,7 +219,7 @@ def test_updates_keep_the_focus_and_what_is_open(visitor: Visitor, agent: Deploy
     operator = Operator(visitor, has_mouse=True)
     visitor.open("dc1/services/web")
     link = operator.row("web-2").get_by_role("link", name="web-2")
-    visitor.page.get_by_text("DNS answers now:").click()
+    visitor.page.get_by_text("Current DNS records:").click()
     link.focus()
     check = {"Node": "app-2", "CheckID": "http-web-2", "Name": "http", "ServiceID": "web-2"}
     agent.api.register("app-2", "10.0.3.2", Check={**check, "Status": "critical", "Output": "no route to host"})

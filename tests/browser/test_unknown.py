@@ -25,7 +25,7 @@ TOKENS = {
 }
 SECRETS = {name: f"0000000{number}-2222-3333-4444-555555555555" for number, name in enumerate(TOKENS)} | {"all": MANAGEMENT}
 GOSSIP_KEY = "A" * 43 + "="
-NOTHING = "Nothing here is visible to this token."
+NOTHING = "No results are visible to this token."
 TICKS = """marks => marks.filter((mark) => getComputedStyle(mark).clipPath.startsWith("polygon(11% 56%")).length"""
 
 
@@ -93,31 +93,31 @@ def alter(visitor: Visitor, name: str, **fields: object) -> None:
 )
 def test_a_list_that_the_token_hides_is_not_called_empty(visitor: Visitor, token: str, path: str) -> None:
     main = show(visitor, token, path)
-    expect(main).to_contain_text("This token may not read all")
+    expect(main).to_contain_text("This token cannot read all")
     expect(main).to_contain_text(NOTHING)
     expect(main).not_to_contain_text("billing")
 
 
 def test_a_node_is_not_called_safe_to_stop_if_the_token_hides_what_runs_there(visitor: Visitor) -> None:
     impact = show(visitor, "auth", "nodes/db-1").locator(".impact")
-    expect(impact).to_contain_text("More may be lost")
-    expect(impact).to_contain_text("It is unknown whether this releases locks")
+    expect(impact).to_contain_text("Other services may be affected")
+    expect(impact).to_contain_text("Locks that are not listed may also be released")
     assert ticks(impact) == 0
     visitor.check_accessibility()
 
 
 def test_a_token_that_reads_everything_gets_ticks_and_no_notice(visitor: Visitor) -> None:
     main = show(visitor, "all", "nodes/db-1")
-    expect(main.locator(".impact")).to_contain_text("These locks are released: jobs/leader")
+    expect(main.locator(".impact")).to_contain_text("Locks released: jobs/leader")
     assert ticks(main.locator(".impact")) == 1
     expect(main.locator(".notice")).to_have_count(0)
 
 
 def test_now_does_not_call_all_services_well_if_the_token_hides_some(visitor: Visitor) -> None:
     main = show(visitor, "auth", "now")
-    expect(main.get_by_role("heading", level=1)).to_have_text("No problem in what this token may read")
-    expect(visitor.page.get_by_role("link", name="state of the cluster unknown")).to_be_visible()
-    expect(main).to_contain_text("Unknown: this needs agent:read on this node.")
+    expect(main.get_by_role("heading", level=1)).to_have_text("No problems visible to this token")
+    expect(visitor.page.get_by_role("link", name="cluster status unknown")).to_be_visible()
+    expect(main).to_contain_text("Unknown: this requires agent:read on this node.")
     assert ticks(visitor.page.locator("body")) == 0
     visitor.page.get_by_role("combobox").fill("billing")
     expect(visitor.page.get_by_role("listbox")).to_have_text(NOTHING)
@@ -132,14 +132,14 @@ def test_a_service_has_a_tick_only_if_all_its_instances_are_visible(visitor: Vis
 
 def test_a_lock_of_a_hidden_session_does_not_say_when_it_ends(visitor: Visitor) -> None:
     row = show(visitor, "keys", "locks").get_by_role("row", name="jobs/leader")
-    expect(row).to_contain_text("a session that this token may not read")
+    expect(row).to_contain_text("a session that this token cannot read")
     expect(row).to_contain_text("unknown")
 
 
 def test_without_a_leader_there_is_no_tick(visitor: Visitor) -> None:
     alter(visitor, "now", known_leader=False, cluster={"state": "critical", "text": "No leader is known here."})
     main = show(visitor, "all", "now")
-    expect(main.get_by_role("heading", level=1)).to_have_text("No leader: the current state is unknown")
+    expect(main.get_by_role("heading", level=1)).to_have_text("No cluster leader: the current status is unknown")
     expect(main).to_contain_text("which may be stale")
     expect(main.locator("tbody tr").first).to_contain_text("No leader is known here.")
     assert ticks(main) == 0
@@ -162,7 +162,7 @@ def test_only_writes_that_the_token_may_make_are_offered(visitor: Visitor) -> No
         with visitor.page.expect_response("**/v1/internal/acl/authorize?*") as asked:
             visitor.open(f"dc1/{path}")
         assert not any(response["Allow"] for response in asked.value.json() if response["Access"] != "read"), path
-        visitor.page.get_by_role("combobox", name="Find").fill("web")  # the page is drawn again for the hits
+        visitor.page.get_by_role("combobox", name="Search").fill("web")  # the page is drawn again for the hits
         expect(visitor.page.get_by_role("listbox")).to_be_visible()
         expect(main.get_by_role("button", name=re.compile("…|Edit|New policy"))).to_have_count(0)
 
@@ -173,26 +173,24 @@ def test_changes_say_by_whom_only_to_a_token_that_may_read_tokens(visitor: Visit
     newest = show(visitor, "all", "changes?kind=key").get_by_role("listitem").first
     expect(newest).to_contain_text("config/colour written by <b>deployer")
     main = show(visitor, "keys", "changes?kind=key")
-    expect(main).to_contain_text("Only a token with acl:read sees who made a change.")
+    expect(main).to_contain_text("Viewing the author of a change requires acl:read.")
     expect(newest).to_have_text(re.compile(r"config/colour written\s*$"))
 
 
 def test_the_gossip_keys_are_counted_on_request_and_not_shown(visitor: Visitor) -> None:
     row = show(visitor, "all", "cluster").get_by_role("row", name="Gossip keys")
-    expect(row).to_contain_text("This node encrypts its gossip.")
+    expect(row).to_contain_text("Gossip encryption is enabled on this node.")
     visitor.click("Query all members")
-    expect(row).to_contain_text("LAN: 1 key; 1 of 1 member uses the same one.")
+    expect(row).to_contain_text("LAN: 1 key; 1 of 1 member uses the same primary key.")
     assert GOSSIP_KEY not in visitor.page.content()
 
 
-@pytest.mark.parametrize(
-    ("name", "text"), [("impact", "The impact on services is unknown"), ("locks", "unknown whether this releases locks")]
-)
+@pytest.mark.parametrize(("name", "text"), [("impact", "The impact on services is unknown"), ("locks", "may also be released")])
 def test_a_part_that_could_not_be_loaded_is_unknown(visitor: Visitor, name: str, text: str) -> None:
     visitor.allow("status of 503")
     visitor.page.route(f"**/v1/console/{name}?*", lambda route: route.fulfill(status=503))
     main = show(visitor, "all", "nodes/db-1")
-    expect(main).to_contain_text("A part of this page could not be loaded")
+    expect(main).to_contain_text("Part of this page failed to load")
     expect(main.locator(".impact")).to_contain_text(text)
     assert ticks(main) == 0
 
@@ -222,7 +220,7 @@ def test_now_has_a_line_for_each_certificate_that_ends_soon(visitor: Visitor) ->
     alter(visitor, "now", certificates={"rows": rows, "count": 2, "unreported": 3})
     main = show(visitor, "all", "now")
     expect(main.get_by_role("heading", level=1)).to_contain_text("2 nodes need a new certificate")
-    expect(main.get_by_role("row", name="certificate of s1")).to_contain_text("Expired on 1 Jan 1970, 00:00:01. For TLS between agents")
+    expect(main.get_by_role("row", name="certificate of s1")).to_contain_text("Expired on 1 Jan 1970, 00:00:01. Used for TLS")
     expect(main.get_by_role("row", name="certificate of s2")).to_contain_text("Expires in 12 days")
     expect(main).to_contain_text("3 agents have an older version")
 
@@ -233,7 +231,7 @@ def test_status_shows_the_verdicts_of_the_command_and_the_services(visitor: Visi
     for verdict in verdicts:
         expect(main.get_by_role("table", name="Status")).to_contain_text(verdict["text"])
         expect(main).to_contain_text(verdict["advice"])
-    expect(main.get_by_role("table", name="Roles of this node")).to_contain_text("running")
+    expect(main.get_by_role("table", name="Roles on this node")).to_contain_text("running")
     visitor.check_accessibility()
 
 
@@ -249,12 +247,12 @@ def test_now_has_a_line_for_a_dead_service_of_this_node(visitor: Visitor) -> Non
     main = show(visitor, "all", "now")
     expect(main.get_by_role("heading", level=1)).to_contain_text("This node is unhealthy")
     visitor.click(main.get_by_role("row", name="dns is down.").get_by_role("link"))
-    expect(main).to_contain_text("To do: Start dns again.")
+    expect(main).to_contain_text("Action: Start dns again.")
 
 
-@pytest.mark.parametrize(("state", "text"), [("down", "its dns service is down"), ("unknown", "It would answer")])
+@pytest.mark.parametrize(("state", "text"), [("down", "the dns role is down"), ("unknown", "Expected records")])
 def test_dns_is_said_to_answer_only_if_its_service_runs(visitor: Visitor, state: str, text: str) -> None:
     alter(visitor, "instances", dns_service=state)
     main = show(visitor, "all", "services/web")
     expect(main).to_contain_text(text)
-    expect(main).not_to_contain_text("DNS answers now")
+    expect(main).not_to_contain_text("Current DNS records")

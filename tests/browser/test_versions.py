@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -68,20 +69,20 @@ def test_a_restore_has_the_bytes_and_flags_and_overwrites_nothing_unseen(visitor
     stored.write("shop/a//b?", b"\xff\0")
     visitor.open("dc1/kv/?key=shop/a//b%3F")
     expect(rows(visitor)).to_contain_text(["2 bytes", "2 bytes"])
-    expect(click(visitor, 0, "Difference")).to_contain_text(f"flags {flags} → 0")
+    expect(click(visitor, 0, "Diff")).to_contain_text(f"flags {flags} → 0")
     visitor.click("Close")
 
     dialog = click(visitor, 1, "Restore")
     expect(dialog).to_be_visible()
     stored.write("shop/a//b?", "theirs")
-    visitor.click("Write")
-    expect(dialog).to_contain_text("Nothing was written")
+    visitor.click("Save")
+    expect(dialog).to_contain_text("Your changes were not saved")
     assert stored.value("shop/a//b?") == b"theirs"
-    visitor.click("Look at the new state")
+    visitor.click("Show current version")
     expect(rows(visitor)).to_have_count(3)
     click(visitor, 2, "Restore")
-    visitor.click("Write")
-    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    visitor.click("Save")
+    expect(visitor.page.get_by_text("Saved.")).to_be_visible()
     assert (stored.value("shop/a//b?"), stored.flags("shop/a//b?")) == (b"\xff\0", flags)
 
 
@@ -104,8 +105,8 @@ def test_a_deleted_key_is_found_from_its_directory_and_comes_back(visitor: Visit
     stored.remove("shop/old/port")
     visitor.open("dc1/kv/")
     visitor.click("Deleted keys")
-    expect(page.get_by_text("its deleted keys are unknown")).to_be_visible()
-    visitor.click("Present keys")
+    expect(page.get_by_text("Deleted keys cannot be listed")).to_be_visible()
+    visitor.click("Current keys")
     visitor.click("shop/")
     visitor.click("Deleted keys")
     visitor.click("shop/old/port")
@@ -113,11 +114,11 @@ def test_a_deleted_key_is_found_from_its_directory_and_comes_back(visitor: Visit
     visitor.check_accessibility()
     page.set_viewport_size({"width": NARROW, "height": 640})
     assert page.evaluate("document.documentElement.scrollWidth") <= NARROW
-    dialog = click(visitor, 1, "Difference")
+    dialog = click(visitor, 1, "Diff")
     expect(dialog.locator("ins")).to_contain_text("+ 80")
     expect(dialog).not_to_contain_text("unknown")
     visitor.click("Close")
-    click(visitor, 1, "Restore").get_by_role("button", name="Create the key").click()
+    click(visitor, 1, "Restore").get_by_role("button", name="Create key").click()
     expect(rows(visitor)).to_have_count(3)
     assert stored.value("shop/old/port") == b"80"
 
@@ -127,19 +128,19 @@ def test_a_reader_sees_differences_and_what_was_dropped_is_unknown(visitor: Visi
         stored.write("shop/busy", f"{number}\n")
     use(visitor, READER)
     visitor.open("dc1/kv/shop/busy")
-    expect(visitor.page.get_by_text("This token may not change this key.")).to_be_visible()
-    expect(rows(visitor).get_by_role("button")).to_have_text(["Difference"] * 3)
-    expect(visitor.page.get_by_text("Earlier changes may be missing. It keeps 3 versions")).to_be_visible()
-    expect(click(visitor, 1, "Difference").locator("del, ins")).to_have_text(["- 2\n", "+ 3\n"])
+    expect(visitor.page.get_by_text("This token cannot modify this key.")).to_be_visible()
+    expect(rows(visitor).get_by_role("button")).to_have_text(["Diff"] * 3)
+    expect(visitor.page.get_by_text("Earlier changes may be missing. Up to 3 versions")).to_be_visible()
+    expect(click(visitor, 1, "Diff").locator("del, ins")).to_have_text(["- 2\n", "+ 3\n"])
     visitor.click("Close")
-    expect(click(visitor, 2, "Difference")).to_contain_text("The previous value is unknown")
+    expect(click(visitor, 2, "Diff")).to_contain_text("The previous value is unknown")
     visitor.click("Close")
 
     for number in range(2):
         stored.write("shop/older", f"later {number}")
     visitor.open("dc1/kv/shop/older")
-    expect(rows(visitor).last).to_contain_text("before the history began")
-    expect(click(visitor, 2, "Difference")).to_contain_text("The previous value is unknown")
+    expect(rows(visitor).last).to_contain_text("before history was enabled")
+    expect(click(visitor, 2, "Diff")).to_contain_text("The previous value is unknown")
 
 
 def test_history_that_is_off_or_cannot_be_read_is_not_shown_as_empty(visitor: Visitor, stored: Stored) -> None:
@@ -147,10 +148,10 @@ def test_history_that_is_off_or_cannot_be_read_is_not_shown_as_empty(visitor: Vi
     page = visitor.page
     stored.write("other/key", "1")
     visitor.open("dc1/kv/other/key")
-    expect(page.get_by_text("History is off for this key")).to_contain_text("rostra kv history enable 'other/'")
+    expect(page.get_by_text("History is disabled for this key")).to_contain_text("rostra kv history enable 'other/'")
     visitor.allow("status of 501")
     page.route("**/v1/kv-history/**", lambda route: route.fulfill(status=501, body="the servers have an older version"))
     for path in ("dc1/kv/shop/older", "dc1/kv/shop/?deleted=1"):
         visitor.open(path)
-        expect(page.get_by_text("The history is unknown.")).to_be_visible()
-        expect(page.locator("main")).not_to_contain_text("is known")
+        expect(page.get_by_text("History is unavailable.")).to_be_visible()
+        expect(page.locator("main")).not_to_contain_text(re.compile("No (versions|deleted keys) recorded"))

@@ -12,11 +12,11 @@ import { addWords, t } from "./words.js";
 
 addWords({
   "enable.begin": ["Enable history …", "启用历史记录……"],
-  "enable.title": ["Keep old versions of keys?", "保留键的旧版本？"],
-  "enable.prefix": ["Prefix of the keys (empty: all keys)", "键的前缀（留空表示所有键）"],
-  "enable.keep": ["Versions of each key, from 1 to 1000", "每个键的版本数（1 到 1000）"],
+  "enable.title": ["Enable key history?", "保留键的旧版本？"],
+  "enable.prefix": ["Key prefix (empty for all keys)", "键的前缀（留空表示所有键）"],
+  "enable.keep": ["Versions per key (1 to 1000)", "每个键的版本数（1 到 1000）"],
   "enable.warning": [
-    "Old values are as visible as the present one, also after the key is deleted. Do not enable history for secrets.",
+    "Anyone who can read a key can read its previous values, even after the key is deleted. Do not enable history for secrets.",
     "旧值与当前值同样可见，删除键之后也是如此。请勿为机密启用历史记录。",
   ],
   "enable.do": ["Enable history", "启用历史记录"],

@@ -11,7 +11,7 @@ import { addWords, t } from "./words.js";
 /** @typedef {{name: string, state: string, processLabel?: string}} Role */
 
 addWords({
-  "picture.label": ["Picture of the cluster", "集群示意图"],
+  "picture.label": ["Cluster topology", "集群示意图"],
   "picture.led": ["{leader} is the leader.", "{leader} 是 leader。"],
   "picture.no_leader": ["No leader", "没有 leader"],
   "picture.unknown_leader": ["Leader unknown", "leader 未知"],
@@ -20,7 +20,10 @@ addWords({
   "picture.host": ["Host: {name}", "主机：{name}"],
   "picture.why_pending": ["Waiting for this server to report its roles.", "正在等待此服务器报告其角色。"],
   "picture.why_unreachable": ["No role report: the server does not respond.", "没有角色报告：服务器无响应。"],
-  "picture.why_old_version": ["No role report: the server is older than 0.7.", "没有角色报告：服务器版本低于 0.7。"],
+  "picture.why_old_version": [
+    "No role report: the server does not support role reports. Upgrade it.",
+    "没有角色报告：服务器不支持角色报告，请升级。",
+  ],
   "picture.why_denied": ["No role report: permission denied (operator:read).", "没有角色报告：权限不足（operator:read）。"],
   "picture.why_no_gossip": [
     "Incomplete role report: the server cannot reach its gossip role.",
@@ -31,8 +34,8 @@ addWords({
   "picture.here": ["this agent", "本代理"],
   "picture.lag": ["lag: {count} {count|entry|entries}", "落后 {count} 条"],
   "picture.lag_unknown": ["lag unknown", "落后量未知"],
-  "picture.others": ["Served by these servers", "由这些服务器提供服务"],
-  "picture.roles": ["Roles of {name}", "{name} 的角色"],
+  "picture.others": ["Connected to these servers", "由这些服务器提供服务"],
+  "picture.roles": ["Roles on {name}", "{name} 的角色"],
   "picture.more": ["and {count} more", "另有 {count} 个"],
   "picture.absent": ["not deployed", "未部署"],
 });
