@@ -2,6 +2,9 @@
 
 /** @typedef {{passing: number, warning: number, critical: number, maintenance: number}} Counts */
 
+/** The health states, worst first. */
+export const STATES = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]);
+
 /** Returns the number of all instances. @param {Counts} counts */
 export const total = ({ passing, warning, critical, maintenance }) => passing + warning + critical + maintenance;
 

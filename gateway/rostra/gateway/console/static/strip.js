@@ -1,14 +1,16 @@
 // Shows the health of a service or an instance over time, as a horizontal chart (a strip) with a text alternative.
 
+import { legend, plot, timeChart, valueAxis } from "./chart.js";
 import { h } from "./dom.js";
-import { together, total } from "./health.js";
+import { STATES, total } from "./health.js";
 import { toService } from "./routes.js";
 import { withQuery } from "./server.js";
-import { clock, duration, moment, now } from "./times.js";
-import { t } from "./words.js";
+import { duration, moment, now } from "./times.js";
+import { number, t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {{time_ms: number, instances: import("./health.js").Counts}} Step */
+/** @typedef {{response: {steps: Step[], reaches_ms: number} | undefined, failure: any}} Loaded */
 
 const SPANS = /** @type {Record<string, number>} */ ({ "1h": 3_600_000, "6h": 21_600_000, "24h": 86_400_000 });
 const POLL_INTERVAL_S = 15;
@@ -29,8 +31,9 @@ const DESCRIBED_STEPS = 8;
 export function history(page, subject, defaultSpan) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : defaultSpan;
-  const { response } = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
-  const span_ms = trimmedSpan([response], SPANS[last]);
+  const loaded = page.load(pathOf(page, subject, last), { every_s: POLL_INTERVAL_S });
+  const span_ms = trimmedSpan([loaded], SPANS[last]);
+  const top = loaded.response && !loaded.failure ? number(mostInstances(loaded.response.steps)) : "";
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
@@ -40,9 +43,13 @@ export function history(page, subject, defaultSpan) {
   return h(
     "div",
     { class: "history" },
-    h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
-    span_ms < SPANS[last] && h("span", { class: "quiet" }, t("history.from", { time: moment(now() - span_ms) })),
-    strip(response, span_ms),
+    h(
+      "p",
+      { class: "actions" },
+      h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
+      span_ms < SPANS[last] && h("span", { class: "quiet" }, t("history.from", { time: moment(now() - span_ms) })),
+    ),
+    healthChart([{ side: valueAxis(top), plot: strip(loaded, span_ms) }], span_ms),
   );
 }
 
@@ -55,30 +62,40 @@ export function histories(page, services, last) {
   // A page may stay open for weeks, so stop polling a service that has left the list.
   for (const path of page.state.histories ?? []) if (!paths.includes(path)) page.forget(path);
   page.state.histories = paths;
-  const responses = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }).response);
-  const span_ms = trimmedSpan(responses, SPANS[last]);
-  const time = span_ms < SPANS["1h"] ? clock : moment;
+  const loaded = paths.map((path) => page.load(path, { every_s: POLL_INTERVAL_S }));
+  const span_ms = trimmedSpan(loaded, SPANS[last]);
+  const rows = services.map((name, at) => ({
+    side: h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
+    plot: strip(loaded[at], span_ms),
+  }));
   return services.length > 0 && [
     h("h2", null, t("now.hours", { time: duration(span_ms) })),
-    h(
-      "div",
-      { class: "strips" },
-      services.map((name, at) => [
-        h("a", { key: name, href: toService(name, { last }), "aria-label": `${name}: ${duration(span_ms)}` }, name),
-        strip(responses[at], span_ms),
-      ]),
-      h("div", { class: "axis quiet" }, h("span", null, time(now() - span_ms)), h("span", null, time(now()))),
-    ),
+    h("div", { class: "strips" }, healthChart(rows, span_ms)),
   ];
 }
 
 /**
- * Returns the time span, shortened to exclude the time before the first known instance.
- * @param {any[]} responses @param {number} span_ms
+ * Adds the time axis and the legend to strips that end now.
+ * @param {{side: import("./dom.js").Child, plot: import("./dom.js").Child}[]} rows @param {number} span_ms
  */
-function trimmedSpan(responses, span_ms) {
-  const starts = responses.filter(Boolean).map(({ steps, reaches_ms }) =>
-    Math.max(reaches_ms, /** @type {Step[]} */ (steps).find((step) => total(step.instances))?.time_ms ?? 0)
+function healthChart(rows, span_ms) {
+  const entries = STATES.map((state) => ({ series: state, label: t(`state.${state}`) }));
+  return timeChart({
+    label: t("now.hours", { time: duration(span_ms) }),
+    rows,
+    start_ms: now() - span_ms,
+    end_ms: now(),
+    legend: legend(entries, t("history.instances")),
+  });
+}
+
+/**
+ * Returns the time span, shortened to exclude the time before the first known instance.
+ * @param {Loaded[]} loaded @param {number} span_ms
+ */
+function trimmedSpan(loaded, span_ms) {
+  const starts = loaded.flatMap(({ response }) =>
+    response ? Math.max(response.reaches_ms, response.steps.find((step) => total(step.instances))?.time_ms ?? 0) : []
   );
   return starts.length ? Math.min(span_ms, Math.max(MIN_SPAN_MS, now() - Math.min(...starts))) : span_ms;
 }
@@ -86,36 +103,35 @@ function trimmedSpan(responses, span_ms) {
 /** @param {Page} page @param {Record<string, string>} subject @param {string} last */
 const pathOf = (page, subject, last) => withQuery("/v1/console/history", { dc: page.route.dc, ...subject, last });
 
-/** @param {{steps: Step[], reaches_ms: number} | undefined} response @param {number} span_ms */
-function strip(response, span_ms) {
-  if (!response) return h("div", { class: "strip quiet" });
+/** @param {Step[]} steps */
+const mostInstances = (steps) => Math.max(1, ...steps.map((step) => total(step.instances)));
+
+/**
+ * Draws one strip. After a failed request it shows a text instead, because the last known state must not be extended to the present.
+ * @param {Loaded} loaded @param {number} span_ms
+ */
+function strip({ response, failure }, span_ms) {
+  if (failure || !response) return h("div", { class: "plot strip quiet" }, t(failure ? "history.unknown" : "history.loading"));
   const { steps, reaches_ms } = response;
   const end_ms = now();
   const start_ms = end_ms - span_ms;
   const x = (/** @type {number} */ time_ms) => (Math.min(Math.max(time_ms - start_ms, 0), span_ms) / span_ms) * WIDTH;
-  const maxInstances = Math.max(1, ...steps.map((step) => total(step.instances)));
+  const maxInstances = mostInstances(steps);
   const known_ms = Math.max(start_ms, reaches_ms);
   const drawn = steps.map((step, at) => {
     const from = x(Math.max(step.time_ms, known_ms));
-    const isHealthy = !isUnhealthy(step);
-    const width = Math.max(x(steps[at + 1]?.time_ms ?? end_ms) - from, isHealthy ? 0 : MIN_UNHEALTHY_WIDTH);
+    const isPassing = step.instances.passing === total(step.instances);
+    const width = Math.max(x(steps[at + 1]?.time_ms ?? end_ms) - from, isPassing ? 0 : MIN_UNHEALTHY_WIDTH);
     const title = `${moment(Math.max(step.time_ms, start_ms))}: ${describeStep(step)}`;
     return {
-      isHealthy,
+      isPassing,
       shape: h("g", null, h("title", null, title), column(step.instances, Math.min(from, WIDTH - width), width, maxInstances)),
     };
   });
-  // Draw unhealthy steps last, so that a short one is not covered by the next step.
-  drawn.sort((one, other) => Number(other.isHealthy) - Number(one.isHealthy));
-  return h(
-    "svg",
-    {
-      class: "strip",
-      viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
-      preserveAspectRatio: "none",
-      role: "img",
-      "aria-label": describeHistory(steps, known_ms),
-    },
+  // Draw the passing steps first, so that none of them covers a short step before it.
+  drawn.sort((one, other) => Number(other.isPassing) - Number(one.isPassing));
+  return plot(
+    { kind: "strip", width: WIDTH, height: HEIGHT, description: describeHistory(steps, known_ms) },
     drawn.map(({ shape }) => shape),
   );
 }
@@ -126,21 +142,21 @@ function strip(response, span_ms) {
  */
 function column(counts, x, width, maxInstances) {
   let y = HEIGHT - (total(counts) / maxInstances) * HEIGHT;
-  return /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).map((state) => {
+  return STATES.map((state) => {
     if (!counts[state]) return null;
     const share = (counts[state] / maxInstances) * HEIGHT;
     const height = Math.min(state === "passing" ? Math.max(0, HEIGHT - y) : Math.max(share, MIN_UNHEALTHY_HEIGHT), HEIGHT - y);
     y += height;
-    return h("rect", { class: state, x, y: y - height, width, height });
+    return h("rect", { class: `series ${state}`, x, y: y - height, width, height });
   });
 }
 
-/** @param {Step} step */
-const isUnhealthy = ({ instances }) => !["passing", "none"].includes(together(instances));
+/** Whether an instance was failing. Maintenance is not a failure. @param {Step} step */
+const isUnhealthy = ({ instances }) => instances.critical + instances.warning > 0;
 
 /** @param {Step} step */
 function describeStep({ instances }) {
-  const parts = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).filter((state) => instances[state]);
+  const parts = STATES.filter((state) => instances[state]);
   return parts.map((state) => `${instances[state]} ${t(`state.${state}`)}`).join(", ") || t("history.none");
 }
 

@@ -5,6 +5,8 @@ import { t } from "./words.js";
 
 const ZONE = "rostra.zone";
 const DAY_MS = 86_400_000;
+/** A time axis that covers less than this shows seconds. */
+const AXIS_SECONDS_BELOW_MS = 300_000;
 /** Dates younger than this are unambiguous, and are shown without a year. */
 const OMIT_YEAR_MS = 300 * DAY_MS;
 /** How far the server's clock is ahead of the browser's. Undefined until the first response. @type {number | undefined} */
@@ -103,6 +105,18 @@ export function moment(time_ms) {
 
 /** Formats a time as "13:58:07" for today, and like `moment` for other days. @param {number} time_ms */
 export const clock = (time_ms) => (formatParts(time_ms).day === formatParts(now()).day ? exactly(time_ms, false) : moment(time_ms));
+
+/**
+ * Formats a label on a time axis that covers `span_ms`. With `withDay`, a time before today includes its day. An axis of several days shows
+ * only days.
+ * @param {number} time_ms @param {{span_ms: number, withDay: boolean}} axis
+ */
+export function axisTime(time_ms, { span_ms, withDay }) {
+  const { day, date, clock, minute } = formatParts(time_ms);
+  if (span_ms > 4 * DAY_MS) return date;
+  const time = span_ms < AXIS_SECONDS_BELOW_MS ? clock : minute;
+  return withDay && day !== formatParts(now()).day ? `${date} ${time}` : time;
+}
 
 /** Returns an element with the time elapsed, such as "3 min". @param {number} time_ms */
 export function since(time_ms) {

@@ -1,8 +1,9 @@
 // Shows small charts of the HTTP request rate, errors and latency of the agent that serves the console.
 
+import { legend, plot, timeChart, valueAxis } from "./chart.js";
 import { h } from "./dom.js";
 import { agent } from "./server.js";
-import { duration } from "./times.js";
+import { duration, now } from "./times.js";
 import { number, t } from "./words.js";
 
 /** @typedef {{requests: number, errors: number, median_ms: number | null, p95_ms: number | null}} Step */
@@ -32,16 +33,16 @@ export function traffic(page) {
 
 /** @param {{steps: Step[], step_ms: number}} response */
 function charts({ steps, step_ms }) {
-  const span = duration(steps.length * step_ms);
+  const span_ms = steps.length * step_ms;
   const rates = (/** @type {"requests" | "errors"} */ name) => steps.map((step) => (step[name] * 1000) / step_ms);
   const rate = (/** @type {number} */ value) => t("traffic.rate", { rate: rounded(value) });
   const time = (/** @type {number} */ value) => `${number(rounded(value))} ms`;
   return h(
     "div",
     { class: "tiles charts" },
-    chart("requests", rates("requests"), rate, span),
-    chart("errors", rates("errors"), rate, span),
-    chart("latency", steps.map((step) => step.p95_ms), time, span),
+    chart("requests", rates("requests"), rate, span_ms),
+    chart("errors", rates("errors"), rate, span_ms),
+    chart("latency", steps.map((step) => step.p95_ms), time, span_ms),
   );
 }
 
@@ -50,9 +51,9 @@ const rounded = (value) => Number(value.toPrecision(3));
 
 /**
  * Draws one chart, with the values spread over its whole width. A null value is unknown, and leaves a gap.
- * @param {string} name @param {(number | null)[]} values @param {(value: number) => string} format @param {string} span
+ * @param {string} name @param {(number | null)[]} values @param {(value: number) => string} format @param {number} span_ms
  */
-function chart(name, values, format, span) {
+function chart(name, values, format, span_ms) {
   const known = values.filter((value) => value !== null);
   const [max, last] = [Math.max(0, ...known), values.at(-1) ?? null];
   const width = WIDTH / values.length;
@@ -62,19 +63,28 @@ function chart(name, values, format, span) {
     value === null ? "" : `${(values[at - 1] ?? null) === null ? `M${x(at)} ` : "V"}${y(value)}H${x(at + 1)}`
   );
   const area = values.map((value, at) => (value ? `M${x(at)} ${HEIGHT}V${y(value)}H${x(at + 1)}V${HEIGHT}Z` : ""));
+  const span = duration(span_ms);
   const range = known.length ? t("traffic.range", { span, most: format(max) }) : t("traffic.no_range", { span });
   const title = t(`traffic.${name}`);
+  const series = max ? name : "flat";
+  const shapes = plot(
+    { kind: `series ${series}`, width: WIDTH, height: HEIGHT, description: `${title}: ${range}` },
+    h("path", { class: "area", d: area.join("") }),
+    h("path", { class: "line", d: line.join("") }),
+  );
+  const entries = [{ series, label: t(`traffic.${name}_legend`) }];
+  if (known.length < values.length) entries.push({ series: "gap", label: t("traffic.unmeasured") });
   return h(
     "div",
-    { class: `tile chart ${max ? name : "flat"}` },
+    { class: `tile chart ${name}` },
     h("span", { class: "quiet" }, title),
     h("b", { class: "figure" }, last === null ? t("traffic.unmeasured") : format(last)),
-    h(
-      "svg",
-      { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${title}: ${range}` },
-      h("path", { class: "area", d: area.join("") }),
-      h("path", { class: "line", d: line.join("") }),
-    ),
-    h("small", { class: "quiet", "aria-hidden": "true" }, range),
+    timeChart({
+      label: title,
+      rows: [{ side: valueAxis(max ? format(max) : ""), plot: shapes }],
+      start_ms: now() - span_ms,
+      end_ms: now(),
+      legend: legend(entries),
+    }),
   );
 }

@@ -532,7 +532,9 @@ const WORDS = {
   "changes.older": ["Older", "更早"],
   "changes.newest": ["Newest", "回到最新"],
   "changes.reaches": ["This server's change history covers the last {time}.", "此服务器保存最近 {time} 的变更。"],
-  "changes.bars": ["{count} {count|change|changes}, at most {most} in a step", "{count} 次变更，单段最多 {most} 次"],
+  "changes.bars": ["{count} {count|change|changes}, at most {most} per {step}", "{count} 次变更，每 {step}最多 {most} 次"],
+  "changes.bar": ["{time}: {count} {count|change|changes}", "{time}：{count} 次变更"],
+  "changes.per_step": ["Changes per {step}", "每 {step}的变更数"],
   "changes.many_node": ["{count} nodes", "{count} 个节点"],
   "changes.many_service": ["{count} instances", "{count} 个实例"],
   "changes.many_check": ["{count} checks", "{count} 个检查"],
@@ -748,6 +750,9 @@ const WORDS = {
   "traffic.requests": ["Requests", "请求"],
   "traffic.errors": ["Errors (5xx)", "错误（5xx）"],
   "traffic.latency": ["Latency (p95)", "延迟（p95）"],
+  "traffic.requests_legend": ["requests/s", "请求/秒"],
+  "traffic.errors_legend": ["errors/s", "错误/秒"],
+  "traffic.latency_legend": ["95th percentile", "第 95 百分位"],
   "traffic.rate": ["{rate}/s", "{rate}/秒"],
   "traffic.range": ["last {span}, peak {most}", "最近 {span}，峰值 {most}"],
   "traffic.no_range": ["last {span}, no data", "最近 {span}，无样本"],
@@ -980,7 +985,14 @@ const WORDS = {
     "0.3 版客户端会把密钥告诉任何持有旧密钥的一方。请升级 {names}，然后运行：rostra rotate gossip-key",
   ],
 
+  // Charts
+  "chart.time": ["Time ({zone})", "时间（{zone}）"],
+  "chart.legend": ["Legend", "图例"],
+
   // Health over time
+  "history.instances": ["Instances:", "实例："],
+  "history.loading": ["Loading history …", "正在加载历史记录……"],
+  "history.unknown": ["Unknown: the history could not be loaded.", "未知：无法加载历史记录。"],
   "history.span": ["Time range", "时间范围"],
   "history.from": ["History starts at {time}", "记录始于 {time}"],
   "history.none": ["no instances", "没有实例"],

@@ -1,24 +1,28 @@
 // The Changes page: lists recent changes to nodes, services, checks and keys, newest first.
 
+import { legend, plot, timeChart, valueAxis } from "../chart.js";
 import { h } from "../dom.js";
 import { badge, copy, curl, datacenterFlag, mark, nothingIn, select } from "../parts.js";
 import { to, toInstance, toKey, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
 import { clock, duration, exactly, now } from "../times.js";
-import { hasWords, t } from "../words.js";
+import { hasWords, number, t } from "../words.js";
 
 /** @typedef {import("../app.js").Page} Page */
 
 const SPANS = ["10m", "1h", "6h", "24h"];
 const KINDS = ["node", "service", "check", "key"];
 const PARAMETERS = ["q", "kind", "service", "node", "before"];
+const UNITS_MS = /** @type {Record<string, number>} */ ({ h: 3_600_000, m: 60_000, s: 1000, ms: 1 });
+/** The size of the chart's bars, in the units of its plot. */
+const BAR = { width: 10, gap: 1, height: 30, min_height: 1.5 };
 
 /** @type {import("../app.js").PageModule} */
 export default {
   title: () => t("nav.changes"),
   source: ({ query }) => ({
     list: "changes",
-    parameters: { last: query.get("last") ?? SPANS[1], ...Object.fromEntries(PARAMETERS.map((name) => [name, query.get(name)])) },
+    parameters: { last: query.get("last") || SPANS[1], ...Object.fromEntries(PARAMETERS.map((name) => [name, query.get(name)])) },
   }),
   view(page) {
     const { rows, reaches_ms, next, hides_authors } = page.data;
@@ -30,7 +34,7 @@ export default {
       " ",
       page.route.query.has("before") && h("button", { onclick: () => page.setQuery({ before: "" }) }, t("changes.newest")),
       h("p", { class: "foot" }, t("changes.reaches", { time: duration(now() - reaches_ms) }), " ", hides_authors && t("by.hidden")),
-      copy(page, t("copy.command"), `rostra changes${datacenterFlag(page)} -last ${page.route.query.get("last") ?? SPANS[1]}`),
+      copy(page, t("copy.command"), `rostra changes${datacenterFlag(page)} -last ${page.route.query.get("last") || SPANS[1]}`),
       " ",
       copy(page, t("copy.curl"), curl(`/v1/console/${page.listRequest}`)),
     ];
@@ -38,12 +42,12 @@ export default {
 };
 
 /**
- * Returns the selected time span in milliseconds, or NaN if its unit is neither minutes nor hours.
+ * Returns the selected time span, such as "1h30m", in milliseconds.
  * @param {import("../routes.js").Route} route
  */
 function spanMs(route) {
-  const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
-  return Number(count) * (unit === "h" ? 3_600_000 : 60_000);
+  const parts = [...(route.query.get("last") || SPANS[1]).matchAll(/([\d.]+)(ms|[hms])/g)];
+  return parts.reduce((sum, [, count, unit]) => sum + Number(count) * UNITS_MS[unit], 0);
 }
 
 /**
@@ -84,25 +88,45 @@ function filterForm(page) {
   );
 }
 
-/** Draws a bar chart of the number of changes per time step, for the period that the server's history covers. @param {Page} page */
+/**
+ * Draws a bar chart of the number of changes per time step, for the period that the server's history covers. Only the first page of the list
+ * has these numbers.
+ * @param {Page} page
+ */
 function bars(page) {
+  /** @type {{per_step: number[], now_ms: number, reaches_ms: number}} */
   const { per_step, now_ms, reaches_ms } = page.data;
-  const known = Math.ceil((per_step.length * (now_ms - reaches_ms)) / spanMs(page.route)) + 1;
-  const steps = known > 0 ? per_step.slice(-known) : per_step;
-  const most = Math.max(1, ...steps);
-  const total = steps.reduce((/** @type {number} */ sum, /** @type {number} */ count) => sum + count, 0);
-  const shapes = steps.map((/** @type {number} */ count, /** @type {number} */ at) => {
-    const height = count && Math.max(2, (28 * count) / most);
-    return h("rect", { x: at * 10 + 1, y: 30 - height, width: 8, height });
+  if (!per_step.length) return null;
+  const step_ms = spanMs(page.route) / per_step.length;
+  const knownCount = Math.max(1, Math.ceil((now_ms - reaches_ms) / step_ms));
+  // The gateway's clock determines the steps, so a change may fall into the step before the known ones.
+  const steps = per_step.slice(per_step.findIndex((count, at) => count > 0 || at >= per_step.length - knownCount));
+  const start_ms = now_ms - steps.length * step_ms;
+  const most = Math.max(...steps);
+  const shapes = steps.map((count, at) => {
+    const height = count && Math.max(BAR.min_height, (BAR.height * count) / most);
+    return h(
+      "rect",
+      { x: at * BAR.width + BAR.gap, y: BAR.height - height, width: BAR.width - 2 * BAR.gap, height },
+      h("title", null, t("changes.bar", { time: clock(start_ms + at * step_ms), count })),
+    );
   });
-  const label = t("changes.bars", { count: total, most });
-  return h(
-    "svg",
-    { class: "bars", viewBox: `0 0 ${steps.length * 10} 30`, preserveAspectRatio: "none", role: "img", "aria-label": label },
-    h("title", null, label),
-    shapes,
-  );
+  const step = formatStep(step_ms);
+  const description = t("changes.bars", { count: steps.reduce((sum, count) => sum + count, 0), most, step });
+  const drawn = plot({ kind: "series bars", width: steps.length * BAR.width, height: BAR.height, description }, shapes);
+  return timeChart({
+    label: t("changes.per_step", { step }),
+    rows: [{ side: valueAxis(number(Math.max(1, most))), plot: drawn }],
+    start_ms,
+    end_ms: now_ms,
+    legend: legend([{ series: "bars", label: t("changes.per_step", { step }) }]),
+  });
 }
+
+/** Formats the length of a time step exactly. `duration` would round 90 s down to 1 min. @param {number} step_ms */
+const formatStep = (
+  step_ms,
+) => (step_ms % 60_000 ? t("time.seconds", { count: step_ms / 1000 }) : t("time.minutes", { count: step_ms / 60_000 }));
 
 /** Shows one change, or a group of similar changes, as a list item. @param {any} change */
 export function line(change) {
