@@ -33,7 +33,9 @@ class _HealthStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_HealthSta
     HEALTH_STATE_WARNING: _HealthState.ValueType  # 2
     """A check is in the warning state. A service: an instance is critical or in the warning state."""
     HEALTH_STATE_CRITICAL: _HealthState.ValueType  # 3
-    """A check is critical. A service: no instance is passing or in the warning state, whatever the reason."""
+    """A check is critical. A service: no instance is passing or in the warning state, whatever the reason; but see
+    ListServiceHealthRequest.separate_maintenance.
+    """
     HEALTH_STATE_MAINTENANCE: _HealthState.ValueType  # 4
     """The instance or its node is in maintenance mode. For a service: all unavailable instances are in maintenance mode."""
 
@@ -47,7 +49,9 @@ HEALTH_STATE_PASSING: HealthState.ValueType  # 1
 HEALTH_STATE_WARNING: HealthState.ValueType  # 2
 """A check is in the warning state. A service: an instance is critical or in the warning state."""
 HEALTH_STATE_CRITICAL: HealthState.ValueType  # 3
-"""A check is critical. A service: no instance is passing or in the warning state, whatever the reason."""
+"""A check is critical. A service: no instance is passing or in the warning state, whatever the reason; but see
+ListServiceHealthRequest.separate_maintenance.
+"""
 HEALTH_STATE_MAINTENANCE: HealthState.ValueType  # 4
 """The instance or its node is in maintenance mode. For a service: all unavailable instances are in maintenance mode."""
 Global___HealthState: _TypeAlias = HealthState  # noqa: Y015
@@ -671,6 +675,7 @@ class Problem(_message.Message):
     LOST_SERVICES_FIELD_NUMBER: _builtins.int
     REDUCED_SERVICES_FIELD_NUMBER: _builtins.int
     REDUCED_COUNT_FIELD_NUMBER: _builtins.int
+    IN_MAINTENANCE_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """The service; empty: none."""
     node: _builtins.str
@@ -689,6 +694,8 @@ class Problem(_message.Message):
     """Instances with this reason."""
     reduced_count: _builtins.int
     """Number of these services, including those not returned."""
+    in_maintenance: _builtins.int
+    """For a service: its instances in maintenance mode."""
     @_builtins.property
     def lost_services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """For a node: services without a usable instance since it failed; at most 5."""
@@ -711,10 +718,11 @@ class Problem(_message.Message):
         lost_services: _abc.Iterable[_builtins.str] | None = ...,
         reduced_services: _abc.Iterable[_builtins.str] | None = ...,
         reduced_count: _builtins.int = ...,
+        in_maintenance: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "lost_services", b"lost_services", "node", b"node", "reason", b"reason", "reason_count", b"reason_count", "reduced_count", b"reduced_count", "reduced_services", b"reduced_services", "service", b"service", "since_ms", b"since_ms", "state", b"state", "usable", b"usable"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["in_maintenance", b"in_maintenance", "instances", b"instances", "lost_services", b"lost_services", "node", b"node", "reason", b"reason", "reason_count", b"reason_count", "reduced_count", b"reduced_count", "reduced_services", b"reduced_services", "service", b"service", "since_ms", b"since_ms", "state", b"state", "usable", b"usable"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -728,6 +736,9 @@ class GetOverviewRequest(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     READ_FIELD_NUMBER: _builtins.int
+    SEPARATE_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    separate_maintenance: _builtins.bool
+    """As in ListServiceHealthRequest."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -741,10 +752,11 @@ class GetOverviewRequest(_message.Message):
         *,
         header: _common_pb2.RequestHeader | None = ...,
         read: _common_pb2.ReadOptions | None = ...,
+        separate_maintenance: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "separate_maintenance", b"separate_maintenance"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -767,6 +779,7 @@ class GetOverviewResponse(_message.Message):
     HIDES_KEYS_FIELD_NUMBER: _builtins.int
     GONE_FIELD_NUMBER: _builtins.int
     GONE_COUNT_FIELD_NUMBER: _builtins.int
+    MAINTENANCE_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the responding server, in milliseconds since 1970."""
     problem_count: _builtins.int
@@ -805,6 +818,12 @@ class GetOverviewResponse(_message.Message):
         and the time of the removal. The latest come first; at most 100.
         """
 
+    @_builtins.property
+    def maintenance(self) -> _containers.RepeatedCompositeFieldContainer[Global___Problem]:
+        """The services and nodes in the maintenance state, at most 20: services without a usable instance, then nodes, then other services.
+        Older servers return none.
+        """
+
     def __init__(
         self,
         *,
@@ -819,10 +838,11 @@ class GetOverviewResponse(_message.Message):
         hides_keys: _builtins.bool = ...,
         gone: _abc.Iterable[Global___Problem] | None = ...,
         gone_count: _builtins.int = ...,
+        maintenance: _abc.Iterable[Global___Problem] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "nodes", b"nodes", "services", b"services"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "gone", b"gone", "gone_count", b"gone_count", "hides_keys", b"hides_keys", "meta", b"meta", "nodes", b"nodes", "now_ms", b"now_ms", "problem_count", b"problem_count", "problems", b"problems", "services", b"services", "well_since_ms", b"well_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "gone", b"gone", "gone_count", b"gone_count", "hides_keys", b"hides_keys", "maintenance", b"maintenance", "meta", b"meta", "nodes", b"nodes", "now_ms", b"now_ms", "problem_count", b"problem_count", "problems", b"problems", "services", b"services", "well_since_ms", b"well_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -837,6 +857,12 @@ class ListServiceHealthRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     READ_FIELD_NUMBER: _builtins.int
     WINDOW_FIELD_NUMBER: _builtins.int
+    SEPARATE_MAINTENANCE_FIELD_NUMBER: _builtins.int
+    separate_maintenance: _builtins.bool
+    """Whether to report maintenance separately from failures. A service whose instances are all in maintenance mode then has that state
+    instead of critical, also for counts, filters and order. The reason of a service with failing instances is then one of theirs. Older
+    servers ignore this field.
+    """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -855,10 +881,11 @@ class ListServiceHealthRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         read: _common_pb2.ReadOptions | None = ...,
         window: Global___Window | None = ...,
+        separate_maintenance: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "window", b"window"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "window", b"window"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read", "separate_maintenance", b"separate_maintenance", "window", b"window"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1552,10 +1579,13 @@ class FindRequest(_message.Message):
     READ_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    SEPARATE_MAINTENANCE_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """The text; case-insensitive."""
     limit: _builtins.int
     """Maximum number of hits; 0: 10; at most 100."""
+    separate_maintenance: _builtins.bool
+    """As in ListServiceHealthRequest."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1571,10 +1601,11 @@ class FindRequest(_message.Message):
         read: _common_pb2.ReadOptions | None = ...,
         query: _builtins.str = ...,
         limit: _builtins.int = ...,
+        separate_maintenance: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "read", b"read"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "limit", b"limit", "query", b"query", "read", b"read"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "limit", b"limit", "query", b"query", "read", b"read", "separate_maintenance", b"separate_maintenance"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

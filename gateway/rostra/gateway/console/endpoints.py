@@ -55,6 +55,7 @@ LIST_PARAMETERS: Final = (
     "last",
     "kind",
     "before",
+    "maintenance",
 )
 """The parameters that determine the response of a list, besides the token's permissions."""
 LISTED_RESOURCES: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
@@ -75,6 +76,7 @@ DESCRIPTIONS: Final = {
     "last": "Time range up to now, with a unit: 10m, 6h.",
     "list": "The list to watch: now, services, nodes, instances, changes, locks or cluster. It takes the parameters of that list.",
     "kind": "List only changes of this kind: node, service, check or key.",
+    "maintenance": "With `separate`, a service whose instances are all in maintenance has the state maintenance instead of critical.",
 }
 """Descriptions of the parameters that exist only in ``/v1/console``, or have a different meaning here."""
 
@@ -112,8 +114,8 @@ class ConsoleEndpoints(EndpointGroup):
         services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Requirement(Resource.OPERATOR, READ, hides=True)
         return [
             route("/v1/console/now", "Shows current problems, most severe first, and recent changes.", show(situation.now),
-                  (*services, SEE_KEYS), ("dc",)),
-            route("/v1/console/services", "Lists the services with their state.", show(lists.services), services, rows),
+                  (*services, SEE_KEYS), ("dc", "maintenance")),
+            route("/v1/console/services", "Lists the services with their state.", show(lists.services), services, (*rows, "maintenance")),
             route("/v1/console/nodes", "Lists the nodes with their state.", show(lists.nodes), nodes, (*rows, "node")),
             route("/v1/console/instances", "Lists the instances of a service or a node, and whether each is in DNS.",
                   show(lists.instances), services, (*rows, "service", "node", "id"), needs_one_of=("service", "node")),
@@ -128,7 +130,8 @@ class ConsoleEndpoints(EndpointGroup):
             route("/v1/console/locks", "Lists the locked keys with the sessions that hold them.", show(lists.locks),
                   (SEE_KEYS, SEE_SESSIONS), ("dc", "q", "after", "limit")),
             route("/v1/console/find", "Searches services, nodes, addresses, tags, metadata, keys and prepared queries.", show(lists.find),
-                  (*services, SEE_KEYS, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "q", "limit"), needs_one_of=("q",)),
+                  (*services, SEE_KEYS, Requirement(Resource.QUERY, READ, hides=True)), ("dc", "q", "limit", "maintenance"),
+                  needs_one_of=("q",)),
             route("/v1/console/cluster", "Shows failure tolerance, server health, and the state and host of each server's roles.",
                   show(situation.cluster), (operator,), ("dc",)),
             route("/v1/console/status", "Shows whether this node and its servers are healthy, and if not, what to do.",

@@ -14,6 +14,8 @@ from urllib.parse import parse_qs, quote_plus, unquote
 NAMES: Final = ("service", "node", "id")
 FILTERS: Final = ("q", "state", "tag", "sort", "after")
 ROWS: Final = "100"
+LISTS_OF_SERVICES: Final = ("now", "services")
+"""The lists that the console requests with ``maintenance=separate``."""
 MODULES_WITHOUT_DATA: Final = {
     "changes": "changes",
     "cluster": "cluster",
@@ -63,7 +65,8 @@ def initial_request(relative_path: str, query: str, datacenter: str) -> InitialR
     module, name, names, filters = found
     named = {each: given.get(each) or value for each, value in zip(NAMES, names, strict=False) if value}
     filtered = {each: given.get(each, "") for each in filters}
-    return InitialRequest(f"pages/{module}.js", name, {"dc": first or datacenter, **named, **filtered, "limit": ROWS})
+    fixed = {"maintenance": "separate"} if name in LISTS_OF_SERVICES else {}
+    return InitialRequest(f"pages/{module}.js", name, {"dc": first or datacenter, **named, **filtered, **fixed, "limit": ROWS})
 
 
 def _list_of(segments: Sequence[str]) -> tuple[str, str, Sequence[str], Sequence[str]] | None:

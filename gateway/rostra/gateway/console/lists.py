@@ -59,7 +59,8 @@ class Lists:
         self._datacenter = datacenter
 
     async def services(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
-        query = console.ListServiceHealthRequest(window=read.window(request.parameters))
+        separate = read.separate_maintenance(request.parameters)
+        query = console.ListServiceHealthRequest(window=read.window(request.parameters), separate_maintenance=separate)
         return await self._fetch_fields(request, lambda client: client.list_service_health(query, options), service="", node="")
 
     async def nodes(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
@@ -104,11 +105,17 @@ class Lists:
 
     async def find(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         text, limit = read.required(request.parameters, "q"), read.limit(request.parameters, read.MAX_HITS)
-        return await self._fetch_fields(request, lambda client: client.find(text, limit, options), service="", node="", key="", query="")
+        separate = read.separate_maintenance(request.parameters)
+        return await self._fetch_fields(
+            request, lambda client: client.find(text, limit, options, separate_maintenance=separate), service="", node="", key="", query=""
+        )
 
     async def overview(self, request: Request, options: ReadOptions = NON_BLOCKING) -> Fields:
         """Returns the part of ``/v1/console/now`` that comes from the catalog."""
-        return await self._fetch_fields(request, lambda client: client.get_overview(options), service="", node="", key="")
+        separate = read.separate_maintenance(request.parameters)
+        return await self._fetch_fields(
+            request, lambda client: client.get_overview(options, separate_maintenance=separate), service="", node="", key=""
+        )
 
     async def _fetch_fields(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
         return await _fields(request, await self._call(request, call), **names)

@@ -47,6 +47,11 @@ def window(parameters: Parameters) -> console.Window:
     )
 
 
+def separate_maintenance(parameters: Parameters) -> bool:
+    """Whether the request has ``maintenance=separate``."""
+    return bool(_word(parameters, "maintenance", ("", "separate")))
+
+
 def limit(parameters: Parameters, maximum: int = MAX_ROWS) -> int:
     """Returns the maximum number of rows, or 0 for the list's default."""
     return number(parameters, "limit", maximum, minimum=1)

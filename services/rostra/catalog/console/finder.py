@@ -50,7 +50,7 @@ Order: TypeAlias = tuple[int, HitKind, str, str, str]
 class Finder:
     """Collects candidates, and keeps the best hits. Raises ``BadRequest`` for an empty query or too high a limit."""
 
-    def __init__(self, query: str, limit: int = 0) -> None:
+    def __init__(self, query: str, limit: int = 0, *, separate_maintenance: bool = False) -> None:
         if limit > MAX_HITS:
             raise BadRequest(f"{limit} hits were requested; the maximum is {MAX_HITS}", field="limit")
         self.as_written = query.strip()
@@ -58,12 +58,15 @@ class Finder:
         if not self.query:
             raise BadRequest("a search text is required", field="query")
         self._limit = limit or DEFAULT_HITS
+        self._separate_maintenance = separate_maintenance
         self._found: list[tuple[Order, Hit]] = []
 
     def add_service(self, row: ServiceRow) -> None:
         """Searches the name and the tags of a service."""
         if self.query not in row.text:
             return
+        if self._separate_maintenance:
+            row = row.with_separate_maintenance()
         self.add(Hit(HitKind.SERVICE, row.name, detail=str(row.total), state=row.state), (row.key,))
         for tag, count in row.tags.items():
             self.add(Hit(HitKind.TAG, row.name, tag, detail=str(count), state=row.state), (tag.lower(),))

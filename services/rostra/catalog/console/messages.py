@@ -135,6 +135,7 @@ def problem_to_proto(problem: Problem) -> console_pb2.Problem:
         lost_services=problem.lost_services,
         reduced_services=problem.reduced_services,
         reduced_count=problem.reduced_count,
+        in_maintenance=problem.in_maintenance,
     )
 
 

@@ -6,7 +6,7 @@
 4. warnings
 
 An unhealthy node counts as one problem, and its line names the services that it affects. Those services are separate problems only if they
-have no usable instance left. Maintenance is not a problem, because an operator knows of it.
+have no usable instance left. Maintenance is not a problem, because an operator knows of it; it has a list of its own.
 
 Removing a dead node also removes the services that ran only there. That fixes nothing, so they are listed as gone for a day.
 """
@@ -24,10 +24,11 @@ from rostra.catalog.console.change_lists import ChangeVisibility, known_since_ms
 from rostra.catalog.console.rows import MILLISECOND_NS, NodeRow, ServiceRow
 from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.effects import EffectKind
-from rostra.catalog.store.health_summary import CRITICAL, WARNING, State
+from rostra.catalog.store.health_summary import CRITICAL, MAINTENANCE, WARNING, State
 from rostra.common.access.caller import Caller
 
 MAX_PROBLEMS: Final = 100
+MAX_MAINTENANCE: Final = 20
 MAX_NAMES: Final = 5
 """Maximum number of service names in each list on a node's line."""
 GONE_MS: Final = 24 * 3600 * 1000
@@ -52,15 +53,17 @@ class Problem(Struct, frozen=True):
     lost_services: Sequence[str] = ()
     reduced_services: Sequence[str] = ()
     reduced_count: int = 0
+    in_maintenance: int = 0
 
 
 class Overview(Struct, frozen=True):
-    """The number of services and nodes in each state, and the worst problems."""
+    """The number of services and nodes in each state, the worst problems, and the first of those in maintenance."""
 
     services: Mapping[State, int]
     nodes: Mapping[State, int]
     problems: Sequence[Problem]
     problem_count: int
+    maintenance: Sequence[Problem]
 
     @property
     def is_healthy(self) -> bool:
@@ -75,6 +78,8 @@ class Problems:
         self._services: Counter[State] = Counter()
         self._nodes: Counter[State] = Counter()
         self._found: list[Problem] = []
+        self._maintenance: list[Problem] = []
+        """Ranked separately: services without a usable instance, then nodes, then other services."""
         self._lost: dict[str, ServiceRow] = {}
         """The services without a usable instance, by key."""
         self._reduced: dict[str, str] = {}
@@ -89,22 +94,27 @@ class Problems:
             self._found.append(_service_problem(2 if CRITICAL in row.instances else 3, row))
         elif row.state is WARNING:
             self._reduced[row.key] = row.name
+        elif row.state is MAINTENANCE:
+            self._maintenance.append(_service_problem(2 if row.usable else 0, row))
 
     def add_node(self, row: NodeRow) -> None:
         self._nodes[row.state] += 1
         if row.state in (CRITICAL, WARNING):
-            rank = 1 if row.state is CRITICAL else 3
-            self._found.append(Problem(rank, row.state, row.since_ms, node=row.node.name, reason=row.reason, reason_count=1))
+            self._found.append(_node_problem(1 if row.state is CRITICAL else 3, row))
+        elif row.state is MAINTENANCE:
+            self._maintenance.append(_node_problem(1, row))
 
     def overview(self, services_on: Callable[[str], Sequence[str]]) -> Overview:
         """Returns the overview of all added rows. ``services_on`` returns the key of the service of each instance on the node with that
         name."""
-        self._found.sort(key=lambda problem: (problem.rank, -problem.since_ms, problem.service or problem.node))
+        self._found.sort(key=_order)
+        self._maintenance.sort(key=_order)
         return Overview(
             services=self._services,
             nodes=self._nodes,
             problems=[self._with_node_details(problem, services_on) for problem in self._found[:MAX_PROBLEMS]],
             problem_count=len(self._found),
+            maintenance=[self._with_node_details(each, services_on) for each in self._maintenance[:MAX_MAINTENANCE]],
         )
 
     def _with_node_details(self, problem: Problem, services_on: Callable[[str], Sequence[str]]) -> Problem:
@@ -113,6 +123,8 @@ class Problems:
         if not problem.node:
             return problem
         services = services_on(problem.node)
+        if problem.state is MAINTENANCE:
+            return replace(problem, instances=len(services))
         lost = sorted(set(services) & self._lost.keys()) if problem.state is CRITICAL else ()
         names = [self._lost[key].name for key in lost if self._lost[key].since_ms >= problem.since_ms]
         reduced = [self._reduced[key] for key in sorted(set(services) & self._reduced.keys())]
@@ -159,6 +171,14 @@ def healthy_since_ms(changes: Changes, caller: Caller, now_ms: int) -> int:
     return known_since_ms(changes, with_keys=False, now_ms=now_ms)
 
 
+def _order(problem: Problem) -> tuple[int, int, str]:
+    return problem.rank, -problem.since_ms, problem.service or problem.node
+
+
+def _node_problem(rank: int, row: NodeRow) -> Problem:
+    return Problem(rank, row.state, row.since_ms, node=row.node.name, reason=row.reason, reason_count=1)
+
+
 def _service_problem(rank: int, row: ServiceRow) -> Problem:
     return Problem(
         rank,
@@ -169,4 +189,5 @@ def _service_problem(rank: int, row: ServiceRow) -> Problem:
         instances=row.total,
         reason=row.reason,
         reason_count=row.reason_count,
+        in_maintenance=row.instances.get(MAINTENANCE, 0),
     )

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final, Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.catalog.store.health_summary import (
     CHECK_PASSING,
@@ -54,7 +55,8 @@ class ServiceRow(Struct, frozen=True, gc=False):
     """A service. ``instances`` has the number of instances in each state.
 
     ``own_faults`` is the number of instances with a critical or warning check of their own, not only of their node. ``reason`` is the most
-    frequent reason among the unhealthy instances, and ``reason_count`` the number of instances that have it.
+    frequent reason among the unhealthy instances, and ``reason_count`` the number of instances that have it. ``fault_reason`` and
+    ``fault_count`` are the same without the instances in maintenance.
     """
 
     key: str
@@ -65,6 +67,8 @@ class ServiceRow(Struct, frozen=True, gc=False):
     tags: Mapping[str, int]
     reason: str
     reason_count: int
+    fault_reason: str
+    fault_count: int
     own_faults: int
     text: str
 
@@ -75,6 +79,14 @@ class ServiceRow(Struct, frozen=True, gc=False):
     @property
     def usable(self) -> int:
         return sum(self.instances.get(state, 0) for state in USABLE)
+
+    def with_separate_maintenance(self) -> ServiceRow:
+        """Returns the row for a reader that distinguishes maintenance from failures (``ListServiceHealthRequest.separate_maintenance``)."""
+        if MAINTENANCE not in self.instances:
+            return self
+        if self.fault_count:
+            return replace(self, reason=self.fault_reason, reason_count=self.fault_count)
+        return replace(self, state=MAINTENANCE)
 
 
 class NodeRow(Struct, frozen=True, gc=False):
@@ -118,12 +130,14 @@ class InstanceRow(Struct, frozen=True, gc=False):
 class ServiceTally:
     """Accumulates the instances of one service into its row."""
 
-    __slots__ = ("_first_ns", "_instances", "_latest_ns", "_own_faults", "_passing", "_reasons", "_tags")
+    __slots__ = ("_fault_reasons", "_first_ns", "_instances", "_latest_ns", "_own_faults", "_passing", "_reasons", "_tags")
 
     def __init__(self) -> None:
         self._instances: Counter[State] = Counter()
         self._tags: list[tuple[str, ...]] = []
         self._reasons: Counter[str] = Counter()
+        self._fault_reasons: Counter[str] = Counter()
+        """The reasons of the instances that are not in maintenance."""
         self._first_ns: dict[State, int] = {}
         """For each unhealthy state, when the first instance entered it."""
         self._latest_ns = 0
@@ -159,8 +173,11 @@ class ServiceTally:
         self._instances[state] += 1
         self._latest_ns = max(self._latest_ns, since_ns)
         self._first_ns[state] = min(since_ns, self._first_ns.get(state, since_ns))
-        self._reasons[both.reason] += 1
-        self._own_faults += state is not MAINTENANCE and own.state is not PASSING
+        reason = both.reason
+        self._reasons[reason] += 1
+        if state is not MAINTENANCE:
+            self._fault_reasons[reason] += 1
+            self._own_faults += own.state is not PASSING
 
     def row(self, name: str, tags: Mapping[str, int] | None = None) -> ServiceRow | None:
         """Returns the service's row, or None if it has no instance. If ``tags`` is None, the tags of the added instances are used.
@@ -177,7 +194,8 @@ class ServiceTally:
         if state not in (PASSING, CRITICAL):
             missing = (MAINTENANCE,) if state is MAINTENANCE else (WARNING, CRITICAL)
             since_ns = min(self._first_ns[each] for each in missing if each in self._first_ns)
-        reason, count = min(self._reasons.items(), key=lambda item: (-item[1], item[0]), default=("", 0))
+        reason, count = _most_frequent(self._reasons)
+        fault_reason, fault_count = _most_frequent(self._fault_reasons)
         tags = self._counted_tags() if tags is None else tags
         return ServiceRow(
             key=name.lower(),
@@ -188,6 +206,8 @@ class ServiceTally:
             tags=tags,
             reason=reason,
             reason_count=count,
+            fault_reason=fault_reason,
+            fault_count=fault_count,
             own_faults=self._own_faults,
             text=_text((name, *tags)),
         )
@@ -229,6 +249,11 @@ def instance_row(instance: ServiceInstance, standing: HealthSummary) -> Instance
     """Returns an instance's row. ``standing`` is the combined result of its checks. Its key sorts by service ID, then by node."""
     key = f"{instance.service.id}{SEPARATOR}{instance.node.name}".lower()
     return InstanceRow(key, instance, standing.state, standing.since_ns // MILLISECOND_NS)
+
+
+def _most_frequent(reasons: Mapping[str, int]) -> tuple[str, int]:
+    """Returns the most frequent reason and its count. Of equally frequent ones, returns the first in alphabetical order."""
+    return min(reasons.items(), key=lambda item: (-item[1], item[0]), default=("", 0))
 
 
 def _text(words: Iterable[str], meta: Mapping[str, str] = {}) -> str:

@@ -40,7 +40,7 @@ from rostra.catalog.console.messages import (
 )
 from rostra.catalog.console.overview import MAX_PROBLEMS, Problems, gone_services, healthy_since_ms
 from rostra.catalog.console.row_cache import RowCache
-from rostra.catalog.console.rows import NodeRow
+from rostra.catalog.console.rows import NodeRow, ServiceRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
 from rostra.catalog.console.unrun_checks import UnrunChecks
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
@@ -108,7 +108,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
         meta, caller = await self._read(request.header, await self._wait_for_health(request), CHANGES)
         rows, problems = self._row_cache.of(caller, time.monotonic()), Problems()
         services = await rows.services()
-        async for service in in_slices(services, await start_request()):
+        async for service in in_slices(_service_rows(services, separate_maintenance=request.separate_maintenance), await start_request()):
             problems.add_service(service)
         async for node in in_slices(await rows.nodes(), await start_request()):
             problems.add_node(node)
@@ -126,6 +126,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
             problem_count=overview.problem_count,
             gone=map(problem_to_proto, gone[:MAX_PROBLEMS]),
             gone_count=len(gone),
+            maintenance=map(problem_to_proto, overview.maintenance),
             changes=(await self._changes(latest, caller, keys_once=True)).rows[:LATEST_CHANGES],
             well_since_ms=healthy_since_ms(state.changes, caller, now_ms()) if overview.is_healthy and not gone else 0,
             hides_keys=_hides_keys(caller),
@@ -135,7 +136,8 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     async def ListServiceHealth(self, request: console_pb2.ListServiceHealthRequest, context: Any) -> console_pb2.ListServiceHealthResponse:
         selection: Selection[Any] = Selection(window_from_proto(request.window))
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        selected = await _select(selection, await self._row_cache.of(caller, time.monotonic()).services())
+        services = await self._row_cache.of(caller, time.monotonic()).services()
+        selected = await _select(selection, _service_rows(services, separate_maintenance=request.separate_maintenance))
         rows, selected = await _messages(selected, service_to_proto)
         return console_pb2.ListServiceHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
 
@@ -247,7 +249,7 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
     @in_any_datacenter(ConsoleServiceStub)
     async def Find(self, request: console_pb2.FindRequest, context: Any) -> console_pb2.FindResponse:
-        finder = Finder(request.query, request.limit)
+        finder = Finder(request.query, request.limit, separate_maintenance=request.separate_maintenance)
         meta, caller = await self._read(request.header, request.read, (*CHANGES, QUERIES_TOPIC))
         hits = await search(finder, self._state.store, caller, self._row_cache.of(caller, time.monotonic()), partial(lists_key, caller))
         hides = _hides_keys(caller)
@@ -310,6 +312,10 @@ class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
 
 def _hides_keys(caller: Caller) -> bool:
     return not caller.allows_all(Resource.KEY, caller.list_level, "")
+
+
+def _service_rows(rows: Iterable[ServiceRow], *, separate_maintenance: bool) -> Iterable[ServiceRow]:
+    return map(ServiceRow.with_separate_maintenance, rows) if separate_maintenance else rows
 
 
 async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:

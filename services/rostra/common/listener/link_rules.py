@@ -83,14 +83,14 @@ FIELDS: Final[Mapping[str, Fields]] = {
     "PreparedQuery": _keep("service dns_ttl", clear="id name session token template create_index modify_index"),
     "ServiceQuery": _keep("service only_passing ignore_check_ids tags node_meta service_meta connect", clear="failover near written_empty"),
     "Window": _keep("query state tag sort after limit"),
-    "GetOverviewRequest": _keep("header read"),
-    "ListServiceHealthRequest": _keep("header read window"),
+    "GetOverviewRequest": _keep("header read separate_maintenance"),
+    "ListServiceHealthRequest": _keep("header read window separate_maintenance"),
     "ListNodeHealthRequest": _keep("header read window node"),
     "ListInstancesRequest": _keep("header read window service node id"),
     "ListChangesRequest": _keep("header read since_ms until_ms kind query service node before_index limit"),
     "GetServiceHistoryRequest": _keep("header read service last_ms id node"),
     "GetNodeImpactRequest": _keep("header read node"),
-    "FindRequest": _keep("header read query limit"),
+    "FindRequest": _keep("header read query limit separate_maintenance"),
 }
 """The field rules, by the name of the message type in ``rostra.v1``."""
 

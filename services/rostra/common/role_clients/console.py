@@ -20,9 +20,10 @@ class ConsoleClient(ServerClient):
 
     stub = ConsoleServiceStub
 
-    async def get_overview(self, options: ReadOptions = DEFAULT) -> console_pb2.GetOverviewResponse:
+    async def get_overview(self, options: ReadOptions = DEFAULT, *, separate_maintenance: bool = False) -> console_pb2.GetOverviewResponse:
         """Returns the current problems, worst first, and the latest changes."""
-        return await self._read("GetOverview", console_pb2.GetOverviewRequest(), options, console_pb2.GetOverviewResponse)
+        request = console_pb2.GetOverviewRequest(separate_maintenance=separate_maintenance)
+        return await self._read("GetOverview", request, options, console_pb2.GetOverviewResponse)
 
     async def list_service_health(
         self, request: console_pb2.ListServiceHealthRequest, options: ReadOptions = DEFAULT
@@ -67,9 +68,11 @@ class ConsoleClient(ServerClient):
         """Returns the locked keys with the sessions that hold them."""
         return await self._read("ListLocks", request, options, console_pb2.ListLocksResponse)
 
-    async def find(self, query: str, limit: int = 0, options: ReadOptions = DEFAULT) -> console_pb2.FindResponse:
+    async def find(
+        self, query: str, limit: int = 0, options: ReadOptions = DEFAULT, *, separate_maintenance: bool = False
+    ) -> console_pb2.FindResponse:
         """Returns the best matches for a text among services, nodes, addresses, tags and keys."""
-        request = console_pb2.FindRequest(query=query, limit=limit)
+        request = console_pb2.FindRequest(query=query, limit=limit, separate_maintenance=separate_maintenance)
         return await self._read("Find", request, options, console_pb2.FindResponse)
 
     async def _read(self, method: str, request: Any, options: ReadOptions, _kind: type[Response]) -> Response:

@@ -17,7 +17,7 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest
 from rostra.v1 import console_pb2
-from rostra.v1.console_pb2 import HEALTH_STATE_CRITICAL, HEALTH_STATE_PASSING, HEALTH_STATE_WARNING
+from rostra.v1.console_pb2 import HEALTH_STATE_CRITICAL, HEALTH_STATE_MAINTENANCE, HEALTH_STATE_PASSING, HEALTH_STATE_WARNING
 from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World, stop
@@ -112,6 +112,29 @@ async def test_the_overview_has_the_problems(world: World) -> None:
         ("web", 0, 1, "refused")
     ]
     assert (response.problem_count, response.services.passing, response.services.critical, response.nodes.passing) == (1, 1, 1, 2)
+
+
+async def test_maintenance_is_reported_separately_only_on_request(world: World) -> None:
+    for number, name, status in ((1, "mail", PASSING), (2, "web", PASSING), (3, "web", PASSING), (4, "web", CRITICAL)):
+        registration = instance(number, status, "refused", name)
+        await world.client.register(registration)
+        if status is PASSING:
+            check = Check(f"n{number}", "_node_maintenance", "Node Maintenance Mode", CRITICAL, notes="new disk")
+            await world.client.register(Registration(registration.node, checks=(check,)))
+
+    async def services(*, separate: bool) -> list[tuple[str, int, str]]:
+        response = await world.console.list_service_health(Services(window={"sort": "name"}, separate_maintenance=separate))
+        return [(row.name, row.state, row.reason) for row in response.rows]
+
+    assert await services(separate=False) == [("mail", HEALTH_STATE_CRITICAL, "new disk"), ("web", HEALTH_STATE_CRITICAL, "new disk")]
+    assert await services(separate=True) == [("mail", HEALTH_STATE_MAINTENANCE, "new disk"), ("web", HEALTH_STATE_CRITICAL, "refused")]
+    assert (await world.console.get_overview()).problem_count == 2
+    overview = await world.console.get_overview(separate_maintenance=True)
+    assert [(each.service, each.in_maintenance) for each in overview.problems] == [("web", 2)]
+    first, *nodes = overview.maintenance
+    assert (first.service, sorted((each.node, each.instances) for each in nodes)) == ("mail", [("n1", 1), ("n2", 1), ("n3", 1)])
+    assert (await world.console.find("mail")).hits[0].state == HEALTH_STATE_CRITICAL
+    assert (await world.console.find("mail", separate_maintenance=True)).hits[0].state == HEALTH_STATE_MAINTENANCE
 
 
 @pytest.mark.ci

@@ -20,12 +20,15 @@ from rostra.gateway.settings import ConsoleSettings, GatewaySettings
 @pytest.mark.parametrize(
     ("address", "asked"),
     [
-        ("", "now?dc=dc1&limit=100"),
-        ("dc2", "now?dc=dc2&limit=100"),
-        ("dc2/now", "now?dc=dc2&limit=100"),
-        ("dc1/services", "services?dc=dc1&limit=100"),
-        ("dc1/services?sort=name&state=critical&q=a+b%26c&unknown=x", "services?dc=dc1&q=a+b%26c&state=critical&sort=name&limit=100"),
-        ("dc1/services?q=~*%E2%82%AC", "services?dc=dc1&q=%7E*%E2%82%AC&limit=100"),
+        ("", "now?dc=dc1&maintenance=separate&limit=100"),
+        ("dc2", "now?dc=dc2&maintenance=separate&limit=100"),
+        ("dc2/now", "now?dc=dc2&maintenance=separate&limit=100"),
+        ("dc1/services", "services?dc=dc1&maintenance=separate&limit=100"),
+        (
+            "dc1/services?sort=name&state=critical&q=a+b%26c&unknown=x",
+            "services?dc=dc1&q=a+b%26c&state=critical&sort=name&maintenance=separate&limit=100",
+        ),
+        ("dc1/services?q=~*%E2%82%AC", "services?dc=dc1&q=%7E*%E2%82%AC&maintenance=separate&limit=100"),
         ("dc1/services/web", "instances?dc=dc1&service=web&limit=100"),
         ("dc1/services/web/tags", "instances?dc=dc1&service=web&limit=100"),
         ("dc1/services/-?service=a%2F%2Fb", "instances?dc=dc1&service=a%2F%2Fb&limit=100"),
@@ -60,8 +63,8 @@ async def test_the_page_contains_request_and_response() -> None:
     assert page.count("</script>") == 5
     first = json.loads(page.partition('id="first">')[2].partition("</script>")[0])
     assert first == {
-        "path": "/v1/console/services?dc=dc1&q=a&limit=100",
-        "answer": {"path": "/v1/console/services", "query": "dc=dc1&q=a&limit=100", "name": "</script><script>"},
+        "path": "/v1/console/services?dc=dc1&q=a&maintenance=separate&limit=100",
+        "answer": {"path": "/v1/console/services", "query": "dc=dc1&q=a&maintenance=separate&limit=100", "name": "</script><script>"},
     }
 
 
