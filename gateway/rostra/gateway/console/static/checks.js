@@ -18,7 +18,8 @@ export function checkList(page, checks) {
   const sorted = [...checks].sort((one, other) => order.indexOf(one.state) - order.indexOf(other.state));
   const item = (/** @type {any} */ check) => {
     const isShort = check.state === "passing" && !check.output.trim().includes("\n") && check.output.length < INLINE_CHARACTERS;
-    const about = [check.target || check.type, isShort && check.output.trim(), check.notes].filter(Boolean).join(" · ");
+    const kind = check.state !== "maintenance" && (check.target || check.type);
+    const about = [kind, isShort && check.output.trim(), check.notes].filter(Boolean).join(" · ");
     return h(
       "li",
       { key: check.id },

@@ -3,6 +3,7 @@
 import { explain, go } from "./app.js";
 import { h } from "./dom.js";
 import { needsLogin } from "./gate.js";
+import { SEPARATE_MAINTENANCE } from "./health.js";
 import { forgetToken, isLoggedIn, loginButtons } from "./login.js";
 import { menu, submenu } from "./menu.js";
 import { badge, clusterWords, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
@@ -148,7 +149,7 @@ async function search(text, page) {
   const { signal } = searchAbort;
   try {
     const response = searchState.text
-      ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text }), signal)
+      ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: searchState.text, ...SEPARATE_MAINTENANCE }), signal)
       : null;
     if (!signal.aborted) Object.assign(searchState, { response, failure: null, chosen: 0 });
   } catch (error) {

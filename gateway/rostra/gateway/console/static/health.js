@@ -11,10 +11,15 @@ export const total = ({ passing, warning, critical, maintenance }) => passing + 
 /** Returns the number of instances that clients can use. @param {Counts} counts */
 export const usable = ({ passing, warning }) => passing + warning;
 
-/** Returns the state of a service with these instances, as its clients see it. @param {Counts} counts */
+/**
+ * Returns the state of a service with these instances. Maintenance is not a failure, even if no instance is left.
+ * @param {Counts} counts
+ */
 export function together(counts) {
   if (!total(counts)) return "none";
-  if (!usable(counts)) return "critical";
-  if (counts.warning || counts.critical) return "warning";
+  if (counts.warning || counts.critical) return usable(counts) ? "warning" : "critical";
   return counts.maintenance ? "maintenance" : "passing";
 }
+
+/** The query parameter that makes the servers derive the state of a service as `together` does. Older servers ignore it. */
+export const SEPARATE_MAINTENANCE = { maintenance: "separate" };

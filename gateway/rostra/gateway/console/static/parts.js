@@ -20,6 +20,13 @@ export const mark = (state) => h("i", { class: `mark ${state || "none"}`, "aria-
 export const badge = (state, word) => h("span", { class: `state ${state}` }, mark(state), " ", word ?? t(`state.${state || "none"}`));
 
 /**
+ * Shows how many instances of a failing service are in maintenance, which the state of the service does not say.
+ * @param {string} state The state of the service. @param {number} count
+ */
+export const alsoInMaintenance = (state, count) =>
+  state !== "maintenance" && count > 0 && h("div", null, badge("maintenance", t("state.in_maintenance", { count })));
+
+/**
  * A table column. On narrow screens, `narrow: false` hides it, and `narrow: "under"` puts it below the row's other cells. The table then
  * has no header, so `named` puts the title before a value that would be unclear without it.
  * @typedef {{title: string, cell: (row: any) => Child, class?: string, narrow?: boolean | "under", named?: boolean}} Column
@@ -148,7 +155,7 @@ function pagination(page) {
 /**
  * Shows the filter fields above a list. Each field is a query parameter in the URL.
  * @param {Page} page
- * @param {{search: string, states?: string[], sorts?: string[], more?: Child}} options
+ * @param {{search: string, states?: readonly string[], sorts?: string[], more?: Child}} options
  */
 export function filters(page, { search, states = [], sorts = [], more }) {
   const value = (/** @type {string} */ name) => page.route.query.get(name) ?? "";
@@ -166,7 +173,7 @@ export function filters(page, { search, states = [], sorts = [], more }) {
   );
 }
 
-/** Shows a filter button for each state, with the number of rows in that state. @param {Page} page @param {string[]} states */
+/** Shows a filter button for each state, with the number of rows in that state. @param {Page} page @param {readonly string[]} states */
 function stateButtons(page, states) {
   const { counts, total } = page.data;
   const chosen = page.route.query.get("state") ?? "";

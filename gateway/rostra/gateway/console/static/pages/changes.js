@@ -13,6 +13,8 @@ import { hasWords, number, t } from "../words.js";
 const SPANS = ["10m", "1h", "6h", "24h"];
 const KINDS = ["node", "service", "check", "key"];
 const PARAMETERS = ["q", "kind", "service", "node", "before"];
+/** The prefix of the maintenance check's ID. The instance's ID follows. */
+const SERVICE_MAINTENANCE = "_service_maintenance:";
 const UNITS_MS = /** @type {Record<string, number>} */ ({ h: 3_600_000, m: 60_000, s: 1000, ms: 1 });
 /** The size of the chart's bars, in the units of its plot. */
 const BAR = { width: 10, gap: 1, height: 30, min_height: 1.5 };
@@ -156,22 +158,34 @@ function author({ kind, accessor, name, account, description, removed }) {
 }
 
 /** @param {any} change */
-function subject({ kind, node, service, id, count }) {
+function subject(change) {
+  const { kind, node, service, id, count } = change;
   const onNode = node && [` ${t("changes.on")} `, h("a", { href: toNode(node) }, node)];
   if (count > 1) return [t(`changes.many_${kind}`, { count }), onNode];
   if (kind === "key") return h("a", { href: toKey(id) }, id);
-  if (kind === "node") return [`${t("changes.kind_node")} `, h("a", { href: toNode(node) }, node)];
-  if (kind === "service") return [h("a", { href: toInstance({ service, node, id }) }, id), onNode];
+  if (kind === "node" || (isMaintenance(change) && !service)) return [`${t("changes.kind_node")} `, h("a", { href: toNode(node) }, node)];
+  if (kind === "service" || isMaintenance(change)) {
+    const instance = kind === "service" ? id : id.slice(SERVICE_MAINTENANCE.length);
+    return [h("a", { href: toInstance({ service, node, id: instance }) }, instance), onNode];
+  }
   return [service ? h("a", { href: toService(service) }, service) : null, service ? ": " : null, id, onNode];
 }
 
+/** Whether the change adds or removes the check that represents maintenance mode. @param {any} change */
+const isMaintenance = ({ kind, before, after }) => kind === "check" && (before || after) === "maintenance" && !(before && after);
+
 /** @param {any} change */
-function describeChange({ kind, before, after, instances, removed }) {
+function describeChange(change) {
+  const { kind, before, after, instances, removed } = change;
   const more = instances > 1 && kind !== "service"
     ? h("span", { class: "quiet" }, ` ${t("changes.instances", { count: instances })}`)
     : null;
+  if (isMaintenance(change)) return [after ? badge(after, t("changes.maintenance_on")) : t("changes.maintenance_off"), more];
   if (kind === "check" && before && after) return [badge(before), " → ", badge(after), more];
   if (kind === "check") return [after ? [t("changes.begun"), " ", badge(after)] : t("changes.removed"), more];
   if (kind === "key") return t(removed ? "changes.removed" : "changes.written");
-  return [after ? [mark(after), " ", t("changes.registered")] : t("changes.removed"), more];
+  return [
+    after ? [mark(after), " ", t(after === "maintenance" ? "changes.registered_maintenance" : "changes.registered")] : t("changes.removed"),
+    more,
+  ];
 }

@@ -33,6 +33,7 @@ export default {
     const loaded = page.load(path, { every_s: POLL_INTERVAL_S });
     const all = !hides(loaded.response) && loaded.response?.counts;
     const isUsable = ["passing", "warning"].includes(row.state);
+    const returnKey = row.state === "maintenance" ? "instance.after_maintenance" : "instance.comes_back";
     const loss = lossesIn(loaded, ({ counts }) => [{ service, usable: usable(counts), left: usable(counts) - Number(isUsable) }]);
     return [
       h(
@@ -45,7 +46,7 @@ export default {
           t("instance.of"),
           " ",
           h("a", { href: toService(service) }, service),
-          all && h("span", { class: "quiet" }, ` ${t("service.usable", { usable: usable(all), count: total(all) })}`),
+          all && h("span", { class: "quiet" }, ` (${t("service.usable", { usable: usable(all), count: total(all) })})`),
         ),
         h(
           "span",
@@ -57,7 +58,7 @@ export default {
         ),
         h("span", null, t("instance.since"), " ", start(row.since_ms)),
       ),
-      h("p", null, t("instance.in_dns"), " ", h("b", null, reason(row)), row.dns?.answered === false && `. ${t("instance.comes_back")}`),
+      h("p", null, t("instance.in_dns"), " ", h("b", null, reason(row)), row.dns?.answered === false && `. ${t(returnKey)}`),
       service !== SERVERS && h("p", { class: "actions" }, instanceMaintenance(page, row, loss), deregister(page, row)),
       history(page, { service, node, id }, "24h"),
       h("h2", null, t("instance.checks")),

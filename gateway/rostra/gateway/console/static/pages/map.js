@@ -1,5 +1,6 @@
 // The Map page: draws groups of nodes on a plane by round-trip time, and shows the round-trip times from one node as bars.
 
+import { legend } from "../chart.js";
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
 import { fitted, groups, overlap } from "../groups.js";
@@ -13,43 +14,79 @@ import { t } from "../words.js";
 /** @typedef {import("../distances.js").NodeCoordinate} NodeCoordinate */
 
 const POLL_INTERVAL_S = 30;
+/** The most rows that one request for a list can return. */
+const MAX_ROWS = 1000;
 const SHOWN_NEAREST = 40;
 const SIZE = { x: 900, y: 420 };
 /** The space that a group needs with its label. `TIME_BOX` is the space for the round-trip time on a line. */
-const GROUP_BOX = { x: 170, y: 100 };
+const GROUP_BOX = { x: 170, y: 110 };
 const TIME_BOX = { x: 56, y: 18 };
 const MAX_LABEL_CHARACTERS = 18;
 const MAX_LINES = 12;
+
+/** @type {import("../chart.js").LegendEntry[]} */
+const LEGEND = [
+  { series: "ring critical", label: t("state.failed") },
+  { series: "ring maintenance", label: t("state.maintenance") },
+  { series: "ring unknown", label: t("state.unknown") },
+  { series: "ring passing", label: t("map.alive") },
+  { series: "edge", label: t("map.line") },
+];
 
 /** @type {import("../app.js").PageModule} */
 export default {
   title: () => t("nav.map"),
   view(page) {
     const { response, failure } = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc }), { every_s: POLL_INTERVAL_S });
-    if (!response) return !failure && h("p", { class: "notice" }, t("live.loading"));
+    const maintenance = page.load(withQuery("/v1/console/nodes", { dc: page.route.dc, state: "maintenance", limit: MAX_ROWS }), {
+      every_s: POLL_INTERVAL_S,
+    });
+    if (!response || !(maintenance.response || maintenance.failure)) return !failure && h("p", { class: "notice" }, t("live.loading"));
+    if (page.state.response !== response || page.state.maintenance !== maintenance.response) {
+      const nodes = withMaintenance(response.nodes, maintenance.response);
+      Object.assign(page.state, { response, maintenance: maintenance.response, nodes, groups: null });
+    }
     /** @type {NodeCoordinate[]} */
-    const coordinates = response.nodes;
+    const coordinates = page.state.nodes;
     if (coordinates.length < 2) {
       return [
         hiddenNotice(response),
         h("p", { class: "empty" }, !coordinates.length ? nothingIn(response, t("map.empty")) : t("map.empty")),
       ];
     }
-    if (page.state.nodes !== coordinates) {
-      Object.assign(page.state, { nodes: coordinates, groups: fitted(groups(coordinates), SIZE, GROUP_BOX) });
-    }
+    page.state.groups ??= fitted(groups(coordinates), SIZE, GROUP_BOX);
     const from = coordinates.find((node) => node.name === page.route.query.get("node")) ?? coordinates[0];
     /** @type {Group[]} */
     const nodeGroups = page.state.groups;
     return [
       hiddenNotice(response),
       nodeGroups.length > 1
-        ? h("div", { class: "wide-only" }, plane(page, nodeGroups, from), h("p", { class: "foot" }, t("map.note")))
+        ? h(
+          "div",
+          { class: "wide-only" },
+          plane(page, nodeGroups, from),
+          legend(LEGEND, t("map.legend")),
+          h("p", { class: "foot" }, t("map.note")),
+        )
         : h("p", { class: "foot" }, t("map.near")),
       distances(page, coordinates, from),
     ];
   },
 };
+
+/**
+ * Marks the nodes that are in maintenance. The coordinates have only the states from gossip, which does not include maintenance. If the list
+ * of those nodes is missing or incomplete, no node is known to be passing.
+ * @param {NodeCoordinate[]} nodes @param {{rows: {name: string}[], next: string} | undefined} maintenance @returns {NodeCoordinate[]}
+ */
+function withMaintenance(nodes, maintenance) {
+  const names = new Set(maintenance?.rows.map(({ name }) => name));
+  const isComplete = maintenance && !maintenance.next;
+  return nodes.map((node) => {
+    if (names.has(node.name)) return { ...node, state: "maintenance" };
+    return isComplete || node.state !== "passing" ? node : { ...node, state: "unknown" };
+  });
+}
 
 /** @param {Page} page @param {Group[]} nodeGroups @param {NodeCoordinate} from */
 function plane(page, nodeGroups, from) {
@@ -59,13 +96,15 @@ function plane(page, nodeGroups, from) {
     const choose = () => page.setQuery({ node: group.nodes[0].name });
     const failed = group.nodes.filter((node) => node.state === "critical").length;
     const counts = [t("now.nodes", { count: group.nodes.length }), failed && t("map.failed", { count: failed })].filter(Boolean).join(", ");
+    const inMaintenance = group.nodes.filter((node) => node.state === "maintenance").length;
+    const maintenance = inMaintenance ? t("state.in_maintenance", { count: inMaintenance }) : "";
     return h(
       "g",
       {
         class: `group ${state}${group.nodes.includes(from) ? " chosen" : ""}`,
         tabindex: 0,
         role: "button",
-        "aria-label": `${group.name} ${counts}`,
+        "aria-label": `${group.name} ${counts} ${maintenance}`.trim(),
         onclick: choose,
         onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && choose(),
       },
@@ -76,6 +115,7 @@ function plane(page, nodeGroups, from) {
         group.name.length > MAX_LABEL_CHARACTERS ? `${group.name.slice(0, MAX_LABEL_CHARACTERS - 1)}…` : group.name,
       ),
       h("text", { class: "quiet", x, y: y + 36 }, counts),
+      maintenance && h("text", { class: "quiet", x, y: y + 50 }, maintenance),
     );
   });
   const top = Math.min(...nodeGroups.map(({ y }) => y)) - GROUP_BOX.y / 2;
@@ -142,6 +182,7 @@ function distances(page, coordinates, from) {
         " ",
         h("a", { href: toNode(row.name) }, row.name),
         row.zone && h("span", { class: "quiet" }, ` ${row.zone}`),
+        row.state === "maintenance" && h("span", { class: "state maintenance" }, ` · ${t("state.maintenance")}`),
       ],
     },
     { title: t("map.trip"), class: "number", cell: (/** @type {any} */ row) => `${row.ms.toFixed(1)} ms` },

@@ -1,6 +1,7 @@
 // The Nodes page: lists all nodes, by default with the failed ones first.
 
 import { h } from "../dom.js";
+import { STATES } from "../health.js";
 import { badge, copy, curl, filters, hides, list } from "../parts.js";
 import { replicas } from "../replicas.js";
 import { toNode } from "../routes.js";
@@ -19,7 +20,7 @@ export default {
   view: (page) => [
     filters(page, {
       search: t("nodes.search"),
-      states: ["critical", "warning", "maintenance", "passing"],
+      states: STATES,
       sorts: ["worst", "name", "latest"],
     }),
     list(page, COLUMNS, { label: t("nav.nodes"), empty: noMatch(page) }),
@@ -29,10 +30,14 @@ export default {
 };
 
 /**
- * Shows a node's state. A failed node is unreachable, so it is labelled as failed regardless of its last check results.
+ * Shows a node's state. A failed node is unreachable, so it is labelled as failed regardless of its last check results. A node that has
+ * stopped during maintenance has both labels.
  * @param {any} node
  */
-export const nodeBadge = ({ state, failed }) => badge(state, failed ? t("state.failed") : undefined);
+export function nodeBadge({ state, failed }) {
+  if (!failed) return badge(state);
+  return state === "maintenance" ? badge(state, t("state.maintenance_failed")) : badge(state, t("state.failed"));
+}
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [

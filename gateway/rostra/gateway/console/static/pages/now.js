@@ -1,8 +1,20 @@
 // The Now page, which is the start page: lists the current problems, with the start time and cause of each.
 
 import { h } from "../dom.js";
-import { total } from "../health.js";
-import { badge, clusterWords, firstService, hides, loadStatus, mark, nothingIn, rowsToDraw, subjectOf, table } from "../parts.js";
+import { SEPARATE_MAINTENANCE, STATES, total } from "../health.js";
+import {
+  alsoInMaintenance,
+  badge,
+  clusterWords,
+  firstService,
+  hides,
+  loadStatus,
+  mark,
+  nothingIn,
+  rowsToDraw,
+  subjectOf,
+  table,
+} from "../parts.js";
 import { isLink, readable } from "../permissions.js";
 import { to, toNode, toService } from "../routes.js";
 import { agent } from "../server.js";
@@ -20,11 +32,11 @@ const MAX_STRIPS = 10;
 /** @type {import("../app.js").PageModule} */
 export default {
   title: () => t("nav.now"),
-  source: () => ({ list: "now", parameters: {} }),
+  source: () => ({ list: "now", parameters: SEPARATE_MAINTENANCE }),
   heading,
   sums: ["service", "node"],
   view(page) {
-    const { services, changes, problems } = page.data;
+    const { services, nodes, changes, problems, maintenance } = page.data;
     const [shown, count] = [problems.length + page.data.gone.length, page.data.problem_count + page.data.gone_count];
     const all = [
       ...clusterProblems(page.data),
@@ -32,8 +44,10 @@ export default {
       ...statusProblems(page),
       ...removedServices(page.data),
       ...problems,
+      ...maintenance,
     ];
     const rows = [...all.filter(({ state }) => state === "critical"), ...all.filter(({ state }) => state !== "critical")];
+    const maintenanceCount = services.maintenance + nodes.maintenance;
     const note = certificateNote(page.data);
     return [
       h(
@@ -49,6 +63,8 @@ export default {
         label: t("now.problems"),
       }),
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
+      maintenanceCount > maintenance.length &&
+      h("p", { class: "foot" }, t("now.more_maintenance", { shown: maintenance.length, count: maintenanceCount })),
       note && h("p", { class: "foot" }, note),
       traffic(page),
       historyStrips(page, rows),
@@ -64,7 +80,7 @@ export default {
 /** Whether the token may read keys, but no service. @param {Page} page */
 const readsOnlyKeys = (page) => readable(page)?.includes("key") && !readable(page)?.includes("service");
 
-/** Shows a history strip for each service that a problem affects, worst first. @param {Page} page @param {any[]} problems */
+/** Shows a history strip for each service that a problem or maintenance affects, worst first. @param {Page} page @param {any[]} problems */
 function historyStrips(page, problems) {
   const names = [...new Set([...problems.map((row) => row.service), ...problems.flatMap((row) => row.reduced_services)])].filter(Boolean);
   const strips = histories(page, names.slice(0, MAX_STRIPS), "6h");
@@ -79,6 +95,10 @@ function heading(page) {
   const { services, nodes, certificates, problem_count, gone_count, well_since_ms } = data;
   if (!data.known_leader) return [mark("critical"), " ", t("now.old")];
   if (data.cluster.state === "critical") return [mark("critical"), " ", t("cluster.says_too_few")];
+  const maintenance = [
+    services.maintenance && t("now.maintenance", { count: services.maintenance }),
+    nodes.maintenance && t("now.node_maintenance", { count: nodes.maintenance }),
+  ].filter(Boolean);
   if (problem_count || gone_count || certificates?.count || statusRows.length) {
     const parts = [
       services.critical && t("now.down", { count: services.critical }),
@@ -88,16 +108,21 @@ function heading(page) {
       nodes.warning && t("now.node_warnings", { count: nodes.warning }),
       certificates?.count && t("now.certificates", { count: certificates.count }),
       statusRows.length && t("status.not_well"),
+      ...maintenance,
     ];
     const isCritical = services.critical || nodes.critical ||
       [...certificates?.rows ?? [], ...statusRows].some(({ state }) => state === "critical");
-    return [mark(isCritical ? "critical" : "warning"), " ", parts.filter(Boolean).join(" · ")];
+    return [mark(isCritical ? "critical" : "warning"), " ", headline(parts.filter(Boolean))];
   }
+  if (maintenance.length) return [mark("maintenance"), " ", headline(maintenance)];
   if (!total(services)) return t("nav.now");
   if (hides(data, "service", "node")) return [mark("unknown"), " ", t("now.well_visible")];
   const since = well_since_ms > 0 && t("now.well_since", { time: moment(well_since_ms) });
   return [mark("passing"), " ", t("now.well", { count: total(services) }), since];
 }
+
+/** Joins the parts of the heading, so that a line breaks between them and not after a number. @param {string[]} parts */
+const headline = (parts) => parts.map((part, at) => [at > 0 && " · ", h("span", { class: "phrase" }, part)]);
 
 /**
  * Returns a problem row if the cluster is unhealthy, or if its leader does not report the state. A state hidden by ACLs is no problem.
@@ -167,11 +192,13 @@ function subjectCell({ service, node, certificate, subject }) {
 }
 
 /**
- * Shows how many instances are usable. On a critical node, none is. For a node with a warning, the response does not have the number.
+ * Shows how many instances are usable. On a node that is critical or in maintenance, none is. For a node with a warning, the response does
+ * not have the number.
  * @param {any} problem
  */
-function usableCell({ service, state, usable, instances }) {
-  return instances > 0 && (service || state === "critical") && t("now.usable", { usable, instances });
+function usableCell({ service, state, usable, instances, in_maintenance }) {
+  const isKnown = instances > 0 && (service || state !== "warning");
+  return isKnown && [t("now.usable", { usable, instances }), alsoInMaintenance(state, in_maintenance)];
 }
 
 /** @param {any} problem */
@@ -201,7 +228,7 @@ function countsTile(list, data) {
   const counts = /** @type {import("../health.js").Counts} */ (data[list]);
   const isHidden = hides(data, "node") || (list === "services" && hides(data, "service"));
   if (!total(counts) && isHidden) return tile(t(`nav.${list}`), badge("unknown"));
-  const states = /** @type {const} */ (["critical", "warning", "maintenance", "passing"]).filter((state) => counts[state]);
+  const states = STATES.filter((state) => counts[state]);
   const links = states.map((state) => {
     const label = `${number(counts[state])} ${t(`state.${state}`)}`;
     return h("a", { class: `state ${state}`, href: to(list, { state }) }, mark(state), ` ${label}`);

@@ -2,7 +2,7 @@
 
 import { answers, dnsName } from "../dns_answers.js";
 import { h } from "../dom.js";
-import { together, total, usable } from "../health.js";
+import { SEPARATE_MAINTENANCE, STATES, together, total, usable } from "../health.js";
 import { hostPort, inDns } from "../instances.js";
 import { badge, copy, curl, filters, hides, list, mark, nothingIn, quoted } from "../parts.js";
 import { to, toHit, toInstance, toNode, toService } from "../routes.js";
@@ -35,6 +35,7 @@ export default {
       h("span", null, page.route.names.service),
       " ",
       all > 0 && badge(hides(page.data) && state === "passing" ? "unknown" : state, summary),
+      counts.maintenance > 0 && h("span", { class: "state maintenance" }, ` · ${t("state.in_maintenance", { count: counts.maintenance })}`),
     ];
   },
   view(page) {
@@ -46,7 +47,7 @@ export default {
       tags(page),
       filters(page, {
         search: t("service.search"),
-        states: ["critical", "warning", "maintenance", "passing"],
+        states: STATES,
         sorts: ["worst", "name", "latest"],
       }),
       list(page, COLUMNS, { label: t("service.instances", { service }), empty: noMatch(page) }),
@@ -126,7 +127,7 @@ const noMatch = (page) => [
 /** @param {Page} page @param {string} service */
 function notFound(page, service) {
   const { dc } = page.route;
-  const similar = page.load(withQuery("/v1/console/find", { dc, q: service })).response?.hits ?? [];
+  const similar = page.load(withQuery("/v1/console/find", { dc, q: service, ...SEPARATE_MAINTENANCE })).response?.hits ?? [];
   const last = page.load(withQuery("/v1/console/changes", { dc, service, limit: 1 })).response?.rows[0];
   return h(
     "div",

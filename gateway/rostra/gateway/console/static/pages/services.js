@@ -1,8 +1,8 @@
 // The Services page: lists all services, by default worst first. It is modelled on https://developer.hashicorp.com/consul/docs/ui.
 
 import { h } from "../dom.js";
-import { total, usable } from "../health.js";
-import { badge, copy, curl, filters, firstService, list, nothingIn } from "../parts.js";
+import { SEPARATE_MAINTENANCE, STATES, together, total, usable } from "../health.js";
+import { alsoInMaintenance, badge, copy, curl, filters, firstService, list, nothingIn } from "../parts.js";
 import { toService } from "../routes.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
@@ -16,7 +16,10 @@ export default {
   title: () => t("nav.services"),
   source: ({ query }) => ({
     list: "services",
-    parameters: Object.fromEntries(["q", "state", "tag", "sort", "after"].map((name) => [name, query.get(name)])),
+    parameters: {
+      ...Object.fromEntries(["q", "state", "tag", "sort", "after"].map((name) => [name, query.get(name)])),
+      ...SEPARATE_MAINTENANCE,
+    },
   }),
   sums: ["node"],
   view(page) {
@@ -25,7 +28,7 @@ export default {
     return [
       filters(page, {
         search: t("services.search"),
-        states: ["critical", "warning", "maintenance", "passing"],
+        states: STATES,
         sorts: ["worst", "name", "latest"],
         more: tag &&
           h("button", { type: "button", onclick: () => page.setQuery({ tag: "", after: "" }) }, t("services.tag", { tag }), " ✕"),
@@ -38,13 +41,15 @@ export default {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
+  { title: t("services.state"), class: "tight", cell: (row) => badge(together(row.instances)) },
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.name) }, row.name) },
   {
     title: t("services.usable"),
     class: "number",
     named: true,
-    cell: ({ instances }) => `${number(usable(instances))} / ${number(total(instances))}`,
+    cell: (
+      { instances },
+    ) => [`${number(usable(instances))} / ${number(total(instances))}`, alsoInMaintenance(together(instances), instances.maintenance)],
   },
   { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
   { title: t("services.reason"), class: "why", narrow: "under", cell: reasonCell },
