@@ -87,5 +87,5 @@ def test_the_charts_of_a_new_agent_fill_their_width(visitor: Visitor) -> None:
         assert chart.evaluate("svg => svg.getBBox().width / svg.viewBox.baseVal.width") > 0.5
     visitor.check_accessibility()
     visitor.click("Changes")
-    expect(page.locator(".bars")).to_be_visible()
+    expect(page.locator("svg.bars")).to_be_visible()
     assert 0 < page.locator(".bars rect").count() < 30  # of the 60 minutes that it asks for
