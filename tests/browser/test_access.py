@@ -177,7 +177,7 @@ def test_a_merge_does_not_restore_a_policy_that_was_revoked_meanwhile(visitor: V
     visitor.click("Review …")
     visitor.click("Save")
     visitor.click("Show current version")
-    expect(visitor.page.get_by_role("textbox", name="Policies")).to_have_value("shop")
+    expect(visitor.page.get_by_role("textbox", name="Policies", exact=True)).to_have_value("shop")
     expect(visitor.page.get_by_label("Description")).to_have_value("mine")
 
 

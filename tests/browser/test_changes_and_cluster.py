@@ -42,7 +42,7 @@ def test_every_page_says_how_many_servers_may_fail_and_one_click_why(visitor):
     expect(visitor.page.get_by_text("Single server: if it stops, writes are unavailable.")).to_be_visible()
     expect(visitor.page.get_by_role("row", name="here leader")).to_contain_text("healthy")
     upkeep = visitor.page.get_by_role("table", name="Certificates, gossip keys and backups").locator("tbody tr")
-    expect(upkeep).to_contain_text(["No node has a certificate that expires soon.", "gossip is not encrypted.", "no server has -backup-to"])
+    expect(upkeep).to_contain_text(["No node has a certificate that expires soon.", "gossip is not encrypted.", "-backup-to is not set"])
 
 
 def test_a_busy_key_is_one_of_the_last_changes(visitor: Visitor, agent: Deployment) -> None:

@@ -8,8 +8,8 @@ from itertools import pairwise
 import pytest
 from playwright.sync_api import Locator, Route, expect
 
+from .maps import WORLD, coordinates, show
 from .pages import NARROW
-from .test_map import WORLD, coordinates, show
 from .visitor import Visitor
 
 MINUTE_MS = 60_000

@@ -82,7 +82,7 @@ def test_a_page_that_cannot_start_says_so(visitor: Visitor) -> None:
     visitor.allow("Content Security Policy")
     visitor.page.route("**/ui/", change_script)
     visitor.page.goto(visitor.console)
-    again = visitor.page.get_by_role("link", name="Load it again")
+    again = visitor.page.get_by_role("link", name="Reload")
     expect(again).to_be_hidden()
     expect(again).to_be_visible(timeout=stretched(LATE_S) * 1000)
     visitor.page.unroute("**/ui/")

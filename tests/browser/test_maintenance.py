@@ -10,8 +10,8 @@ from playwright.sync_api import Locator, Route, expect
 
 from ..process.harness.deployment import Deployment
 from .conftest import console_agent
+from .maps import WORLD, coordinates
 from .pages import NARROW
-from .test_map import WORLD, coordinates
 from .visitor import Visitor
 
 pytestmark = pytest.mark.ci

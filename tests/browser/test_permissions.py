@@ -78,7 +78,7 @@ OFFERS: dict[str, dict[str, str]] = {
 WALKS = {"config": "kv|locks", "web": "instances|nodes|locks"}
 """Tokens that may write a part visit only the pages of that part, to save time."""
 HARMLESS = re.compile(
-    r"Copy .*|Pause|Deleted keys|Forget (it|the token)|Show it|Show all.*|Explain|Check a request|Use this token"
+    r"Copy .*|Pause|Deleted keys|Clear( token)?|Show|Show all.*|Explain|Check a request|Use this token"
     r"|form: (Explain|Use this token)"
 )
 """These need no right. Nor do filters, which are in a search form or have ``aria-pressed``."""

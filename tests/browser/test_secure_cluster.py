@@ -71,7 +71,7 @@ def test_a_person_follows_a_link_signs_on_breaks_a_key_and_undoes_it(visitor: Vi
     page.get_by_label("Versions per key").fill("5")
     check_appearance(visitor)
     visitor.click("Enable history")
-    expect(page.get_by_text("It keeps 5 versions")).to_be_visible()
+    expect(page.get_by_text("Up to 5 versions")).to_be_visible()
     assert [each["Prefix"] for each in api.get("/v1/operator/kv-history").json()["Prefixes"]] == ["config/"]
     page.evaluate("sessionStorage.clear()")
 

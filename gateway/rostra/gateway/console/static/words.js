@@ -595,7 +595,7 @@ const WORDS = {
   "cluster.well": ["healthy", "正常"],
   "cluster.log": ["Raft log", "日志"],
   "cluster.log_at": ["index {index}, {behind} behind", "第 {index} 条，落后 {behind} 条"],
-  "cluster.behind": ["Lag (entries)", "落后"],
+  "cluster.behind": ["Lag", "落后"],
   "cluster.contact": ["Last contact", "最近联系"],
   "cluster.never": ["never", "从未"],
   "cluster.stable": ["Stable for", "稳定时长"],
