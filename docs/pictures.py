@@ -31,7 +31,8 @@ DAY_S = 24 * 60 * MINUTE_S
 START_LIMIT_S = 60
 SETTLE_MS = 1500
 """For responses that a page asks for later, such as the history of a service."""
-SIZE = {"width": 1200, "height": 720}
+WIDTH = 1200
+HEIGHTS = {"service": 720, "changes": 630, "cluster": 720, "status": 720, "now": 860}
 PAGES = {
     "service": "dc1/services/web",
     "changes": "dc1/changes?last=24h",
@@ -75,13 +76,17 @@ PAST = (
         -5 * DAY_S,
         [*(("billing", number, "passing", "") for number in range(1, 4)), ("search", 1, "passing", ""), ("search", 2, "passing", "")],
     ),
+    (-4 * DAY_S, [("reports", 1, "passing", "")]),
     (-300 * MINUTE_S, [("web", 4, "critical", "HTTP GET http://10.0.3.4:8080/health: 503 Service Unavailable")]),
     (-290 * MINUTE_S, [("web", 4, "passing", "")]),
+    (-95 * MINUTE_S, [("reports", 1, "maintenance", "database migration")]),
+    (-35 * MINUTE_S, [("web", 9, "maintenance", "replacing a disk")]),
     (-17 * MINUTE_S, [("web", 7, "critical", "HTTP GET http://10.0.3.7:8080/health: timeout after 10 s")]),
     (-6 * MINUTE_S, [("billing", number, "critical", "connect to 10.0.3.40:5432: connection refused") for number in range(1, 4)]),
     (-2 * MINUTE_S, [("search", 2, "warning", "TTL: queue is 80 % full")]),
 )
-"""When something happened, in seconds from ``NOW``: service, number of the instance, state and output of its check."""
+"""When something happened, in seconds from ``NOW``: service, number of the instance, state, and output of its check or reason for its
+maintenance."""
 
 
 def main() -> None:
@@ -110,10 +115,11 @@ def main() -> None:
                 register(api, service, number, status, output)
         browser = stack.enter_context(chromium(program, *HOSTS))
         for theme in ("light", "dark"):
-            page = browser.new_page(viewport=SIZE, color_scheme=theme, locale="en-GB", timezone_id="UTC")
+            page = browser.new_page(color_scheme=theme, locale="en-GB", timezone_id="UTC")
             page.add_init_script(f"sessionStorage.setItem('rostra.token', '{reader}')")
             page.clock.set_fixed_time(NOW)
             for name, path in PAGES.items():
+                page.set_viewport_size({"width": WIDTH, "height": HEIGHTS[name]})
                 clock.set(0)
                 page.goto(f"http://{HOSTS[0]}:8500/ui/{path}")
                 page.locator("main .content").wait_for()
@@ -168,11 +174,14 @@ def wait_for_servers(api: httpx.Client) -> None:
 
 def register(api: httpx.Client, service: str, number: int, status: str, output: str) -> None:
     name, address = f"{service}-{number}", f"10.0.3.{number}"
+    check = {"CheckID": f"http-{name}", "Name": "http", "Status": status, "Output": output}
+    if status == "maintenance":
+        check = {"CheckID": f"_service_maintenance:{name}", "Name": "Service Maintenance Mode", "Status": "critical", "Notes": output}
     body = {
         "Node": f"app-{number}",
         "Address": address,
         "Service": {"ID": name, "Service": service, "Port": 8080, "Tags": ["eu", "blue" if number % 2 else "green"]},
-        "Check": {"CheckID": f"http-{name}", "Name": "http", "Status": status, "Output": output, "ServiceID": name},
+        "Check": {**check, "ServiceID": name},
     }
     api.put("/v1/catalog/register", json=body).raise_for_status()
 
