@@ -30,7 +30,7 @@ def test_the_console_offers_a_link_as_a_datacenter_and_shows_its_state(tabs, tmp
             return server.api.get("/v1/agent/metrics?format=prometheus").raise_for_status().text
 
         def warns(machine) -> bool:
-            return "It concerns west." in machine.api.get("/v1/console/status").raise_for_status().text
+            return "(affected: west)" in machine.api.get("/v1/console/status").raise_for_status().text
 
         eventually(lambda: 'rostra_datacenter_up{datacenter="west"} 1' in metrics(), SOON_S, "the link is up")
         with visiting(tabs, client.api.address) as visitor:
@@ -55,7 +55,7 @@ def test_the_console_offers_a_link_as_a_datacenter_and_shows_its_state(tabs, tmp
             pair.provider.first.api.ask("DELETE", "/v1/links/inbound/east").raise_for_status()
             eventually(lambda: warns(client), SOON_S, "gossip brings the warning")
             expect(rows.filter(has_text="west")).to_contain_text("refused")
-        assert "The last error for west: refused" in server.api.get("/v1/console/status").text
+        assert "Last error for west: refused" in server.api.get("/v1/console/status").text
         assert 'rostra_datacenter_up{datacenter="west"} 0' in metrics()
         server.api.ask("DELETE", "/v1/links/outbound/west").raise_for_status()
         eventually(lambda: not warns(client) and 'datacenter="west"' not in metrics(), SOON_S, "the warning and the metrics end")
