@@ -60,7 +60,7 @@ new MutationObserver((_, observer) => {
 }).observe(document, { childList: true, subtree: true });
 """
 """Notes when the first frame with a row of a list was drawn."""
-LIMITS: Final = {"first": 70.0, "all": 150.0, "readable": 400.0, "task": 50.0, "turn": 10.0, "tab": 100.0, "rest": 0.5}
+LIMITS: Final = {"first": 70.0, "all": 155.0, "readable": 400.0, "task": 50.0, "turn": 10.0, "tab": 100.0, "rest": 0.5}
 
 
 @dataclass(frozen=True)

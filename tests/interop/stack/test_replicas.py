@@ -109,14 +109,14 @@ def console(cluster, client):
         visitor.open("dc1/services")
         for step in STEPS:
             expect(page.get_by_role("link", name=step, exact=True)).to_be_visible()
-            expect(page.get_by_text("Not connected since")).to_be_hidden()
+            expect(page.get_by_text("Disconnected since")).to_be_hidden()
             yield
         visitor.open("dc1/kv/step")
         visitor.click("Edit")
         page.get_by_role("textbox", name="Value").fill("last")
         visitor.click("Review …")
-        visitor.click("Write 1 line")
-        expect(page.get_by_text("Written.")).to_be_visible()
+        visitor.click("Save 1 line")
+        expect(page.get_by_text("Saved.")).to_be_visible()
         assert (client.keys.get("step").value, visitor.complaints) == (b"last", [])
 
 

@@ -69,7 +69,8 @@ def test_services_and_checks_are_handed_on_in_snake_case(write: Write, loaded: C
         ('check { name = "a" ttl = "3s" interval = "3s" }',
          "-hcl:1: a cannot have both ttl and interval: a check either receives heartbeats or runs periodically"),
         ('check { name = "a" ttl = "3" }', '-hcl:1: check.ttl: "3" is not a duration: it needs a unit, as in 10s'),
-        ('check { name = "a" ' 'ttl = "3s" ' 'status = "ok" }', '-hcl:1: ' 'check.status: ' 'invalid ' 'value "ok": ' 'must be one of: ' 'passing, ' 'warning, critical'),
+        ('check { name = "a" ttl = "3s" status = "ok" }',
+         '-hcl:1: check.status: invalid value "ok": must be one of: passing, warning, critical'),
     ],
 )  # fmt: skip
 def test_a_bad_definition_is_refused_by_line_and_field(text: str, problem: str, problems: Callable[..., Any]) -> None:
