@@ -35,7 +35,7 @@ def test_a_stolen_server_is_shut_out_and_the_new_files_admit_its_replacement(tmp
         first.cli("init", str(tmp_path / "other"))
         assert "another cluster" in first.run("secrets", "export", str(tmp_path / "other")).stderr
         said = first.api.get("/v1/operator/secrets/holders").text
-        assert ("server invitation" in said, leaked in said) == (True, False)
+        assert ("invitation for servers" in said, leaked in said) == (True, False)
         assert "Without a terminal" in first.run("rotate", "all", "-stolen=stolen", str(directory)).stderr
         first.invite(TTL="never")
         policy = first.api.put("/v1/acl/policy", {"Name": "keys", "Rules": 'keyring = "read"'}).json()

@@ -40,7 +40,7 @@ def node(request, tmp_path):
 
 
 def test_everything_works_except_what_needs_local(node):
-    assert "rostra local" in node.cli("status")
+    assert "rostra local" in " ".join(node.cli("status").split())
     assert node.cli("lock", "job", "echo held") == "held\n"
     assert '"consul"' in node.cli("watch", "-type=services")
     assert "leader = true" in node.cli("info")

@@ -36,7 +36,8 @@ def test_a_denial_says_that_no_token_was_given(rostra: Rostra, agent: FakeAgent,
 
 
 @pytest.mark.parametrize(
-    ("command", "suggests_stale"), [("kv get a", True), ("kv get -stale a", False), ("kv put a b", False), ("operator raft list-peers", True)]
+    ("command", "suggests_stale"),
+    [("kv get a", True), ("kv get -stale a", False), ("kv put a b", False), ("operator raft list-peers", True)],
 )
 def test_no_leader_has_a_next_step_on_a_terminal(rostra: Rostra, agent: FakeAgent, monkeypatch, command: str, suggests_stale: bool) -> None:
     agent.responses = dict.fromkeys(("GET /v1/kv/a", "PUT /v1/kv/a", "GET /v1/operator/raft/configuration"), (500, "No cluster leader"))

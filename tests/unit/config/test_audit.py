@@ -45,7 +45,7 @@ def test_a_path_is_enough(loaded: Callable[..., Loaded]) -> None:
         ('sink "a" { path = "a" } sink "b" { path = "b" }', 'only one sink is supported, found "a" and "b"'),
         ('sink { path = "a" }', "expected a named table"),
         ('sink "a" { pth = "a" }', 'unknown key "audit.sink.pth" (did you mean "path"?)'),
-        ('sink "a" { path = "a" type = "socket" }', 'audit.sink.type: "socket"'),
+        ('sink "a" { path = "a" type = "socket" }', 'audit.sink.type: invalid value "socket"'),
         ('sink "a" { path = "a" rotate_bytes = -1 }', "audit.sink.rotate_bytes: -1"),
         ('sink "a" { path = "a" mode = "rw" }', 'audit.sink.mode: "rw" is not a valid file mode'),
         ('sink "a" { path = "a" mode = 600 }', "audit.sink.mode"),

@@ -31,6 +31,10 @@ def _changes(r: Any) -> dict[str, Any]:
     return {**period, "kind": word(r, "kind"), "q": r.query, "service": r.service, "node": r.node, "limit": r.limit}
 
 
+def _maintenance(r):
+    return {"maintenance": "separate" if r.separate_maintenance else ""}
+
+
 def _shape(r: Any, reply: Reply) -> dict[str, Any]:
     body = {**reply.body, "meta": reply.body}
     return {**body, "summary": body}
@@ -47,8 +51,8 @@ def _pair(method: str, page: str, query: Callable[[Any], dict[str, Any]], *reque
 
 
 PAIRS: Final = [
-    _pair("GetOverview", "now", lambda r: {}, {}),
-    _pair("ListServiceHealth", "services", _window, {}),
+    _pair("GetOverview", "now", _maintenance, {}),
+    _pair("ListServiceHealth", "services", lambda r: _window(r) | _maintenance(r), {}),
     _pair("ListNodeHealth", "nodes", lambda r: {**_window(r), "node": r.node}, {}, {"node": "n1"}),
     _pair("ListInstances", "instances", lambda r: _window(r) | _instance(r), {"service": "web"}, {"node": "n1"}),
     _pair("ListChanges", "changes", _changes, {"limit": 5}, {"limit": 5, "service": "web"}),
@@ -61,5 +65,5 @@ PAIRS: Final = [
     ),
     _pair("GetNodeImpact", "impact", lambda r: {"node": r.node}, {"node": "n1"}),
     _pair("ListLocks", "locks", lambda r: {"q": r.query, "after": r.after, "limit": r.limit}, {}),
-    _pair("Find", "find", lambda r: {"q": r.query, "limit": r.limit}, {"query": "web"}, {"query": "a/"}, {"query": "q"}),
+    _pair("Find", "find", lambda r: {"q": r.query, "limit": r.limit} | _maintenance(r), {"query": "web"}, {"query": "a/"}, {"query": "q"}),
 ]
