@@ -152,7 +152,7 @@ def row(subject, verdict):
     return {"subject": subject, "state": verdict.state, "text": verdict.text, "advice": verdict.advice}
 
 
-def test_a_missing_token_is_reported_first_and_its_effect_once(rostra, agent, monkeypatch):
+def test_a_missing_token_is_reported_first_and_each_piped_row_names_its_permission(rostra, agent, monkeypatch):
     needs = {"servers": "operator:read", "access": "agent:read", "clock": "agent:read"}
     verdicts = [row(subject, forbidden(permission)) for subject, permission in needs.items()]
     agent.responses[PATH] = status("unknown") | {"verdicts": verdicts, "hidden": ["agent"]}
@@ -162,12 +162,29 @@ def test_a_missing_token_is_reported_first_and_its_effect_once(rostra, agent, mo
         rostra("status")
     lines = both.getvalue().splitlines()
     assert "No token was given." in lines[0]
-    assert lines[-4:] == [
-        "servers  unknown  The token lacks permission to read this. Also unknown: access, clock.",
-        "                  To do: Use a token with operator:read, agent:read.",
-        "access   unknown  See servers.",
-        "clock    unknown  See servers.",
+    assert lines[-6:] == [
+        "servers  unknown  The token lacks permission to read this.",
+        "                  To do: Use a token with operator:read.",
+        "access   unknown  The token lacks permission to read this.",
+        "                  To do: Use a token with agent:read.",
+        "clock    unknown  The token lacks permission to read this.",
+        "                  To do: Use a token with agent:read.",
     ]
+
+
+@pytest.mark.parametrize(
+    ("certificates", "advice"),
+    [("node:read on all nodes", "operator:read, node:read on all nodes"), ("operator:read", "operator:read, node:read on the servers")],
+)
+def test_a_terminal_shows_each_missing_permission_once(rostra, agent, monkeypatch, certificates, advice):
+    needs = {"servers": "operator:read", "certificates": certificates, "backups": "node:read on the servers"}
+    verdicts = [row(subject, forbidden(permission)) for subject, permission in needs.items()]
+    agent.responses[PATH] = status("unknown") | {"verdicts": verdicts}
+    monkeypatch.setenv("COLUMNS", "140")
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    *_, first, second = rostra("status").out.splitlines()
+    assert first.endswith("Also unknown: certificates, backups.")
+    assert second.strip() == f"To do: Use a token with {advice}."
 
 
 @pytest.mark.parametrize(("state", "cause"), [("critical", "servers"), ("passing", "roles")])

@@ -55,6 +55,8 @@ NO_SERVER_RESPONDS: Final = f"{QUERY_FAILED}: no server"
 LACKS_PERMISSION: Final = "The token lacks permission to read this."
 PERMISSION_ADVICE: Final = "Use a token with "
 """The start of the advice for ``LACKS_PERMISSION``, which continues with a permission."""
+READ_ALL_NODES: Final = "node:read on all nodes"
+"""The permission that includes every other ``node:read``."""
 UNKNOWN_PATH: Final = (404, 501)
 
 Status = Mapping[str, Any]
@@ -184,7 +186,8 @@ def _show(status: Status) -> None:
 def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[Status]:
     """Returns the results, with a cause that several unknown ones share shown only once.
 
-    With ``keeps_rows``, the repetitions are shortened instead of removed, because scripts need a row for each subject.
+    With ``keeps_rows``, the repetitions are shortened instead of removed, because scripts need a row for each subject. A row that
+    names a missing permission is then left as it is.
     """
     are_servers_critical = any((each["subject"], each["state"]) == ("servers", "critical") for each in verdicts)
     shown: list[Status] = []
@@ -192,7 +195,7 @@ def _without_repeats(verdicts: Sequence[Status], *, keeps_rows: bool) -> list[St
         text = verdict["text"]
         alike = [each for each in verdicts if each["text"] == text]
         first, *others = (LABELS.get(each["subject"]) or each["subject"] for each in alike)
-        if not (others and (text.startswith(QUERY_FAILED) or text == LACKS_PERMISSION)):
+        if not (others and (text.startswith(QUERY_FAILED) or (text == LACKS_PERMISSION and not keeps_rows))):
             shown.append(verdict)
         elif verdict is alike[0]:
             shown.append({**verdict, "text": f"{text} Also unknown: {', '.join(others)}.", "advice": _joint_advice(alike)})
@@ -206,7 +209,10 @@ def _joint_advice(verdicts: Sequence[Status]) -> str:
     """Returns the advice of all results, with each step once, and all missing permissions in one sentence."""
     steps = dict.fromkeys(each["advice"] for each in verdicts)
     if all(each.startswith(PERMISSION_ADVICE) for each in steps):
-        return f"{PERMISSION_ADVICE}{', '.join(each.removeprefix(PERMISSION_ADVICE).removesuffix('.') for each in steps)}."
+        permissions = [each.removeprefix(PERMISSION_ADVICE).removesuffix(".") for each in steps]
+        if READ_ALL_NODES in permissions:
+            permissions = [each for each in permissions if each == READ_ALL_NODES or not each.startswith("node:read ")]
+        return f"{PERMISSION_ADVICE}{', '.join(permissions)}."
     return " ".join(steps)
 
 
