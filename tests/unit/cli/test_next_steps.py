@@ -63,10 +63,18 @@ def test_maintenance_of_an_unknown_service_suggests_the_node_flag(rostra: Rostra
     assert (error.endswith('404 (No service registered with ID "web")'), "-node NAME" in hint) == (True, True)
 
 
-def test_revoking_an_invitation_advises_an_export(rostra: Rostra, agent: FakeAgent) -> None:
-    agent.responses["DELETE /v1/acl/invitation/i"] = True
+@pytest.mark.parametrize(
+    ("invitations", "advises"),
+    [
+        ([{"ID": "i", "Server": False}, {"ID": "other", "Server": False, "Link": "shop"}], True),
+        ([{"ID": "i", "Server": False, "Link": "shop"}], False),
+        ((500, "No cluster leader"), True),
+    ],
+)
+def test_revoking_an_invitation_advises_an_export_except_for_a_link(rostra: Rostra, agent: FakeAgent, invitations, advises: bool) -> None:
+    agent.responses = {"GET /v1/acl/invitations": invitations, "DELETE /v1/acl/invitation/i": True}
     done = rostra("invite", "revoke", "i")
-    assert (done.out, EXPORT in done.err) == ("Revoked the invitation\n", True)
+    assert (done.out, EXPORT in done.err) == ("Revoked the invitation\n", advises)
 
 
 @pytest.mark.parametrize(("invitation", "is_revoked"), [("i", False), ("i", True), ("", False)])

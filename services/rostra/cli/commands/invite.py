@@ -104,9 +104,11 @@ def run_revoke(arguments: Sequence[str]) -> None:
         raise BadRequest("Specify either the ID of an invitation or -node; rostra invite list shows the IDs")
     api = Api(options)
     if not options.node:
+        is_for_link = _is_for_link(api, options.arguments[0])
         api.change("DELETE", path_of("acl", "invitation", options.arguments[0]), "revoking the invitation")
         print_line("Revoked the invitation")
-        print_error(EXPORT_ADVICE)
+        if not is_for_link:  # the exported files never contain the invitation of a link
+            print_error(EXPORT_ADVICE)
         return
     path = path_of("acl", "token", node_accessor(options.node))
     found = api.request("GET", path, "reading the node's token", accepted=(OK, FORBIDDEN, NOT_FOUND))
@@ -123,6 +125,15 @@ def run_revoke(arguments: Sequence[str]) -> None:
     else:  # the agent or the server has version 0.3
         api.change("DELETE", path, "deleting the node's token")
     print_line(f"Revoked the token of {options.node}")
+
+
+def _is_for_link(api: Api, invitation_id: str) -> bool:
+    """Whether the invitation is known to be for a link. A refused lookup must not prevent the revocation."""
+    try:
+        found = api.get("/v1/acl/invitations", "revoking the invitation", list, hints=False)
+    except Refused:
+        return False
+    return any(each["ID"] == invitation_id and kind_of(each) == "link" for each in found)
 
 
 def _time(text: str | None) -> str:
