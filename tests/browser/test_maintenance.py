@@ -158,11 +158,11 @@ def test_a_node_that_stops_during_maintenance_has_both_labels(visitor: Visitor, 
     expect(heading(visitor)).to_have_text("app-2 maintenance (failed)")
 
 
-def open_map(visitor: Visitor) -> None:
-    """Opens a map on which gossip reports every node as alive."""
+def open_map(visitor: Visitor, failed: str = "") -> None:
+    """Opens a map on which gossip reports every node as alive, except ``failed``."""
     response = coordinates(4, WORLD, 0.3)
     for node, name in zip(response["nodes"], ("here", *NODES), strict=True):
-        node.update(name=name, state="passing")
+        node.update(name=name, state="critical" if name == failed else "passing")
     visitor.page.route("**/v1/console/coordinates*", lambda route: route.fulfill(json=response))
     visitor.open("dc1/map")
 
@@ -173,6 +173,14 @@ def test_the_map_shows_a_node_in_maintenance(visitor: Visitor, scene: Scene) -> 
     expect(visitor.page.locator(".group.maintenance")).to_contain_text("1 in maintenance")
     expect_state(row(visitor, "app-2"), "maintenance")
     expect_state(row(visitor, "app-3"), "passing")
+
+
+def test_the_map_shows_a_failed_node_in_maintenance_as_failed(visitor: Visitor, scene: Scene) -> None:
+    scene.maintain("app-2", "app-3")
+    open_map(visitor, failed="app-2")
+    expect(visitor.page.locator(".group.critical")).to_contain_text("1 failed")
+    expect_state(row(visitor, "app-2"), "critical")
+    expect_state(row(visitor, "app-3"), "maintenance")
 
 
 def test_no_node_on_the_map_is_passing_if_maintenance_is_unknown(visitor: Visitor) -> None:

@@ -75,15 +75,15 @@ export default {
 };
 
 /**
- * Marks the nodes that are in maintenance. The coordinates have only the states from gossip, which does not include maintenance. If the list
- * of those nodes is missing or incomplete, no node is known to be passing.
+ * Marks the nodes that are in maintenance, unless they have failed. The coordinates have only the states from gossip, which does not include
+ * maintenance. If the list of those nodes is missing or incomplete, no node is known to be passing.
  * @param {NodeCoordinate[]} nodes @param {{rows: {name: string}[], next: string} | undefined} maintenance @returns {NodeCoordinate[]}
  */
 function withMaintenance(nodes, maintenance) {
   const names = new Set(maintenance?.rows.map(({ name }) => name));
   const isComplete = maintenance && !maintenance.next;
   return nodes.map((node) => {
-    if (names.has(node.name)) return { ...node, state: "maintenance" };
+    if (names.has(node.name) && node.state !== "critical") return { ...node, state: "maintenance" };
     return isComplete || node.state !== "passing" ? node : { ...node, state: "unknown" };
   });
 }
