@@ -63,7 +63,8 @@ export default {
         label: t("now.problems"),
       }),
       count > shown && h("p", { class: "foot" }, t("now.more", { shown, count })),
-      maintenanceCount > maintenance.length &&
+      // Older servers count maintenance, but do not list it.
+      maintenance.length > 0 && maintenanceCount > maintenance.length &&
       h("p", { class: "foot" }, t("now.more_maintenance", { shown: maintenance.length, count: maintenanceCount })),
       note && h("p", { class: "foot" }, note),
       traffic(page),

@@ -1,7 +1,7 @@
 // The Services page: lists all services, by default worst first. It is modelled on https://developer.hashicorp.com/consul/docs/ui.
 
 import { h } from "../dom.js";
-import { SEPARATE_MAINTENANCE, STATES, together, total, usable } from "../health.js";
+import { SEPARATE_MAINTENANCE, STATES, total, usable } from "../health.js";
 import { alsoInMaintenance, badge, copy, curl, filters, firstService, list, nothingIn } from "../parts.js";
 import { toService } from "../routes.js";
 import { since } from "../times.js";
@@ -41,15 +41,15 @@ export default {
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(together(row.instances)) },
+  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state) },
   { title: t("services.name"), class: "name", cell: (row) => h("a", { href: toService(row.name) }, row.name) },
   {
     title: t("services.usable"),
     class: "number",
     named: true,
     cell: (
-      { instances },
-    ) => [`${number(usable(instances))} / ${number(total(instances))}`, alsoInMaintenance(together(instances), instances.maintenance)],
+      { state, instances },
+    ) => [`${number(usable(instances))} / ${number(total(instances))}`, alsoInMaintenance(state, instances.maintenance)],
   },
   { title: t("services.since"), class: "number", cell: (row) => since(row.since_ms) },
   { title: t("services.reason"), class: "why", narrow: "under", cell: reasonCell },
