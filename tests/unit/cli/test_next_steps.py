@@ -66,8 +66,8 @@ def test_maintenance_of_an_unknown_service_suggests_the_node_flag(rostra: Rostra
 @pytest.mark.parametrize(
     ("invitations", "advises"),
     [
-        ([{"ID": "i", "Server": False}, {"ID": "other", "Server": False, "Link": "shop"}], True),
-        ([{"ID": "i", "Server": False, "Link": "shop"}], False),
+        ([{"ID": "i", "Server": False}, {"ID": "other", "Server": False, "Link": True}], True),
+        ([{"ID": "i", "Server": False, "Link": True}], False),
         ((500, "No cluster leader"), True),
     ],
 )
